@@ -47,16 +47,24 @@ export const kubernetesLabReason = async (env) => {
   return (await kubernetesReason(env)) ?? (inLab ? null : 'they break nodes, and need the lab (npm run lab:kubernetes -- up)')
 }
 
-/** Last line of its standard output; its errors go to ours. Rejects with its exit code. */
+/** Its standard output; its errors go to ours. Rejects with its exit code and its last errors, for the end of the log. */
 const script = (file, ...args) =>
   new Promise((resolve, reject) => {
-    const child = spawn(path.join(here, 'lab', file), args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    const child = spawn(path.join(here, 'lab', file), args, { stdio: ['ignore', 'pipe', 'pipe'] })
     let output = ''
+    let errors = ''
     child.stdout.setEncoding('utf8').on('data', (text) => {
       output += text
     })
+    child.stderr.setEncoding('utf8').on('data', (text) => {
+      errors += text
+      process.stderr.write(text)
+    })
     child.on('error', reject)
-    child.on('close', (code) => (code === 0 ? resolve(output.trim()) : reject(new Error(`${file} ${args.join(' ')} ended with ${code}`))))
+    child.on('close', (code) => {
+      if (code === 0) resolve(output.trim())
+      else reject(new Error(`${file} ${args.join(' ')} ended with ${code}: ${errors.trim().split('\n').slice(-3).join(' | ')}`))
+    })
   })
 
 /** Up, with what its users need in the environment, or why not. */

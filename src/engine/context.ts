@@ -80,7 +80,7 @@ export class Context {
   changed: boolean
   /** The time of the latest proof of the recovery. */
   recoveredAt: number | null = null
-  /** Proofs of an earlier process, until something fails: a run that is resumed a day later is not a day late. */
+  /** Proofs of an earlier process, until they are repeated or lost: a run that is resumed a day later is not a day late. */
   readonly proved: Map<string, Instant>
   /** The last proof is done, so the RTO clock has stopped. */
   clockStopped: boolean
@@ -143,7 +143,7 @@ export class Context {
     }
   }
 
-  /** A check has failed before it could repeat an earlier proof: the recovery is open again. */
+  /** A step has failed, or must change the cluster, before kdr could repeat an earlier proof: the recovery is open again. */
   loseProofs(): void {
     if (this.proved.size === 0) return
     this.proved.clear()

@@ -76,7 +76,7 @@ export type JournalEntry =
   | (At & { readonly type: 'gate.asked'; readonly gate: Gate })
   | (At & { readonly type: 'gate.answered'; readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string })
   | (At & { readonly type: 'guard.refused'; readonly guard: string; readonly because: string; readonly protects: readonly string[]; readonly forced: boolean })
-  | (At & { readonly type: 'step.intent'; readonly effect: Effect; readonly target: unknown; readonly preview: Preview })
+  | (At & { readonly type: 'step.intent'; readonly effect: Effect; readonly target: unknown; readonly preview: Preview; readonly optional?: true })
   | (At & { readonly type: 'step.acted' })
   | (At & {
       readonly type: 'step.settled'

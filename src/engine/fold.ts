@@ -40,7 +40,7 @@ export interface Folded {
   readonly lossSeconds: number | null | undefined
   /** Marks of the RTO objective that were already reported, in percent. */
   readonly rtoMarks: ReadonlySet<number>
-  /** When each step first proved the recovery; empty if a check has failed since then. */
+  /** When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired again. */
   readonly proved: ReadonlyMap<string, Instant>
   /** Roles that kdr has called. */
   readonly called: ReadonlySet<string>
@@ -58,6 +58,8 @@ interface Draft {
   asked: Gate | null
   rtoMarks: Set<number>
   proved: Map<string, Instant>
+  /** Proofs from before the last resume that kdr has not repeated yet. */
+  unrepeated: Set<string>
   called: Set<string>
   finished: Folded['finished']
 }
@@ -81,12 +83,18 @@ export const fold = (lines: readonly JournalLine[]): Folded | null => {
     asked: null,
     rtoMarks: new Set(),
     proved: new Map(),
+    unrepeated: new Set(),
     called: new Set(),
     finished: null,
   }
   for (const line of lines) take(draft, line)
   const { run, scenario, identity, cluster, options, planDigest } = first
   return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), ...draft }
+}
+
+/** The same as `loseProofs` of the run's context. */
+const loseProofs = ({ proved, unrepeated }: Draft): void => {
+  for (const step of unrepeated) proved.delete(step)
 }
 
 const take = (draft: Draft, line: JournalLine): void => {
@@ -105,12 +113,14 @@ const take = (draft: Draft, line: JournalLine): void => {
       if (!isHarmless(line.effect)) {
         draft.changed = true
         draft.changedAt ??= line.seq
+        if (line.optional !== true) loseProofs(draft)
       }
       draft.steps.set(line.key, { status: 'intent', target: decode(line.target), effect: line.effect, preview: line.preview })
       return
     case 'step.settled':
       draft.skipped.delete(line.key)
       if (line.lossSeconds !== undefined) draft.lossSeconds = line.lossSeconds
+      draft.unrepeated.delete(line.step)
       if (line.proves === 'recovery' && !draft.proved.has(line.step)) draft.proved.set(line.step, parseInstant(line.at))
       draft.steps.set(line.key, {
         status: 'settled',
@@ -128,6 +138,7 @@ const take = (draft: Draft, line: JournalLine): void => {
       draft.steps.set(line.key, { status: 'skipped', target: null, effect: 'read' })
       return
     case 'step.failed':
+      if (past?.effect === 'probe') loseProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
       if (past?.status === 'intent') return
       draft.steps.set(line.key, { ...past, status: 'failed', target: null, effect: 'read' })
@@ -144,6 +155,7 @@ const take = (draft: Draft, line: JournalLine): void => {
       return
     case 'run.resumed':
       draft.finished = null
+      draft.unrepeated = new Set(draft.proved.keys())
       return
     default:
   }

@@ -77,7 +77,7 @@ const SHAPES: Readonly<Record<JournalEntry['type'], Fields>> = {
   'gate.asked': { ...step, gate },
   'gate.answered': { ...step, approved: flag, by: text, answer: text },
   'guard.refused': { ...step, guard: text, because: text, protects: texts, forced: flag },
-  'step.intent': { ...step, effect: text, target: any, preview },
+  'step.intent': { ...step, effect: text, target: any, preview, optional: maybe(flag) },
   'step.acted': step,
   'step.settled': { ...step, title: maybe(text), effect: text, target: any, detail: text, seconds: number, proves: orNull(text), lossSeconds: maybe(number) },
   'step.nothing': { ...step, why: text },

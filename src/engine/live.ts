@@ -72,7 +72,7 @@ const runStep = async (context: Context, step: Step, key: string): Promise<void>
       if (await decidedAgain(context, thrown, (decision, itsKey) => runStep(context, decision, itsKey))) continue
       const trouble = asTrouble(thrown, context.open.has(key))
       journal.record({ type: 'step.failed', step: step.id, key, title: step.title, why: trouble.message, hint: trouble.hint, kind: trouble.kind })
-      if (!context.open.has(key)) context.loseProofs()
+      if (!context.open.has(key) || step.effect === 'probe') context.loseProofs()
       // There is nothing to recover: a new run is the same as another look.
       if (trouble.kind === 'blocked' && step.id === context.order[0] && !context.changed) throw haltFor(trouble, false)
       const choices = failureChoices(step, trouble)
@@ -171,9 +171,11 @@ const resolveStep = async (context: Context, step: Step, key: string): Promise<{
 const perform = async (context: Context, step: Act<unknown> & Step, key: string, { target, preview, effect }: Approved): Promise<void> => {
   const { journal, deps } = context
   const since = deps.ports.clock.monotonic()
-  journal.record({ type: 'step.intent', step: step.id, key, effect, target: encode(target), preview })
+  const { optional } = step
+  journal.record({ type: 'step.intent', step: step.id, key, effect, target: encode(target), preview, ...(optional ? { optional } : {}) })
   context.open.set(key, target)
   if (!isHarmless(effect)) context.changed = true
+  if (!isHarmless(effect) && !optional) context.loseProofs()
   await actOnce(context, step, key, target)
   await settle(context, step, key, target, since)
 }

@@ -5,7 +5,7 @@ import { formatInstant, type Instant, parseInstant } from '../units.ts'
 import { causeOf } from './cause.ts'
 import { decisionsOf } from './decisions.ts'
 import { actionsOf, factorsOf, gapsOf, preventionOf } from './lessons.ts'
-import { duration, isA, type Of } from './lines.ts'
+import { duration, isA, type Of, secondsBetween } from './lines.ts'
 import { timelineOf } from './timeline.ts'
 import { budgetOf, phasesOf, samplesOf } from './times.ts'
 import type { Budget, Loss, Moment, Report } from './types.ts'
@@ -65,11 +65,17 @@ const withAlert = (moments: readonly Moment[], detected: Instant | null, started
   return [...moments, alert].sort((one, other) => one.seconds - other.seconds)
 }
 
+/** A resume repeats the proof. The one that counts is nearest to the end of the recovery time. */
+const provedAt = (lines: ReportRequest['lines'], started: Of<'run.started'>, { usedSeconds }: Budget): string | null => {
+  const distance = (at: string) => Math.abs(secondsBetween(started.at, at) - usedSeconds)
+  const times = lines.filter(isA('step.settled')).flatMap(({ proves, at }) => (proves === 'recovery' ? [at] : []))
+  return times.sort((one, other) => distance(one) - distance(other))[0] ?? null
+}
+
 export const reportOf = (request: ReportRequest): Report => {
   const { lines, run, finished, detected, earlier, next, unreadable } = request
   const started = lines.find(isA('run.started'))
   const budget = started === undefined ? null : budgetOf(lines, started, finished)
-  const proof = lines.filter(isA('step.settled')).findLast(({ proves }) => proves === 'recovery')
   const draft = {
     schema: 'kdr/report/1' as const,
     run,
@@ -84,7 +90,7 @@ export const reportOf = (request: ReportRequest): Report => {
     missing: missingOf(request),
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
-    resolvedAt: budget?.verified === true ? (proof?.at ?? null) : null,
+    resolvedAt: started !== undefined && budget?.verified === true ? provedAt(lines, started, budget) : null,
     budget,
     loss: started === undefined ? null : lossOf(started, finished),
     earlier,

@@ -132,6 +132,17 @@ describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing run
     expect(resumed, resumed.why).toMatchObject({ exit: 'breached', rpoRecords: null, why: expect.stringContaining('once-0') })
   })
 
+  it('elects preferred leaders before it stops at a partition that is lost', async () => {
+    const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+    const simulation = open({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
+    await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
+    await simulation.faults.inject('kill-broker', { broker: 1 }, never)
+    await simulation.clock.sleep(30_000)
+    const { result } = await run(simulation, { gone: [4] })
+    expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('once-0') })
+    expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([1, -1])
+  })
+
   it('knows which brokers there are', async () => {
     const { result } = await run(open({ mode }), { gone: [9] })
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('there is no broker 9: the brokers are 1, 2, 3') })

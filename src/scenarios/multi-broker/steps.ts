@@ -15,7 +15,7 @@ import { awaitMoves } from '../../steps/partitions/await-moves.ts'
 import { cancelMoves } from '../../steps/partitions/cancel-moves.ts'
 import { compareCrashed } from '../../steps/partitions/crashed.ts'
 import { electEachLost } from '../../steps/partitions/elect-lost.ts'
-import { demandLed, judgeLost } from '../../steps/partitions/judge-lost.ts'
+import { demandLed, electBesideLost, judgeLost } from '../../steps/partitions/judge-lost.ts'
 import { moveReplicas, planMoves, withoutGone } from '../../steps/partitions/reassign.ts'
 import { takeSnapshot } from '../../steps/partitions/snapshot.ts'
 import { layThrottle, liftThrottle } from '../../steps/partitions/throttle.ts'
@@ -102,6 +102,7 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
       'Restore normal operation',
       liftThrottle(moves),
       orderOrdinals(order),
+      electBesideLost(judged, grounds),
       lookForHanging(),
       nameOverrides(overrides),
       // Partitions that were lost with a broker do not stop the moves of others.

@@ -10,6 +10,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/project.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { Outage } from '../brokers/find-outage.ts'
+import { electPreferred } from './replicas.ts'
 import type { Snapshot } from './snapshot.ts'
 
 export interface Judged {
@@ -104,6 +105,18 @@ const lostWith = ({ partitions }: Survey, gone: readonly number[]): ReadonlySet<
       ? [...partitions.value.rows()].filter((row) => row.leader < 0 && row.replicas.every((each) => gone.includes(each))).map(partitionName)
       : [],
   )
+
+/** A run with lost partitions stops before its verification, and so before the election that follows it. */
+export const electBesideLost = (judged: Decision<Judged>, { outage }: Grounds): Step =>
+  electPreferred({
+    id: 'elect-beside-lost',
+    title: 'Elect preferred leaders now if a partition is lost',
+    of: () => null,
+    unless: async (world) =>
+      judged.value().stuck.length > 0 && lostWith(await world.survey(['partitions']), outage.value().gone).size > 0
+        ? null
+        : 'kdr elects them after the verification',
+  })
 
 /** Runs when every broker that may come back is back. The recovery does not end while a partition has no leader. */
 export const demandLed = (judged: Decision<Judged>, grounds: Grounds, id: keyof typeof END): Step =>

@@ -10,6 +10,7 @@ import { isSkewed, skewedLeaders } from '../../judgement/plans/leaders.ts'
 import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
 import { partitionName } from '../../model/partitions.ts'
 import { type Broker, brokerOf, memberOf, type Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { leftToCopy } from '../../survey/lagging.ts'
 import { isProjected } from '../../survey/project.ts'
 import { withBrokerBack, withLeadersPreferred } from '../../survey/project-partitions.ts'
@@ -84,11 +85,21 @@ const outOfReach = ({ brokers }: Survey): readonly Broker[] =>
 const preferred = (broker: number | null): string => (broker === null ? 'the preferred replicas' : `broker ${broker}`)
 const lead = (broker: number | null): string => `${preferred(broker)} ${broker === null ? 'lead' : 'leads'}`
 
-/** `of` null: on all brokers. Comes after the proof that the cluster serves: only then a broker gets thousands of partitions to lead. */
-export const electPreferred = ({ of }: { readonly of: () => number | null }): Step =>
+interface Election {
+  /** The broker that gets its partitions back; null: all. */
+  readonly of: () => number | null
+  /** `elect-preferred` when left out. */
+  readonly id?: 'elect-preferred' | 'elect-beside-lost'
+  readonly title?: string
+  /** Why there is no election at this place of the list; null: there is one. */
+  readonly unless?: (world: ReadWorld) => Promise<string | null>
+}
+
+/** Usually comes after the proof that the cluster serves: only then a broker gets thousands of partitions to lead. */
+export const electPreferred = ({ of, id = 'elect-preferred', title = 'Elect preferred leaders', unless }: Election): Step =>
   act<Skewed>({
-    id: 'elect-preferred',
-    title: 'Elect preferred leaders',
+    id,
+    title,
     why: 'Other brokers carry extra load until the preferred replicas lead again. kdr elects only replicas in the ISR.',
     effect: 'change',
     optional: true,
@@ -96,6 +107,8 @@ export const electPreferred = ({ of }: { readonly of: () => number | null }): St
     budget: { expected: seconds(5), deadline: minutes(2) },
     guards: [governed()],
     resolve: async (world) => {
+      const needless = (await unless?.(world)) ?? null
+      if (needless !== null) return { nothing: needless }
       const now = await world.survey()
       const broker = of()
       // In a dry run without a live broker the leaders are not known yet, but the gate may open later.

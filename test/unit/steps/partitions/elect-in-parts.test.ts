@@ -17,8 +17,18 @@ beforeEach(() => {
   stop = new AbortController()
 })
 
+interface Election {
+  /** Until when Metadata names the old leaders, counted from each election. */
+  readonly lag?: number
+  readonly refused?: boolean
+}
+
+/** When each part was elected. */
+let elected: number[] = []
+
 /** `answerOf`: why a partition gives no offset when it is asked for the nth time; null: it gives one. */
-const elect = (answerOf: (partition: number, times: number) => string | null) => {
+const elect = (answerOf: (partition: number, times: number) => string | null, { lag = 0, refused = false }: Election = {}) => {
+  elected = []
   const asked = new Map<number, number>()
   let now = 0
   const offsets = async (_: unknown, rows: readonly TopicPartition[]) => {
@@ -32,14 +42,16 @@ const elect = (answerOf: (partition: number, times: number) => string | null) =>
   }
   const electLeaders = async (kind: string, rows: readonly TopicPartition[]) => {
     log.push(`elect ${kind} ${rows.length}`)
-    return new Map()
+    elected.push(now)
+    return new Map(refused ? rows.map(({ topic, partition }) => [`${topic}-${partition}`, 'PREFERRED_LEADER_NOT_AVAILABLE']) : [])
   }
+  const glance = async () => ({ rows: PARTITIONS.map((at) => ({ ...at, replicas: [1, 2], isr: [1, 2], leader: now < (elected.at(-1) ?? 0) + lag ? 2 : 1 })) })
   const sleep = async (length: number) => {
     now += length
   }
   const world = {
     clock: { monotonic: () => now, sleep },
-    kafka: { offsets },
+    kafka: { offsets, glance },
     change: { kafka: { electLeaders } },
     tell: ({ measure }: { measure?: { done: number } }) => log.push(`told ${measure?.done}`),
     stopping: stop.signal,
@@ -65,6 +77,18 @@ it('elects no other part while a leader does not answer, and names the partition
     message: `1 partition without a leader that answers, the first is orders-300: ${NOT_YET}`,
   })
   expect(log.filter((line) => line.startsWith('elect'))).toHaveLength(2)
+})
+
+it('does not take the answer of the old leader for that of the new one', async () => {
+  await elect(() => null, { lag: 1000 })
+  expect(elected).toEqual([0, 1000, 2000])
+})
+
+it('does not wait for a leader that Kafka refused to elect, and only for a while for one that never shows', async () => {
+  await elect(() => null, { lag: Number.POSITIVE_INFINITY, refused: true })
+  expect(elected).toEqual([0, 0, 0])
+  await elect(() => null, { lag: Number.POSITIVE_INFINITY })
+  expect(elected).toEqual([0, 10_000, 20_000])
 })
 
 it('stops between two parts at the first Ctrl-C', async () => {

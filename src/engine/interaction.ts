@@ -105,6 +105,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly reason?: string | null
   /** The current state of the cluster as text, for the evidence: later losses are counted against it. Throws if it cannot be read. If omitted, none is saved. */
   readonly baseline?: (signal: AbortSignal) => Promise<string>
+  /** The time that the operator chose for one survey. The canary and the verification wait longer by it. */
+  readonly timeout?: Millis | undefined
   /** RTOs of earlier runs of this scenario on this target, in seconds. */
   readonly pastRunsSeconds: readonly number[]
   /** How often a waiting step checks, and how often it reports that it still waits. */

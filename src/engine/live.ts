@@ -9,6 +9,7 @@ import type { Context } from './context.ts'
 import { asTrouble, endsRun, exitOf, failureChoices, Halt, haltFor, hintOf, stoppedBy, Trouble, throwIfInterrupted } from './halt.ts'
 import { type Patience, patienceFor } from './patience.ts'
 import { settle } from './settle.ts'
+import { deadlineOf, slackOf } from './slack.ts'
 import { type Act, isAct, isHarmless, type Step } from './step.ts'
 import { teller } from './telling.ts'
 import type { Interpreter } from './walk.ts'
@@ -157,7 +158,10 @@ const attempt = async (context: Context, step: Step, key: string): Promise<void>
 const resolveStep = async (context: Context, step: Step, key: string): Promise<{ readonly value: unknown } | undefined> => {
   const { clock } = context.deps.ports
   const patience = patienceFor(clock, step.budget.deadline, context.deps.interrupt.signal)
-  const resolution = await within(step.resolve({ ...context.world, tell: tellerOf(context, step, key, patience) }), patience.signal).finally(patience.end)
+  // A survey ends by itself, and may take longer than the whole step: in a large cluster, or with --timeout.
+  const survey: Context['world']['survey'] = (aspects) => patience.apart(context.world.survey(aspects))
+  const world = { ...context.world, survey, tell: tellerOf(context, step, key, patience) }
+  const resolution = await within(step.resolve(world), patience.signal).finally(patience.end)
   if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
     context.journal.record({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
@@ -184,10 +188,11 @@ const perform = async (context: Context, step: Act<unknown> & Step, key: string,
 const actOnce = async (context: Context, step: Act<unknown> & Step, key: string, target: unknown): Promise<void> => {
   const { journal, deps, world } = context
   // The first Ctrl-C lets a running effect finish: the effect has its own deadline and ignores the interrupt.
-  const patience = patienceFor(deps.ports.clock, step.budget.deadline)
+  const patience = patienceFor(deps.ports.clock, deadlineOf(context, step))
   const { signal: limit } = patience
+  const acting = { ...world, slack: slackOf(context), tell: tellerOf(context, step, key, patience) }
   try {
-    const finding = await within(step.act({ ...world, tell: tellerOf(context, step, key, patience) }, target, limit), limit).finally(patience.end)
+    const finding = await within(step.act(acting, target, limit), limit).finally(patience.end)
     if (finding !== undefined) context.notes.finding = { ...context.notes.finding, ...finding }
   } catch (thrown) {
     if (endsRun(thrown) || thrown instanceof Unreadable) throw thrown

@@ -33,6 +33,8 @@ export interface Patience {
   readonly signal: AbortSignal
   /** Returns when the wait will end, as a time from its beginning. */
   readonly hear: (progress: Measured) => Millis
+  /** The time of this work does not count, because it has its own deadline. */
+  readonly apart: <T>(work: Promise<T>) => Promise<T>
   /** The work is over: stops the timers. */
   readonly end: () => void
 }
@@ -46,12 +48,14 @@ export const patienceFor = (clock: Clock, deadline: Millis, parent?: AbortSignal
   let moved = start
   let measured = false
   let forget = () => {}
+  let ended = false
+  const paused = { by: 0, since: start }
   /** Names the whole deadline, because the last timer ran only for the rest of it. */
   const tooLate = () => new DOMException(`${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`, 'TimeoutError')
   const watch = (length: Millis): void => {
     const limit = clock.deadline(length, parent)
     const passed = () => {
-      const rest = moved + deadline - clock.monotonic()
+      const rest = paused.by > 0 ? deadline : moved + deadline - clock.monotonic()
       if (rest > 0 && parent?.aborted !== true) watch(rest)
       else own.abort(parent?.aborted === true ? limit.reason : tooLate())
     }
@@ -67,6 +71,21 @@ export const patienceFor = (clock: Clock, deadline: Millis, parent?: AbortSignal
       if (nearer(progress)) moved = clock.monotonic()
       return moved + deadline - start
     },
-    end: () => forget(),
+    apart: (work) => {
+      if (paused.by === 0) paused.since = clock.monotonic()
+      paused.by += 1
+      return work.finally(() => {
+        paused.by -= 1
+        const now = clock.monotonic()
+        if (paused.by > 0 || ended || now === paused.since) return
+        moved = Math.min(now, moved + now - paused.since)
+        forget()
+        watch(Math.max(0, moved + deadline - now))
+      })
+    },
+    end: () => {
+      ended = true
+      forget()
+    },
   }
 }

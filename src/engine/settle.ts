@@ -5,6 +5,7 @@ import { judgeProof, passOn } from './changed-steps.ts'
 import { encode } from './codec.ts'
 import type { Context } from './context.ts'
 import { Trouble } from './halt.ts'
+import { deadlineOf } from './slack.ts'
 import { isAct, type Progress, type Step } from './step.ts'
 import { showProgress } from './telling.ts'
 import { waitUntil } from './wait.ts'
@@ -24,7 +25,7 @@ const DETAILS: ReadonlySet<Aspect> = new Set(['log-dirs', 'lagging'])
 export const settle = async (context: Context, step: Step, key: string, target: unknown, since: Millis): Promise<void> => {
   const { journal, deps, world } = context
   const { clock } = deps.ports
-  const deadline = Math.max(step.budget.deadline, step.takes?.(target) ?? 0)
+  const deadline = Math.max(deadlineOf(context, step), step.takes?.(target) ?? 0)
   const show = (progress: Progress, elapsed: Millis, remaining: Millis | null, limit: Millis) =>
     showProgress((entry) => journal.show(entry), step, key, progress, elapsed, remaining, limit)
   const result = await waitUntil({

@@ -92,7 +92,8 @@ interface Common<T> {
   readonly expect: (now: Survey, target: T) => Survey
   /** Pure. Called until done or until the deadline, which counts from the last measured progress. The target has the state that it was resolved against. */
   readonly done: (now: Survey, target: T) => Progress
-  readonly budget: { readonly expected: Millis; readonly deadline: Millis }
+  /** `grows`: the deadline is for a small cluster, see slack.ts. */
+  readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly grows?: true }
   /** How long this target may take, if its own settings allow more than the budget's deadline. */
   readonly takes?: (target: T) => Millis
   /** `recovery`: the RTO clock stops when the last such step is done. `stability`: reported after it. A dry run evaluates neither. */
@@ -114,6 +115,9 @@ export interface Look<T> extends Common<T> {
   readonly effect: 'read'
 }
 
+/** `slack`: how much longer than usual to wait for brokers; none if omitted. */
+type ActWorld = WriteWorld & { readonly slack?: Millis }
+
 export interface Act<T> extends Common<T> {
   readonly effect: Exclude<Effect, 'read'>
   /** A higher effect for this target. */
@@ -128,7 +132,7 @@ export interface Act<T> extends Common<T> {
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
-  readonly act: (world: WriteWorld, target: T, signal: AbortSignal) => Promise<Finding | undefined>
+  readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<Finding | undefined>
 }
 
 declare const erased: unique symbol

@@ -30,7 +30,7 @@ export const canaryRoundTrip = ({ through, thresholds, id = 'canary', beside = f
     why: 'A broker can be registered and in sync, and still not serve clients. Records that come back prove that it does.',
     effect: 'probe',
     aspects: [],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5), deadline: minutes(4), grows: true },
     guards: [],
     resolve: async (world) => {
       const now = await world.survey()

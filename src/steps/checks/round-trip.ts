@@ -1,5 +1,5 @@
 // Sends records through a topic of kdr and reads them back. Right after a recovery brokers are busy: if all records come back, but late, kdr
-// sends new ones for a while. Slow records are never taken for lost ones.
+// sends new ones for a while. An acknowledged record counts as lost only if it is still missing after one more round.
 import { KdrError, wordsOf } from '../../errors.ts'
 import type { CanaryResult } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -33,14 +33,25 @@ const PAUSE = seconds(1)
  */
 const PATIENCE = seconds(45)
 
+/** `slack`: how much longer kdr waits in this cluster. */
+type World = WriteWorld & { readonly slack?: Millis }
+
+/** The acknowledged records of a partition that have not come back yet, and the offset to read them from. */
+interface Awaited {
+  readonly ids: Set<string>
+  from: bigint | null
+}
+
+const countOf = (awaited: readonly Awaited[]): number => awaited.reduce((sum, { ids }) => sum + ids.size, 0)
+
 /** Counts the records that came back, and tells when kdr has waited too long for the next answer. */
 class Count {
-  readonly #world: WriteWorld
+  readonly #world: World
   readonly #total: number
   #done = 0
   #last: Millis
 
-  constructor(world: WriteWorld, total: number) {
+  constructor(world: World, total: number) {
     this.#world = world
     this.#total = total
     this.#last = world.clock.monotonic()
@@ -58,7 +69,7 @@ class Count {
   }
 
   get late(): boolean {
-    return this.#world.clock.monotonic() - this.#last >= PATIENCE
+    return this.#world.clock.monotonic() - this.#last >= PATIENCE + (this.#world.slack ?? 0)
   }
 }
 
@@ -66,23 +77,25 @@ class Count {
 export const canaryName = (clock: Clock, beside: boolean): string =>
   `${CANARY_PREFIX}${beside ? `at${Math.floor(clock.now() / 1000)}_` : ''}${clock.randomHex(6)}`
 
-type Round = Pick<CanaryResult, 'received' | 'ledBy' | 'p99' | 'problem'>
+type Round = Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'>
 
 /** `fast`: a round with a 99th percentile below this is the last one. */
-export const sendCanary = async (world: WriteWorld, target: CanaryTarget, fast: Millis, signal: AbortSignal): Promise<CanaryResult> => {
+export const sendCanary = async (world: World, target: CanaryTarget, fast: Millis, signal: AbortSignal): Promise<CanaryResult> => {
   const { topic, assignments } = target
-  const sent = assignments.length * PER_PARTITION
-  let round: Round = { received: 0, ledBy: [], p99: 0, problem: null }
+  const awaited = assignments.map((): Awaited => ({ ids: new Set(), from: null }))
+  let round: Round = { sent: assignments.length * PER_PARTITION, received: 0, ledBy: [], p99: 0, problem: null }
   let rounds = 0
   let left = false
   await removeLeftovers(world, TIMED.test(topic), signal)
   try {
     await create(world, target, signal)
-    for (let end = Number.POSITIVE_INFINITY; ; ) {
-      round = await sendRound(world, target, signal)
+    for (let end = Number.POSITIVE_INFINITY, waited = false; ; ) {
+      round = await sendRound(world, target, awaited, signal)
       rounds += 1
       end = Math.min(end, world.clock.monotonic() + SLOW)
-      if (round.problem !== null || round.received < sent || round.p99 < fast || world.clock.monotonic() >= end) break
+      const missing = countOf(awaited) > 0
+      if (missing ? waited : round.problem !== null || round.p99 < fast || world.clock.monotonic() >= end) break
+      waited ||= missing
       await world.clock.sleep(PAUSE, signal)
     }
   } catch (thrown) {
@@ -93,7 +106,7 @@ export const sendCanary = async (world: WriteWorld, target: CanaryTarget, fast: 
       if (!left) round = { ...round, problem: round.problem ?? `${topic} could not be deleted: ${wordsOf(thrown)}` }
     })
   }
-  return { at: world.clock.now(), sent, ...round, lost: sent - round.received, rounds, ...(left ? { left } : {}) }
+  return { at: world.clock.now(), ...round, lost: round.sent - round.received, rounds, ...(left ? { left } : {}) }
 }
 
 /** delete.topic.enable=false: a topic that stays does not mean that a broker has failed. */
@@ -115,7 +128,7 @@ const patiently = async <T>(world: WriteWorld, count: Count, pause: Millis, work
  * After the ZooKeeper quorum was lost, a controller whose session ended answers UNKNOWN_SERVER_ERROR until it has a new one
  * (KeeperException, ZkAdminManager.createTopics). kdr then deletes what exists of the topic and tries again.
  */
-const create = (world: WriteWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> => {
+const create = (world: World, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> => {
   const { probe } = world.change
   const configs = { 'min.insync.replicas': String(Math.min(MIN_ISR, assignments[0]?.length ?? 1)) }
   const createOnce = () =>
@@ -126,20 +139,23 @@ const create = (world: WriteWorld, { topic, assignments }: CanaryTarget, signal:
   return patiently(world, new Count(world, 0), PAUSE, createOnce, signal)
 }
 
-const sendRound = async (world: WriteWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<Round> => {
-  const count = new Count(world, assignments.length * PER_PARTITION)
+/** Records that the last round still waited for count as records of this one. */
+const sendRound = async (world: World, { topic, assignments }: CanaryTarget, awaited: readonly Awaited[], signal: AbortSignal): Promise<Round> => {
+  const sent = assignments.length * PER_PARTITION + countOf(awaited)
+  const count = new Count(world, sent)
   const times: Millis[] = []
   let problem: string | null = null
-  const back = await each([...assignments.keys()], AT_ONCE, (partition) =>
-    throughPartition(world, { topic, partition }, times, count, signal).catch((thrown: unknown) => {
+  const back = await each([...awaited.entries()], AT_ONCE, ([partition, its]) =>
+    throughPartition(world, { topic, partition }, its, times, count, signal).catch((thrown: unknown) => {
       problem ??= wordsOf(thrown)
       return 0
     }),
   )
   times.sort((a, b) => a - b)
   return {
+    sent,
     received: back.reduce((sum, records) => sum + records, 0),
-    ledBy: assignments.flatMap(([leader = -1], partition) => (back[partition] === PER_PARTITION ? [leader] : [])),
+    ledBy: assignments.flatMap(([leader = -1], partition) => (back[partition] !== 0 && awaited[partition]?.ids.size === 0 ? [leader] : [])),
     p99: Math.round(times[Math.ceil(times.length * 0.99) - 1] ?? 0),
     problem,
   }
@@ -149,33 +165,37 @@ const sendRound = async (world: WriteWorld, { topic, assignments }: CanaryTarget
 const throughPartition = async (
   world: WriteWorld,
   at: { readonly topic: string; readonly partition: number },
+  awaited: Awaited,
   times: Millis[],
   count: Count,
   signal: AbortSignal,
 ): Promise<number> => {
   const { clock, change, kafka, run } = world
   const ids = Array.from({ length: PER_PARTITION }, (_, index) => `${run}-${at.partition}-${index}-${clock.randomHex(4)}`)
-  let next: bigint | null = null
+  const missing = awaited.ids
+  const expected = missing.size + ids.length
+  if (missing.size === 0) awaited.from = null
   for (const id of ids) {
     const record = { key: Buffer.from(id), value: Buffer.from(id) }
     const start = clock.monotonic()
     // A retry sends the same id again, which counts once.
     const base = await patiently(world, count, seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
     // The first record includes the time for connections and finding the leader. It counts, but its time does not.
-    if (next !== null) times.push(clock.monotonic() - start)
-    next ??= base
+    if (id !== ids[0]) times.push(clock.monotonic() - start)
+    awaited.from ??= base
+    missing.add(id)
     count.heard()
   }
-  const missing = new Set(ids)
+  let next = awaited.from ?? 0n
   while (missing.size > 0 && !count.late) {
-    const from = next ?? 0n
+    const from = next
     const page = await patiently(world, count, seconds(0.5), () => kafka.fetch(at, from, { maxBytes: 1_048_576, maxWait: 500 }, signal), signal)
     const came = page.records.filter(({ value }) => missing.delete(value?.toString() ?? '')).length
     if (came > 0) count.add(came)
     else await clock.sleep(seconds(0.1), signal)
     next = page.next
   }
-  return ids.length - missing.size
+  return expected - missing.size
 }
 
 /** Deletes canary topics that a killed run of kdr left. `beside`: only those that are old enough to tell. */

@@ -73,7 +73,7 @@ export const verifyRecovery = (proof: Proof): Step => {
     effect: 'read',
     proves: 'recovery',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...alsoLooks],
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5), deadline: minutes(5), grows: true },
     resolve: async () => ({ target: { brokers: through(), inDoubt: inDoubt() } }),
     preview: ({ brokers }, commands) => ({
       sentence: `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ${brokers.length === 0 ? 'is' : 'are'} healthy`,
@@ -134,7 +134,7 @@ export const checkStability = (proof: Omit<Proof, 'inDoubt' | 'lost'> & { readon
     effect: 'read',
     proves: 'stability',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'reassigning', ...alsoLooks],
-    budget: { expected: interval, deadline: interval + minutes(2) },
+    budget: { expected: interval, deadline: interval + minutes(2), grows: true },
     resolve: async (world) => {
       for (let looks = 1; ; looks += 1) {
         const now = await world.survey()

@@ -20,7 +20,12 @@ const TARGET = {
   ],
 } as const
 
-type Change = (sleep: (length: Millis) => Promise<void>, now: () => Millis, probe: KafkaProbe) => { probe?: Partial<KafkaProbe>; kafka?: Partial<KafkaReader> }
+type Change = (
+  sleep: (length: Millis) => Promise<void>,
+  now: () => Millis,
+  probe: KafkaProbe,
+  kafka: KafkaReader,
+) => { probe?: Partial<KafkaProbe>; kafka?: Partial<KafkaReader> }
 
 const sent = async (change: Change) => {
   const { ports, write } = createSimulation({ seed: 1, mode: 'kraft' })
@@ -30,6 +35,7 @@ const sent = async (change: Change) => {
     (length) => clock.sleep(length),
     () => clock.monotonic() - start,
     write.probe,
+    ports.kafka,
   )
   const world = {
     run: 'run',
@@ -88,5 +94,26 @@ it('does not take slow records for lost ones: it passes, and says how slow they 
 
 it('fails when a record does not come back', async () => {
   const result = await sent(() => ({ kafka: { fetch: async (_, next) => ({ records: [], next }) } }))
-  expect(result).toMatchObject({ state: 'not-started', hopeless: expect.stringContaining('0 of 15') })
+  expect(result).toMatchObject({ state: 'not-started', hopeless: expect.stringContaining('0 of 30') })
+})
+
+it.each(['is empty', 'fails'])('sends records again if each fetch %s for a minute, and passes when all are back', async (how) => {
+  const result = await sent((_, now, __, { fetch }) => ({
+    kafka: {
+      fetch: async (at, next, ...rest) => {
+        if (now() >= seconds(60)) return fetch(at, next, ...rest)
+        if (how === 'fails') throw new Error('no answer')
+        return { records: [], next }
+      },
+    },
+  }))
+  expect(result).toMatchObject({ state: 'done', detail: expect.stringContaining('30 of 30') })
+})
+
+it('fails when an acknowledged record is gone, though all later ones come back', async () => {
+  let writes = 0
+  const result = await sent((_, __, { produce }) => ({
+    probe: { produce: async (at, ...rest) => (at.partition === 1 && ++writes === 3 ? 2n : produce(at, ...rest)) },
+  }))
+  expect(result).toMatchObject({ state: 'not-started', hopeless: expect.stringContaining('15 of 16') })
 })

@@ -3,6 +3,7 @@
 import { type Known, unknown } from '../../model/known.ts'
 import type { OffsetAnswer, TopicPartition } from '../../ports/kafka.ts'
 import type { BackupTopic } from '../../ports/kafka-backup.ts'
+import { AT_ONCE, type Led, skippingSilent } from '../../survey/silent-leaders.ts'
 import { type Instant, seconds } from '../../units.ts'
 import { long, nullableNumber, nullableText, number, rare, text } from '../format/rows/columns.ts'
 import { PackedRows } from '../format/rows/packed-rows.ts'
@@ -37,7 +38,9 @@ export const planRows = (): PackedRows<PartitionPlan> =>
 
 export const placeOf = ({ topic, partition }: TopicPartition): string => `${topic}-${partition}`
 
-type Ask = 'last-stable' | 'high-watermark' | 'log-start'
+type Ports = Pick<CreatePorts, 'kafka' | 'clock'>
+type Row = Led & Pick<PartitionPlan, 'topicId' | 'leaderEpoch'>
+type Ask = ReturnType<typeof skippingSilent>
 
 /**
  * kdr asks several times, because busy brokers and newly elected leaders answer late. A partition without an answer would make
@@ -46,37 +49,33 @@ type Ask = 'last-stable' | 'high-watermark' | 'log-start'
 const TRIES = 3
 const PAUSE = seconds(1)
 
-/** Asks for an offset of each partition, and repeats the question for partitions without an answer. The answers are in the order of `at`. */
-const ask = async (
-  { kafka, clock }: Pick<CreatePorts, 'kafka' | 'clock'>,
-  question: Ask,
-  at: readonly TopicPartition[],
-  signal: AbortSignal,
-): Promise<readonly OffsetAnswer[]> => {
-  const answers = [...(await kafka.offsets({ ask: question }, at, signal))]
-  for (let left = TRIES - 1; left > 0; left -= 1) {
-    const open = [...at.keys()].filter((index) => answers[index]?.offset.known !== true)
-    if (open.length === 0) break
-    await clock.sleep(PAUSE, signal)
-    const rows = open.map((index) => at[index] as TopicPartition)
-    for (const [index, answer] of (await kafka.offsets({ ask: question }, rows, signal)).entries()) answers[open[index] as number] = answer
+/** Repeats each question for the partitions without an answer. Each try waits only once for a silent broker. */
+const insisting =
+  ({ kafka, clock }: Ports, signal: AbortSignal): Ask =>
+  async (question, rows) => {
+    const answers = new Array<OffsetAnswer | undefined>(rows.length)
+    for (let tries = 0; tries < TRIES; tries += 1) {
+      const open = [...rows.keys()].filter((index) => answers[index]?.offset.known !== true)
+      if (open.length === 0) break
+      if (tries > 0) await clock.sleep(PAUSE, signal)
+      const ask = skippingSilent(kafka, signal)
+      for (let from = 0; from < open.length; from += AT_ONCE) {
+        const part = open.slice(from, from + AT_ONCE)
+        const asked = part.map((index) => rows[index] as Led)
+        for (const [at, answer] of (await ask(question, asked)).entries()) answers[part[at] as number] = answer
+      }
+    }
+    return answers
   }
-  return answers
-}
 
 const NOT_ASKED: Known<bigint> = unknown('no answer', 'ListOffsets')
 
 const max = (a: bigint, b: bigint): bigint => (a > b ? a : b)
 
-/** Partitions in one question: the answers take ten times the memory of the plans. */
-const AT_ONCE = 5000
-
-type Row = Pick<PartitionPlan, 'topic' | 'partition' | 'topicId' | 'leaderEpoch'>
-
 function* rowsOf(topics: readonly BackupTopic[]): Generator<readonly Row[]> {
   let rows: Row[] = []
   for (const { name: topic, id: topicId, partitions } of topics) {
-    for (const { partition, leaderEpoch } of partitions) rows.push({ topic, partition, topicId, leaderEpoch })
+    for (const { partition, leader, leaderEpoch } of partitions) rows.push({ topic, partition, leader, topicId, leaderEpoch })
     if (rows.length < AT_ONCE) continue
     yield rows
     rows = []
@@ -84,7 +83,7 @@ function* rowsOf(topics: readonly BackupTopic[]): Generator<readonly Row[]> {
   yield rows
 }
 
-const planOf = (row: Row, stable: OffsetAnswer | undefined, [watermark, start]: readonly [Known<bigint>, Known<bigint>]): PartitionPlan => {
+const planOf = ({ leader: _, ...row }: Row, stable: OffsetAnswer | undefined, [watermark, start]: readonly [Known<bigint>, Known<bigint>]): PartitionPlan => {
   const end = stable?.offset ?? NOT_ASKED
   const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null }
   if (!end.known || !watermark.known || !start.known) {
@@ -96,20 +95,29 @@ const planOf = (row: Row, stable: OffsetAnswer | undefined, [watermark, start]: 
   return { ...plan, logStart: start.value, start: start.value, end: reached, highWatermark: max(watermark.value, reached), problem: null }
 }
 
-/**
- * The plans of a full backup, from the log start on. Asks for the start last, so that retention between the questions causes no
- * gap.
- */
-export const readEnds = async (
-  ports: Pick<CreatePorts, 'kafka' | 'clock'>,
-  topics: readonly BackupTopic[],
-  signal: AbortSignal,
-): Promise<readonly PartitionPlan[]> => {
+/** Asks for the start last, so that retention between the questions causes no gap. A partition without an end needs no start. */
+const plansOf = async (ask: Ask, rows: readonly Row[]): Promise<readonly PartitionPlan[]> => {
+  const [stable, watermarks] = await Promise.all([ask('last-stable', rows), ask('high-watermark', rows)])
+  const ended = (_: Row, at: number): boolean => stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
+  const starts = (await ask('log-start', rows.filter(ended))).values()
+  return rows.map((row, at) => {
+    const start = ended(row, at) ? starts.next().value : undefined
+    return planOf(row, stable[at], [watermarks[at]?.offset ?? NOT_ASKED, start?.offset ?? NOT_ASKED])
+  })
+}
+
+/** The plans of a full backup, from the log start on. Partitions without an answer are asked again at the end, all together. */
+export const readEnds = async (ports: Ports, topics: readonly BackupTopic[], signal: AbortSignal): Promise<readonly PartitionPlan[]> => {
   const plans = planRows()
+  const once = skippingSilent(ports.kafka, signal)
+  const open = new Map<number, Row>()
   for (const rows of rowsOf(topics)) {
-    const [stable, watermarks] = await Promise.all([ask(ports, 'last-stable', rows, signal), ask(ports, 'high-watermark', rows, signal)])
-    const starts = await ask(ports, 'log-start', rows, signal)
-    for (const [at, row] of rows.entries()) plans.push(planOf(row, stable[at], [watermarks[at]?.offset ?? NOT_ASKED, starts[at]?.offset ?? NOT_ASKED]))
+    for (const [at, plan] of (await plansOf(once, rows)).entries()) {
+      if (plan.problem !== null) open.set(plans.length, rows[at] as Row)
+      plans.push(plan)
+    }
   }
+  const again = await plansOf(insisting(ports, signal), [...open.values()])
+  for (const [at, index] of [...open.keys()].entries()) plans.set(index, again[at] as PartitionPlan)
   return plans.list()
 }

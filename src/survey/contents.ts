@@ -6,6 +6,7 @@ import { type Known, known, mapKnown, unknown } from '../model/known.ts'
 import { PartitionMap } from '../model/partition-map.ts'
 import type { BackupTopic, GroupOffsets } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
+import { AT_ONCE, skippingSilent } from './silent-leaders.ts'
 
 /** Broker settings that limit what a topic may have. */
 const DEFAULTS: readonly string[] = [
@@ -29,9 +30,6 @@ const ASKED = 3
 
 type Ports = Pick<ReadPorts, 'kafka' | 'backup'>
 
-/** Partitions in one question: the answers take ten times the memory of the extents. */
-const AT_ONCE = 5000
-
 const NOT_ANSWERED = unknown<never>('no answer', 'ListOffsets')
 
 const extentOf = (start: Known<bigint> = NOT_ANSWERED, end: Known<bigint> = NOT_ANSWERED): Known<Extent> =>
@@ -39,19 +37,26 @@ const extentOf = (start: Known<bigint> = NOT_ANSWERED, end: Known<bigint> = NOT_
 
 /** For all partitions of these topics, in order. */
 const extentsOf = async ({ kafka }: Ports, topics: readonly BackupTopic[], signal: AbortSignal): Promise<readonly Known<Extent>[]> => {
-  const all = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
+  const all = topics.flatMap(({ name, partitions }) => partitions.map(({ partition, leader }) => ({ topic: name, partition, leader })))
+  const ask = skippingSilent(kafka, signal)
   const extents: Known<Extent>[] = []
   for (let from = 0; from < all.length; from += AT_ONCE) {
     const at = all.slice(from, from + AT_ONCE)
-    const [starts, ends] = await Promise.all([kafka.offsets({ ask: 'log-start' }, at, signal), kafka.offsets({ ask: 'high-watermark' }, at, signal)])
+    const [starts, ends] = await Promise.all([ask('log-start', at), ask('high-watermark', at)])
     for (const index of at.keys()) extents.push(extentOf(starts[index]?.offset, ends[index]?.offset))
   }
   return extents
 }
 
-/** `wanted`: the topics to read, as far as they exist; null: all. */
-export const readContents = async (ports: Ports, wanted: readonly string[] | null, signal: AbortSignal): Promise<Contents> => {
+/** `wanted`: the topics to read, as far as they exist; null: all. `learn` gets their number of partitions before kdr asks about these. */
+export const readContents = async (
+  ports: Ports,
+  wanted: readonly string[] | null,
+  signal: AbortSignal,
+  learn: (partitions: number) => void,
+): Promise<Contents> => {
   const { topics, brokers, complete } = await ports.backup.topics(wanted, signal)
+  learn(topics.reduce((sum, { partitions }) => sum + partitions.length, 0))
   const names = topics.map(({ name }) => name)
   const [extents, overrides, defaults] = await Promise.all([
     extentsOf(ports, topics, signal),

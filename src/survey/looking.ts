@@ -17,6 +17,8 @@ export interface ObserverSettings {
   readonly registry?: RegistrySettings
   /** For the whole survey, without schemas, if the cluster is small. */
   readonly deadline: Millis
+  /** For the first survey, if it is shorter. */
+  readonly firstDeadline?: Millis
   /** The operator chose the deadline: it does not grow with the cluster. */
   readonly fixed?: boolean
 }
@@ -35,25 +37,28 @@ export interface Limits {
   readonly left: (wave: Wave) => Millis
   /** Metadata has arrived with this number of partitions. If it was late, all later groups get that time back. */
   readonly learn: (partitions: number) => void
+  /** For a request that began before `learn`: the time that its group has gained since. */
+  readonly gained: (wave: Wave) => () => Promise<Millis>
 }
 
-/** `partitions`: the number in the last survey. */
-export const limitsOf = (clock: Clock, { deadline, fixed = false }: ObserverSettings, partitions: number): Limits => {
+/** `partitions`: the largest number that earlier surveys saw. */
+export const limitsOf = (clock: Clock, { deadline, fixed = false }: Pick<ObserverSettings, 'deadline' | 'fixed'>, partitions: number): Limits => {
   const start = clock.monotonic()
   let whole = deadline + (fixed ? 0 : partitions * GROWTH)
   let late = 0
   const left = (wave: Wave) => whole * WAVES[wave] + late - (clock.monotonic() - start)
   return {
     left,
+    gained: (wave) => async () => Math.max(0, Math.floor(left(wave))),
     learn: (now) => {
       if (fixed) return
-      late = Math.max(0, -left('first'))
+      late += Math.max(0, -left('first'))
       whole = Math.max(whole, deadline + now * GROWTH)
     },
   }
 }
 
-export interface Looking extends Stage, Pick<Limits, 'left' | 'learn'> {
+export interface Looking extends Stage, Limits {
   readonly ports: ReadPorts
   readonly settings: ObserverSettings
   readonly asked: (...aspects: readonly Aspect[]) => boolean

@@ -11,7 +11,7 @@ import { readContents, readRights } from './contents.ts'
 import { clusterIdOf, type First, readFirst } from './first-answers.ts'
 import { readProgress } from './groups.ts'
 import { readLagging } from './lagging.ts'
-import { type Looking, limitsOf, notAsked, type ObserverSettings } from './looking.ts'
+import { type Limits, type Looking, limitsOf, notAsked, type ObserverSettings } from './looking.ts'
 import { isQuick, readMetadata } from './metadata.ts'
 import { readLogs, readOpenTransactions, readThrottles } from './offsets-and-transactions.ts'
 import { reading } from './reading.ts'
@@ -46,17 +46,30 @@ const readCloser = async (look: Looking, asked: Promise<Known<MetadataView>>): P
 }
 
 /** Values that only a restore or a verification needs. */
-const readHoldings = async ({ asked, base, ports, topics = null, left, ...stage }: Looking): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
+const readHoldings = async (look: Looking): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
+  const { asked, base, ports, topics = null } = look
+  const inTime = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) => reading(look, look.left('last'), by, read, look.gained('last'))
   const [contents, rights, progress] = await Promise.all([
-    asked('contents')
-      ? reading(stage, left('last'), 'Metadata, ListOffsets', (signal) => readContents(ports, topics, signal))
-      : (base?.contents ?? notAsked('contents')),
-    asked('rights') ? reading(stage, left('last'), 'ACLs, quotas, groups', (signal) => readRights(ports, signal)) : (base?.rights ?? notAsked('rights')),
-    asked('progress')
-      ? reading(stage, left('last'), 'OffsetFetch, ListOffsets', (signal) => readProgress(ports, signal))
-      : (base?.progress ?? notAsked('OffsetFetch')),
+    asked('contents') ? inTime('Metadata, ListOffsets', (signal) => readContents(ports, topics, signal, look.learn)) : (base?.contents ?? notAsked('contents')),
+    asked('rights') ? inTime('ACLs, quotas, groups', (signal) => readRights(ports, signal)) : (base?.rights ?? notAsked('rights')),
+    asked('progress') ? inTime('OffsetFetch, ListOffsets', (signal) => readProgress(ports, signal)) : (base?.progress ?? notAsked('OffsetFetch')),
   ])
   return { contents, rights, progress }
+}
+
+/** The limits of one survey after another. A survey without a base gets its time from the size that earlier ones saw. */
+const limiter = (clock: ReadPorts['clock'], settings: ObserverSettings) => {
+  let deadline = settings.firstDeadline ?? settings.deadline
+  let size = 0
+  return (base: Survey | null): Limits => {
+    const limits = limitsOf(clock, { ...settings, deadline }, Math.max(size, base?.partitions.known === true ? base.partitions.value.size : 0))
+    deadline = settings.deadline
+    const learn = (partitions: number): void => {
+      size = Math.max(size, partitions)
+      limits.learn(partitions)
+    }
+    return { ...limits, learn }
+  }
 }
 
 /**
@@ -64,9 +77,9 @@ const readHoldings = async ({ asked, base, ports, topics = null, left, ...stage 
  * read are unknown. Throws only the reason of an aborted `signal`. Takes longer than its deadline only in a large cluster, while busy brokers
  * answer pings, or to read all schemas.
  */
-export const observer =
-  (ports: ReadPorts, settings: ObserverSettings) =>
-  async (
+export const observer = (ports: ReadPorts, settings: ObserverSettings) => {
+  const limitsAfter = limiter(ports.clock, settings)
+  return async (
     aspects: readonly Aspect[],
     base: Survey | null,
     signal: AbortSignal,
@@ -74,7 +87,7 @@ export const observer =
     topics: readonly string[] | null = null,
   ): Promise<Survey> => {
     const takenAt = ports.clock.now()
-    const limits = limitsOf(ports.clock, settings, base?.partitions.known === true ? base.partitions.value.size : 0)
+    const limits = limitsAfter(base)
     const asked = (...wanted: readonly Aspect[]) => wanted.some((aspect) => aspects.includes(aspect) || aspects.includes(QUICKER[aspect] ?? aspect))
     const quick = isQuick(aspects, base)
     const look: Looking = { clock: ports.clock, outer: signal, ports, settings, asked, quick, base, topics, ...limits }
@@ -111,3 +124,4 @@ export const observer =
       canary: base?.canary ?? unknown('no canary was sent', 'canary'),
     }
   }
+}

@@ -102,12 +102,8 @@ export const composeWorld = async (
     fixed: chosenLimit !== undefined,
   }
   // The first survey gets less time: the search for addresses is part of the same wait.
-  let left = within - Math.max(0, clock.monotonic() - began - DISCOVERY.usual)
-  const observe: Observe = (...asked) => {
-    const deadline = left
-    left = within
-    return observer(ports, { ...looking, deadline })(...asked)
-  }
+  const firstDeadline = within - Math.max(0, clock.monotonic() - began - DISCOVERY.usual)
+  const observe: Observe = observer(ports, { ...looking, deadline: within, firstDeadline })
   const write =
     half === 'read'
       ? null

@@ -29,6 +29,7 @@ const stage = (): Staged => {
       settings: { endpoints: sim.endpoints, zookeeper: [], deadline: 10_000 },
       asked: () => true,
       quick: false,
+      gained: () => async () => 0,
       base: base ?? null,
       learn: () => {},
       left: () => 6000 - (clock.monotonic() - start),

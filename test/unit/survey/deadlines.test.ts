@@ -1,0 +1,85 @@
+// The deadline of a survey grows with the cluster and while brokers answer pings, unless the operator chose it. Time is virtual.
+import { describe, expect, it } from 'vitest'
+import { createSimulation } from '../../../src/adapters/simulated/open.ts'
+import { ALL_ASPECTS } from '../../../src/model/survey.ts'
+import type { ReadPorts } from '../../../src/ports/world.ts'
+import { limitsOf, type ObserverSettings } from '../../../src/survey/looking.ts'
+import { observer } from '../../../src/survey/observe.ts'
+import { type Millis, seconds } from '../../../src/units.ts'
+import { slowed } from '../../helpers/slowed.ts'
+
+const never = new AbortController().signal
+/** 4,000 partitions add 2 s to the deadline of 1 s. */
+const [LARGE, DEADLINE] = [4000, seconds(1)]
+
+const stage = (partitions: number, delays: Readonly<Record<string, Millis>>, more: Partial<ObserverSettings> = {}) => {
+  const simulation = createSimulation({ seed: 1, mode: 'kraft', topics: [{ name: 'orders', partitions, configs: {} }], groups: [] })
+  const ports: ReadPorts = slowed(simulation.ports, delays)
+  return { simulation, observe: observer(ports, { endpoints: simulation.endpoints, zookeeper: [], deadline: DEADLINE, ...more }) }
+}
+
+describe('the limits of a survey', () => {
+  const settings = { endpoints: [], zookeeper: [], deadline: seconds(8) }
+  const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
+
+  it('grow with the partitions of the last survey, and with those that Metadata lists', () => {
+    expect(limitsOf(clock, settings, 0).left('first')).toBeCloseTo(4400)
+    const limits = limitsOf(clock, settings, 4000)
+    expect(limits.left('first')).toBeCloseTo(5500)
+    limits.learn(24_000)
+    expect(limits.left('first')).toBeCloseTo(11_000)
+  })
+
+  it('give back the time that Metadata was late, also after a second answer', async () => {
+    const limits = limitsOf(clock, settings, 0)
+    await clock.sleep(seconds(30))
+    limits.learn(0)
+    limits.learn(0)
+    expect(limits.left('second')).toBeCloseTo(2000)
+  })
+
+  it('do not grow with --timeout', () => {
+    const limits = limitsOf(clock, { ...settings, fixed: true }, 50_000)
+    limits.learn(50_000)
+    expect(limits.left('first')).toBeCloseTo(4400)
+  })
+})
+
+describe('slow Metadata', () => {
+  it.each([
+    ['is waited for while brokers answer pings', { metadata: seconds(20) }, false, true],
+    ['is given up if no broker answers pings', { metadata: seconds(20), ping: seconds(20) }, false, false],
+    ['is given up after a minute', { metadata: seconds(70) }, false, false],
+    ['is given up at --timeout', { metadata: seconds(2) }, true, false],
+  ])('%s', async (_, delays, fixed, known) => {
+    expect((await stage(3, delays, { fixed }).observe(['partitions'], null, never)).partitions.known).toBe(known)
+  })
+})
+
+describe('slow contents, without an earlier survey', () => {
+  it.each([
+    ['are waited for if they have many partitions', LARGE, false, true],
+    ['are given up if they have few partitions', 3, false, false],
+    ['are given up at --timeout', LARGE, true, false],
+  ])('%s', async (_, partitions, fixed, known) => {
+    const { observe } = stage(partitions, { offsets: seconds(2), acls: seconds(2) }, { fixed })
+    expect(await observe(['contents', 'rights'], null, never, undefined, ['orders'])).toMatchObject({ contents: { known }, rights: { known } })
+  })
+})
+
+describe('a whole survey', () => {
+  it.each([
+    ['gets the time for the size that the last one saw', LARGE, true],
+    ['of a small cluster gets no more time', 3, false],
+  ])('%s', async (_, partitions, known) => {
+    const { observe } = stage(partitions, { reassigning: seconds(1) })
+    await observe(ALL_ASPECTS, null, never)
+    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(known)
+  })
+
+  it('gets the first deadline only once', async () => {
+    const { observe } = stage(3, { reassigning: 300 }, { firstDeadline: 400 })
+    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(false)
+    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(true)
+  })
+})

@@ -1,0 +1,75 @@
+// kdr asks for the offsets of a large cluster in parts. A silent broker must not cost its time-out in each part.
+import { describe, expect, it } from 'vitest'
+import { createSimulation } from '../../../src/adapters/simulated/open.ts'
+import { readEnds } from '../../../src/backup/create/ends.ts'
+import { type Known, known, unknown } from '../../../src/model/known.ts'
+import type { KafkaReader, TopicPartition } from '../../../src/ports/kafka.ts'
+import type { BackupTopic } from '../../../src/ports/kafka-backup.ts'
+import { readContents } from '../../../src/survey/contents.ts'
+
+const never = new AbortController().signal
+const SILENT = unknown<bigint>('broker 2 did not answer in time', 'ListOffsets from broker 2')
+const leaderOf = (partition: number): number => partition % 4
+
+/** Six parts. Broker 2 leads a quarter of each. */
+const TOPICS: readonly BackupTopic[] = Array.from({ length: 6 }, (_, at) => ({
+  name: `topic-${at}`,
+  id: null,
+  internal: false,
+  partitions: Array.from({ length: 5000 }, (__, partition) => ({ partition, replicas: [0], leader: leaderOf(partition), leaderEpoch: 1 })),
+}))
+
+/** `trouble`: the answer of broker 2, by how often it was asked this question; null: the offset. */
+const stage = (trouble: (at: TopicPartition, times: number) => Known<bigint> | null) => {
+  const { ports } = createSimulation({ seed: 1, mode: 'kraft' })
+  const asked: Record<string, number> = {}
+  const offsets: KafkaReader['offsets'] = async ({ ask }, rows) => {
+    if (rows.some(({ partition }) => leaderOf(partition) === 2)) asked[ask] = (asked[ask] ?? 0) + 1
+    return rows.map(({ topic, partition }) => {
+      const other = leaderOf(partition) === 2 ? trouble({ topic, partition }, asked[ask] ?? 0) : null
+      return { topic, partition, leaderEpoch: null, offset: other ?? known(ask === 'log-start' ? 1n : BigInt(partition + 1), 'ListOffsets') }
+    })
+  }
+  const topics = async () => ({ clusterId: null, brokers: [], topics: TOPICS, missing: [], complete: known(true as const, 'Metadata') })
+  return { asked, ports: { ...ports, kafka: { ...ports.kafka, offsets }, backup: { ...ports.backup, topics } } }
+}
+
+describe('the contents', () => {
+  const extentsOf = async ({ ports }: ReturnType<typeof stage>) =>
+    [...(await readContents(ports, null, never, () => {})).topics.values()].flatMap(({ partitions }) => partitions)
+
+  it('ask a silent broker once, and all its partitions are unknown', async () => {
+    const staged = stage(() => SILENT)
+    const extents = await extentsOf(staged)
+    expect(staged.asked).toEqual({ 'log-start': 1, 'high-watermark': 1 })
+    expect(extents.filter((extent) => !extent.known)).toHaveLength(7500)
+    expect(extents.slice(-3)).toMatchObject([{ value: { end: 4998n } }, SILENT, { value: { end: 5000n } }])
+  })
+
+  it.each([
+    ['answers with an error', unknown<bigint>('NOT_LEADER_OR_FOLLOWER', 'ListOffsets from broker 2')],
+    ['no longer leads some partitions', unknown<bigint>('the partition has no leader', 'Metadata')],
+  ])('go on asking a broker that %s', async (_, answer) => {
+    const extents = await extentsOf(stage(({ topic }) => (topic === 'topic-0' ? answer : null)))
+    expect(extents.filter((extent) => !extent.known)).toHaveLength(1250)
+  })
+})
+
+describe('the plans of a backup', () => {
+  it('ask a silent broker once, and three times at the end', async () => {
+    const { ports, asked } = stage(() => SILENT)
+    const plans = await readEnds(ports, TOPICS, never)
+    expect(asked).toEqual({ 'last-stable': 4, 'high-watermark': 4 })
+    expect(plans.filter(({ problem }) => problem === 'broker 2 did not answer in time')).toHaveLength(7500)
+    expect(plans.filter(({ problem }) => problem === null)).toHaveLength(22_500)
+  })
+
+  it('are whole and in order if the broker answers only the third time', async () => {
+    const plans = await readEnds(stage((_, times) => (times < 3 ? SILENT : null)).ports, TOPICS, never)
+    const right = plans.filter(
+      ({ topic, partition, start, end }, at) =>
+        topic === `topic-${Math.floor(at / 5000)}` && partition === at % 5000 && start === 1n && end === BigInt(partition + 1),
+    )
+    expect(right).toHaveLength(30_000)
+  })
+})

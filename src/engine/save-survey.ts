@@ -1,13 +1,9 @@
 // Every run saves a survey before it changes anything. `kdr assess` later counts losses against it.
 import { KdrError, wordsOf } from '../errors.ts'
 import { SURVEY_FILE } from '../model/saved-survey.ts'
-import { seconds } from '../units.ts'
 import { mapStrings } from './codec.ts'
 import type { Context } from './context.ts'
 import { within } from './within.ts'
-
-/** A broken cluster must not delay its own recovery for long. */
-const PATIENCE = seconds(10)
 
 /** Only the errors in `missing` can quote a secret. A redacted topic name would look like a lost topic, and a redacted number like lost records. */
 const redacted = (text: string, redact: (text: string) => string): string => {
@@ -21,13 +17,13 @@ async function* once(text: string): AsyncGenerator<Uint8Array> {
 
 /** If no broker answers or the disk is full, the run continues without a survey, and its journal says so. */
 export const saveSurvey = async ({ deps, world, journal }: Context): Promise<void> => {
-  const { baseline, ports, interrupt, redact } = deps
+  const { baseline, interrupt, redact } = deps
   if (baseline === undefined) return
   const lacking = (why: unknown): void => {
     journal.record({ type: 'note', text: `no survey was saved before the run, so kdr assess needs an earlier one: ${wordsOf(why)}` })
   }
-  const signal = ports.clock.deadline(PATIENCE, interrupt.signal)
-  const taken = await within(baseline(signal), signal)
+  // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
+  const taken = await within(baseline(interrupt.signal), interrupt.signal)
     .then((text) => ({ text: redacted(text, redact) }))
     .catch((why: unknown) => ({ why }))
   interrupt.signal.throwIfAborted()

@@ -86,6 +86,18 @@ export const reading = async <T>(
   }
 }
 
+/** Like `reading`, for work that has no use without an answer: throws its error, or the reason of the deadline. */
+export const inTimeOrThrow = async <T>(stage: Stage, length: Millis, read: (signal: AbortSignal) => Promise<T>, longer: () => Promise<Millis>): Promise<T> => {
+  const { signal, end } = renewed(stage, length, longer)
+  const { late, forget } = lateness(signal)
+  try {
+    return await Promise.race([read(signal), late])
+  } finally {
+    end()
+    forget()
+  }
+}
+
 /** Runs at most `width` at a time, because a survey must not open a thousand requests. */
 export const each = async <T, U>(items: readonly T[], width: number, work: (item: T) => Promise<U>): Promise<readonly U[]> => {
   const results = new Array<U>(items.length)

@@ -6,7 +6,8 @@ import type { OffsetAnswer, OffsetQuestion, TopicPartition } from '../ports/kafk
 import type { BackupTopic, GroupOffsets } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, plural } from '../units.ts'
-import { reading } from './reading.ts'
+import { type Limits, limitsOf } from './looking.ts'
+import { inTimeOrThrow, reading } from './reading.ts'
 
 const POLICY = 'cleanup.policy'
 /** Coordinators create this topic for the first transaction. */
@@ -17,8 +18,10 @@ type Ports = Pick<ReadPorts, 'clock' | 'kafka' | 'backup'>
 export interface SavedRequest {
   /** The cluster's name in kdr. */
   readonly cluster: string
-  /** Values without an answer after this time are unknown. */
+  /** The deadline for a small cluster. */
   readonly within: Millis
+  /** The operator chose the deadline: it does not grow with the cluster. */
+  readonly fixed?: boolean
 }
 
 const offsetOf = (answer: OffsetAnswer | undefined): bigint | null => (answer?.offset.known === true ? answer.offset.value : null)
@@ -40,13 +43,15 @@ const missingWords = (rows: readonly TopicPartition[], ends: readonly (bigint | 
   ...(groups.known ? [] : [`consumer groups: ${groups.why}`]),
 ]
 
-/** Reads committed offsets before log end offsets, so that none looks higher than the log end. Throws `no-broker-answered`. */
-export const takeSavedSurvey = async ({ clock, kafka, backup }: Ports, { cluster, within }: SavedRequest, outer: AbortSignal): Promise<SavedSurvey> => {
-  const signal = clock.deadline(within, outer)
+/** Reads committed offsets before log end offsets, so that none looks higher than the log end. */
+const readSaved = async ({ clock, kafka, backup }: Ports, cluster: string, limits: Limits, signal: AbortSignal): Promise<SavedSurvey> => {
   const takenAt = clock.now()
   const [seen, groups] = await Promise.all([
-    backup.topics(null, signal),
-    reading({ clock, outer }, within / 2, 'OffsetFetch', (inTime) => backup.groupOffsets(null, inTime)),
+    backup.topics(null, signal).then((all) => {
+      limits.learn(all.topics.reduce((sum, { partitions }) => sum + partitions.length, 0))
+      return all
+    }),
+    reading({ clock, outer: signal }, limits.left('first'), 'OffsetFetch', (inTime) => backup.groupOffsets(null, inTime), limits.gained('first')),
   ])
   const topics = [...seen.topics].sort((a, b) => (a.name < b.name ? -1 : 1))
   const rows = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
@@ -86,4 +91,11 @@ export const takeSavedSurvey = async ({ clock, kafka, backup }: Ports, { cluster
     groups: valueOr(groups, null)?.map(groupOf) ?? null,
     missing: missingWords(rows, highWatermark, seen.complete, groups),
   }
+}
+
+/** Throws `no-broker-answered`, and at its deadline. */
+export const takeSavedSurvey = (ports: Ports, { cluster, within, fixed = false }: SavedRequest, outer: AbortSignal): Promise<SavedSurvey> => {
+  const { clock } = ports
+  const limits = limitsOf(clock, { deadline: within, fixed }, 0)
+  return inTimeOrThrow({ clock, outer }, within, (signal) => readSaved(ports, cluster, limits, signal), limits.gained('last'))
 }

@@ -6,7 +6,7 @@ import type { World } from '../wiring/open-world.ts'
 
 /** Enough for tens of thousands of partitions through a tunnel. */
 const WITHIN = minutes(1)
-/** The limit while a recovery waits for the survey. */
+/** A broken cluster must not delay its own recovery for long. A large cluster gets more time. */
 const IN_A_HURRY = seconds(8)
 
 type Surveyed = Pick<World, 'name' | 'ports' | 'timeout'>
@@ -15,7 +15,7 @@ type Surveyed = Pick<World, 'name' | 'ports' | 'timeout'>
 export const surveyOf = async (world: Surveyed, signal: AbortSignal, usual: Millis = WITHIN): Promise<SavedSurvey> => {
   const { takeSavedSurvey } = await import('../../survey/saved.ts')
   try {
-    return await takeSavedSurvey(world.ports, { cluster: world.name, within: world.timeout ?? usual }, signal)
+    return await takeSavedSurvey(world.ports, { cluster: world.name, within: world.timeout ?? usual, fixed: world.timeout !== undefined }, signal)
   } catch (cause) {
     signal.throwIfAborted()
     throw new KdrError(`kdr could not survey ${world.name}: ${wordsOf(cause)}`, { code: 'cluster-not-seen', exit: 'unknown', hint: 'kdr diagnose', cause })

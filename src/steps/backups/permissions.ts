@@ -9,7 +9,7 @@ import { few } from '../../judgement/diagnosis/evidence.ts'
 import { aclName, quotaNames } from '../../model/contents.ts'
 import { OFFSETS_TOPIC } from '../../model/groups.ts'
 import type { Known } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
+import type { Aspect, Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/project.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -155,6 +155,10 @@ const resolveRights = async (from: Restoring, world: ReadWorld, now: Survey): Pr
 /** How long kdr waits for brokers that are too busy to answer, for example just after their start. */
 const BUSY = seconds(30)
 
+/** Only its id shows whether a topic was already replaced, and only the partitions have the ids. */
+const aspectsFor = ({ plan }: Restoring): readonly Aspect[] =>
+  plan.taken()?.topics.some(({ was }) => was === 'replace') === true ? ['partitions', 'contents', 'rights'] : ['contents', 'rights']
+
 export const checkPermissions = (from: Restoring): Step =>
   look<Checked>({
     id: 'check-permissions',
@@ -163,7 +167,7 @@ export const checkPermissions = (from: Restoring): Step =>
     effect: 'read',
     aspects: ['contents', 'rights'],
     budget: { expected: seconds(5), deadline: minutes(10) },
-    resolve: (world) => lookUntilTold(world, (now) => resolveRights(from, world, now), { patience: BUSY }),
+    resolve: (world) => lookUntilTold(world, (now) => resolveRights(from, world, now), { patience: BUSY, look: () => world.survey(aspectsFor(from)) }),
     preview: (_, commands) => ({ sentence: 'ask the brokers what kdr may do', changes: [], commands: [commands.kafka('kafka-acls', ['--list'])] }),
     expect: (now) => now,
     done: (_, { needs, unknown }) => ({

@@ -28,7 +28,7 @@ const settingsOff = (from: Restoring, now: Survey): readonly string[] =>
   })
 
 /** `over` says why the result can no longer be checked, for example because applications write again. */
-export const verifyRestore = (from: Restoring, over: (now: Survey) => string | null = () => null): Step =>
+export const verifyRestore = (from: Restoring, over?: (now: Survey) => string | null): Step =>
   look<{ readonly topics: number }>({
     id: 'verify-restore',
     title: 'Verify the restore',
@@ -38,7 +38,7 @@ export const verifyRestore = (from: Restoring, over: (now: Survey) => string | n
     aspects: ['contents'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
-      const nothing = over(await world.survey())
+      const nothing = over === undefined ? null : over(await world.survey())
       return nothing === null ? { target: { topics: from.plan.value().topics.length } } : { nothing }
     },
     preview: ({ topics }) => ({ sentence: `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`, changes: [], commands: [] }),
@@ -112,7 +112,8 @@ export const reportRestore = (from: Restoring, mapped: Decision<GroupPlan>, left
     aspects: [],
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
-      const now = await world.survey()
+      // The partitions have the ids of the new topics.
+      const now = await world.survey(['partitions', 'contents', 'rights'])
       const signal = world.clock.deadline(minutes(10))
       const plan = from.plan.value()
       const report: RestoreReport = {

@@ -1,0 +1,58 @@
+// In a large cluster, Metadata of all topics takes seconds. Waits and restores read it only where they need it.
+import { expect, it } from 'vitest'
+import { startRun } from '../../src/engine/runner.ts'
+import type { Aspect } from '../../src/model/survey.ts'
+import { memoryStore } from '../helpers/memory-store.ts'
+import { backUp, reportOf, restoring, signal, source } from './restores.ts'
+import { compose, open } from './stage.ts'
+
+it('a wait for a broker takes quick looks, and ends with a whole one', async () => {
+  const simulation = open({ mode: 'kraft' })
+  await simulation.faults.inject('kill-broker', {}, signal)
+  const { kafka } = simulation.ports
+  const looks = new Map<string, string[]>()
+  let step = ''
+  const note = (what: string) => looks.set(step, [...(looks.get(step) ?? []), what])
+  const noting: typeof kafka = {
+    ...kafka,
+    metadata: (...given) => note('whole') && kafka.metadata(...given),
+    glance: (...given) => note('quick') && kafka.glance(...given),
+  }
+  const { deps } = compose({ ...simulation, ports: { ...simulation.ports, kafka: noting } })
+  const events: typeof deps.events = (event) => {
+    if (event.type === 'step.started') step = event.step
+  }
+  expect((await startRun({ ...deps, events })).exit).toBe('ok')
+  for (const waiting of ['start-broker', 'await-isr']) expect(looks.get(waiting)?.slice(-4)).toEqual(['quick', 'quick', 'quick', 'whole'])
+})
+
+/** The steps of a restore that read these aspects. */
+const restored = async (existing: 'refuse' | 'recreate') => {
+  const store = memoryStore()
+  const first = await source()
+  const name = await backUp(first, store)
+  const target = existing === 'refuse' ? open({ topics: [] }) : await source()
+  if (existing === 'recreate') await target.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
+  const { deps, events } = restoring(target, store, { name, existing })
+  const surveys: { readonly step: string; readonly aspects: readonly Aspect[] }[] = []
+  const observe: typeof deps.observe = (aspects, ...rest) => {
+    const [step = ''] = events.flatMap((event) => (event.type === 'step.started' ? [event.step] : [])).slice(-1)
+    surveys.push({ step, aspects })
+    return deps.observe(aspects, ...rest)
+  }
+  expect((await startRun({ ...deps, observe })).exit).toBe('ok')
+  const reading = (aspect: Aspect) => [...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : [])))]
+  return { reading, target, report: reportOf(events) }
+}
+
+it('a restore surveys the whole cluster only for its plan and its guards', async () => {
+  const { reading, target, report } = await restored('refuse')
+  expect(reading('log-dirs')).toEqual(['check-target', 'preserve-offsets', 'load-data'])
+  expect(reading('partitions')).toEqual(['check-target', 'preserve-offsets', 'load-data', 'report-restore'])
+  const [orders] = (await target.ports.backup.topics(['orders'], signal)).topics
+  expect(report?.partitions.find(({ topic }) => topic === 'orders')?.topicId).toBe(orders?.id ?? 'an id')
+})
+
+it('a restore that replaces topics reads their ids for its permissions', async () => {
+  expect((await restored('recreate')).reading('partitions')).toContain('check-permissions')
+})

@@ -171,6 +171,11 @@ const missingIn = (now: Survey, { groups }: GroupPlan): readonly string[] | null
   return groups.filter(lacks).map(({ group }) => group)
 }
 
+const plannedOf = ({ groups }: GroupPlan, names: readonly string[]): GroupPlan['groups'] => {
+  const wanted = new Set(names)
+  return groups.filter(({ group }) => wanted.has(group))
+}
+
 const NOT_SEEN = 'consumer groups could not be read'
 
 export const commitGroups = (mapped: Decision<GroupPlan>): Step =>
@@ -191,19 +196,12 @@ export const commitGroups = (mapped: Decision<GroupPlan>): Step =>
     preview: ({ groups }, commands) => ({
       sentence: `commit offsets of ${plural(groups.length, 'group')}: ${few(groups, 10)}`,
       changes: ['their consumers continue at the next unread record'],
-      commands: mapped
-        .value()
-        .groups.filter(({ group }) => groups.includes(group))
+      commands: plannedOf(mapped.value(), groups)
         .slice(0, 5)
         .map((each) => resetting(commands, each)),
     }),
     act: async (world, { groups }, signal) => {
-      const wanted = new Set(groups)
-      await each(
-        mapped.value().groups.filter(({ group }) => wanted.has(group)),
-        COMMITS,
-        ({ group, offsets }) => world.change.restore.commitOffsets(group, offsets, signal),
-      )
+      await each(plannedOf(mapped.value(), groups), COMMITS, ({ group, offsets }) => world.change.restore.commitOffsets(group, offsets, signal))
       return undefined
     },
     expect: (now) =>

@@ -1,5 +1,6 @@
 // Details that only some recoveries need: the log end offset of every replica, throttles, and open transactions.
 import { KdrError } from '../errors.ts'
+import { PartitionMap } from '../model/partition-map.ts'
 import { partitionName } from '../model/partitions.ts'
 import type { LogEnds, OpenTransaction, Throttled } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -10,36 +11,30 @@ import { minutes } from '../units.ts'
 export const readLogs = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<ReadonlyMap<string, LogEnds>> => {
   const rows = [...view.partitions.rows()]
   const high = await kafka.offsets({ ask: 'high-watermark' }, rows, signal)
-  const ends = new Map(
-    high.map((answer) => {
-      const highWatermark = answer.offset.known ? Number(answer.offset.value) : null
-      return [partitionName(answer), { highWatermark, leaderEpoch: view.partitions.find(answer)?.leaderEpoch ?? -1, local: [] as Copy[] }]
+  const hostedBy = (id: number) => rows.filter(({ replicas }) => replicas.includes(id))
+  const copies = await Promise.all(view.brokers.map(({ id }) => copiesOn(kafka, id, hostedBy(id), signal)))
+  const local = new PartitionMap<Copy[]>(rows.map((row) => [row, []]))
+  for (const [at, copy] of copies.flat()) local.get(at)?.push(copy)
+  return new Map(
+    rows.map((row, at) => {
+      const offset = high[at]?.offset
+      const highWatermark = offset?.known === true ? Number(offset.value) : null
+      return [partitionName(row), { highWatermark, leaderEpoch: row.leaderEpoch, local: local.get(row) ?? [] }]
     }),
   )
-  const copies = await Promise.all(
-    view.brokers.map(({ id }) =>
-      copiesOn(
-        kafka,
-        id,
-        rows.filter(({ replicas }) => replicas.includes(id)),
-        signal,
-      ),
-    ),
-  )
-  for (const [name, copy] of copies.flat()) ends.get(name)?.local.push(copy)
-  return ends
 }
 
 type Copy = LogEnds['local'][number]
+type Hosted = readonly [at: TopicPartition, copy: Copy]
 
-const copiesOn = async (kafka: KafkaReader, broker: number, hosted: readonly TopicPartition[], signal: AbortSignal): Promise<readonly [string, Copy][]> => {
+const copiesOn = async (kafka: KafkaReader, broker: number, hosted: readonly TopicPartition[], signal: AbortSignal): Promise<readonly Hosted[]> => {
   if (hosted.length === 0) return []
   const [ends, epochs] = await Promise.all([
     kafka.offsets({ ask: 'local-end', broker }, hosted, signal),
     kafka.offsets({ ask: 'local-epoch', broker }, hosted, signal),
   ])
-  return ends.flatMap(({ offset, ...at }, index): [string, Copy][] =>
-    offset.known ? [[partitionName(at), { broker, end: Number(offset.value), epoch: epochs[index]?.leaderEpoch ?? null }]] : [],
+  return ends.flatMap((answer, at): Hosted[] =>
+    answer.offset.known ? [[answer, { broker, end: Number(answer.offset.value), epoch: epochs[at]?.leaderEpoch ?? null }]] : [],
   )
 }
 

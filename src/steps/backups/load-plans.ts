@@ -73,7 +73,7 @@ export const loadPlans = async (
     const cut = toTime !== null && held.maxTimestamp > toTime ? toTime : null
     return {
       ...at(plan),
-      leader: leaders.get(nameOf(plan)) ?? -1,
+      leader: leaders.get(at(plan)) ?? -1,
       next: plan.base + BigInt(restored),
       end: endOf(plan),
       memory: memoryFor(held),

@@ -45,7 +45,7 @@ const placeOffsets = async (world: WriteWorld, from: Restoring, signal: AbortSig
       : [
           {
             ...at(plan),
-            leader: leaders.get(nameOf(plan)) ?? -1,
+            leader: leaders.get(at(plan)) ?? -1,
             next: end,
             end: plan.base,
             memory: fillerMemory(plan.base - end),

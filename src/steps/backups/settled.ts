@@ -2,7 +2,7 @@
 // an earlier process of this run that its followers lack: loading before they have them would load them twice.
 import type { PartitionPlan } from '../../backup/restore/plan.ts'
 import { KdrError } from '../../errors.ts'
-import { partitionName } from '../../model/partitions.ts'
+import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partition-map.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { OffsetAnswer, TopicPartition } from '../../ports/kafka.ts'
 import { formatDuration, minutes, seconds } from '../../units.ts'
@@ -15,27 +15,26 @@ const SETTLING = seconds(0.5)
 const SETTLED_WITHIN = minutes(1)
 
 /** The leader of each partition, as far as it is known. */
-const leadersOf = async (world: LoadWorld, plans: readonly PartitionPlan[], signal: AbortSignal): Promise<ReadonlyMap<string, number>> => {
+const leadersOf = async (world: LoadWorld, plans: readonly PartitionPlan[], signal: AbortSignal): Promise<ReadonlyPartitionMap<number>> => {
   const { topics } = await world.backup.topics([...new Set(plans.map(({ target }) => target))], signal)
-  return new Map(
-    topics.flatMap(({ name, partitions }) => partitions.map(({ partition, leader }): [string, number] => [partitionName({ topic: name, partition }), leader])),
-  )
+  const leaders = new PartitionMap<number>()
+  for (const { name, partitions } of topics) for (const { partition, leader } of partitions) leaders.set({ topic: name, partition }, leader)
+  return leaders
 }
 
 /** Why the end of a partition is not certain yet; null when it is. */
 const unsettled = (
   plans: readonly PartitionPlan[],
-  leaders: ReadonlyMap<string, number>,
-  ends: ReadonlyMap<string, OffsetAnswer>,
+  leaders: ReadonlyPartitionMap<number>,
+  ends: ReadonlyPartitionMap<OffsetAnswer>,
   now: Survey,
 ): string | null => {
   for (const plan of plans) {
-    const name = nameOf(plan)
-    const leader = leaders.get(name) ?? -1
-    const end = ends.get(name)?.offset
-    if (leader < 0) return `${name} has no leader`
-    if (end === undefined || !end.known) return `broker ${leader}, which leads ${name}, does not report its log end offset: ${end?.why ?? 'no answer'}`
-    if (end.value !== extentOf(now, plan)?.end) return `broker ${leader}, which leads ${name}, has records up to ${end.value} that its followers lack`
+    const leader = leaders.get(at(plan)) ?? -1
+    const end = ends.get(at(plan))?.offset
+    if (leader < 0) return `${nameOf(plan)} has no leader`
+    if (end === undefined || !end.known) return `broker ${leader}, which leads ${nameOf(plan)}, does not report its log end offset: ${end?.why ?? 'no answer'}`
+    if (end.value !== extentOf(now, plan)?.end) return `broker ${leader}, which leads ${nameOf(plan)}, has records up to ${end.value} that its followers lack`
   }
   return null
 }
@@ -50,7 +49,7 @@ export const settledExtents = async (
   all: readonly PartitionPlan[],
   work: (now: Survey, plan: PartitionPlan) => boolean,
   signal: AbortSignal,
-): Promise<{ readonly now: Survey; readonly leaders: ReadonlyMap<string, number> }> => {
+): Promise<{ readonly now: Survey; readonly leaders: ReadonlyPartitionMap<number> }> => {
   let said: string | null = null
   for (const began = world.clock.monotonic(); ; await world.clock.sleep(SETTLING, signal)) {
     const now = await world.survey(['contents'])
@@ -59,13 +58,13 @@ export const settledExtents = async (
     const leaders = await leadersOf(world, plans, signal)
     const led = new Map<number, TopicPartition[]>()
     for (const plan of plans) {
-      const leader = leaders.get(nameOf(plan)) ?? -1
+      const leader = leaders.get(at(plan)) ?? -1
       const rows = led.get(leader)
       if (rows !== undefined) rows.push(at(plan))
       else if (leader >= 0) led.set(leader, [at(plan)])
     }
     const ends = await Promise.all(Array.from(led, ([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)))
-    const why = unsettled(plans, leaders, new Map(ends.flat().map((answer) => [partitionName(answer), answer])), now)
+    const why = unsettled(plans, leaders, new PartitionMap(ends.flat().map((answer) => [answer, answer])), now)
     if (why === null) return { now, leaders }
     if (why !== said) world.tell({ detail: `waiting: ${why}` })
     said = why

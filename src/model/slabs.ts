@@ -65,7 +65,7 @@ export class Slabs {
   #kept = 0
 
   /** `keep`: the number of bytes to keep for reuse. Memory beyond that is dropped when it comes back. */
-  constructor(keep: number = 64 * MIB) {
+  constructor(keep: number) {
     this.#keep = keep
   }
 

@@ -18,6 +18,11 @@ import { WireReader } from './wire.ts'
 import { WireWriter } from './wire-writer.ts'
 
 const CONNECTIONS = 2
+/**
+ * In bytes: all that a backup holds at once, 28 answers of just over 4 MiB. With less, memory is dropped whenever the disk has caught up,
+ * and stays allocated until the threads that hashed it collect their garbage.
+ */
+const REUSED = 140 << 20
 /** Short, because the caller knows whether there are more records: the broker need not wait for new ones. */
 const MAX_WAIT: Millis = 50
 /** A broker that sends nothing at all for this long hangs. */
@@ -73,7 +78,7 @@ interface Taken {
 export class RawFetcher {
   readonly #settings: LinkSettings
   readonly #places: Places
-  readonly #slabs = new Slabs()
+  readonly #slabs = new Slabs(REUSED)
   readonly #links = new Map<string, RawLink[]>()
   /** The endpoint to ask instead of the leader; null where only the leader may be asked. */
   readonly #nearby = new Map<string, { readonly endpoint: string | null; readonly until: number }>()

@@ -1,5 +1,6 @@
 // Reads the records of all planned partitions into an archive.
 
+import { holdHeap } from '../../model/heap-growth.ts'
 import { seconds } from '../../units.ts'
 import type { PartitionRows } from '../format/rows/manifest-rows.ts'
 import type { ArchiveWriter } from '../write/write-archive.ts'
@@ -28,6 +29,8 @@ export const readAll = async (
   tell: Tell,
   signal: AbortSignal,
 ): Promise<PartitionRows> => {
+  // Every batch leaves garbage behind.
+  holdHeap()
   const { backup, kafka, clock } = ports
   const progress = new Progress(plans, clock, tell)
   const { bytesPerSecond, parallel, rack, compression } = options

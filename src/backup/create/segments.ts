@@ -47,14 +47,14 @@ export interface SegmentSink {
 
 /** Joins batches that are next to each other in memory, so that 1,000 small batches do not need 1,000 writes. */
 const joined = (batches: readonly BatchView[]): Buffer[] => {
-  const pieces: Buffer[] = []
+  const runs: { readonly memory: ArrayBufferLike; readonly from: number; to: number }[] = []
   for (const { bytes } of batches) {
-    const last = pieces.at(-1)
-    if (last !== undefined && last.buffer === bytes.buffer && last.byteOffset + last.length === bytes.byteOffset)
-      pieces[pieces.length - 1] = Buffer.from(last.buffer, last.byteOffset, last.length + bytes.length)
-    else pieces.push(bytes)
+    const { buffer: memory, byteOffset: from } = bytes
+    const last = runs.at(-1)
+    if (last?.memory === memory && last.to === from) last.to += bytes.length
+    else runs.push({ memory, from, to: from + bytes.length })
   }
-  return pieces
+  return runs.map(({ memory, from, to }) => Buffer.from(memory, from, to - from))
 }
 
 interface Filling {

@@ -53,9 +53,8 @@ export const corruptBatch = (what: string, offset: bigint, cause?: unknown): Kdr
 /** Costs less than to make a bigint first, which a backup would do for every batch. */
 const timeAt = (bytes: Buffer, at: number): number => bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
 
-const viewOf = (bytes: Buffer): BatchView => {
+const viewOf = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchView => {
   const attributes = bytes.readInt16BE(AT.attributes)
-  const baseOffset = bytes.readBigInt64BE(AT.baseOffset)
   return {
     bytes,
     baseOffset,
@@ -69,15 +68,17 @@ const viewOf = (bytes: Buffer): BatchView => {
     logAppendTime: (attributes & BIT.logAppendTime) !== 0,
     firstTimestamp: timeAt(bytes, AT.firstTimestamp),
     maxTimestamp: timeAt(bytes, AT.maxTimestamp),
-    producerId: bytes.readBigInt64BE(AT.producerId),
+    producerId,
     count: bytes.readInt32BE(AT.count),
   }
 }
 
 /** Whole batches in order, without a check of their checksums. An incomplete last batch is omitted. Errors: `corrupt-batch`, `old-message-format`. */
 export function* walkBatches(bytes: Buffer): Generator<BatchView> {
+  // A Buffer computes each bigint from two halves, which takes several times as long.
+  const longs = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   for (let at = 0; at + AT.crc <= bytes.length; ) {
-    const offset = bytes.readBigInt64BE(at)
+    const offset = longs.getBigInt64(at)
     const length = bytes.readInt32BE(at + AT.length)
     const magic = bytes.readInt8(at + AT.magic)
     if (magic === 0 || magic === 1)
@@ -86,7 +87,7 @@ export function* walkBatches(bytes: Buffer): Generator<BatchView> {
     const end = at + PREFIX + length
     if (end < at + AT.records) throw corruptBatch('the length is impossible', offset)
     if (end > bytes.length) return
-    const batch = viewOf(bytes.subarray(at, end))
+    const batch = viewOf(bytes.subarray(at, end), offset, longs.getBigInt64(at + AT.producerId))
     if (batch.count < 0 || batch.lastOffset < batch.baseOffset) throw corruptBatch('the number of records is impossible', offset)
     yield batch
     at = end

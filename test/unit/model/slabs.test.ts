@@ -5,7 +5,7 @@ import { giveBack, Slabs } from '../../../src/model/slabs.ts'
 const MIB = 1024 * 1024
 
 test('what was given back is lent again, what was not is not', () => {
-  const slabs = new Slabs()
+  const slabs = new Slabs(64 * MIB)
   const first = slabs.take(MIB - 1)
   const second = slabs.take(MIB)
   expect(second.bytes === first.bytes).toBe(false)

@@ -77,7 +77,8 @@ const settings = (direct: boolean, sasl: LinkSettings['sasl'] = null): LinkSetti
   requestTimeout: 2000,
 })
 
-const open = (endpoint: string, direct = true, sasl: LinkSettings['sasl'] = null): RawLink => new RawLink(endpoint, settings(direct, sasl), new Slabs(), 2000)
+const open = (endpoint: string, direct = true, sasl: LinkSettings['sasl'] = null): RawLink =>
+  new RawLink(endpoint, settings(direct, sasl), new Slabs(64 << 20), 2000)
 
 const ask = async (link: RawLink, body: Buffer, limit = 2000): Promise<Buffer> => {
   const { bytes, release } = await link.request(ECHO, [body.subarray(0, 3), body.subarray(3)], limit, soon())

@@ -10,7 +10,7 @@ import { effectOf, gateFor } from './gate.ts'
 import { type Guarding, refusalHint, refusalWords, runGuards } from './guarding.ts'
 import { Halt, Trouble } from './halt.ts'
 import { lossesOf } from './loss.ts'
-import type { Act, Preview, Refusal, Step } from './step.ts'
+import { type Act, isDestructive, type Preview, type Refusal, type Step } from './step.ts'
 
 /** How often a target may change between approval and act. After that the run stops asking. */
 const MAX_CHANGES = 3
@@ -59,9 +59,11 @@ export const SIGHT: Millis = seconds(30)
 const guard = async (context: Context, step: Act<unknown>, key: string, target: unknown): Promise<readonly Refusal[]> => {
   const { clock } = context.deps.ports
   const end = clock.monotonic() + SIGHT
+  // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is silent: that is
+  // not enough to destroy anything.
+  const quick = step.guards.length === 0 && !isDestructive(effectOf(step, target, []))
   for (let looks = 0; ; looks += 1) {
-    // Without guards, only the identity of the target matters.
-    const now = await context.world.survey(step.guards.length === 0 ? [] : undefined)
+    const now = await context.world.survey(quick ? [] : undefined)
     const unseen = pinned(context, now)
     const guarding = runGuards(step, now, target, context.deps.force)
     // A refusal for missing information may disappear with the next survey, and then needs no force.

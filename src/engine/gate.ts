@@ -7,7 +7,7 @@ import { shellWord } from '../model/shell-word.ts'
 import type { Gate } from './events.ts'
 import type { Approver, Grants } from './interaction.ts'
 import { acceptFlag, EVERY_PARTITION, partitionsIn, rangesOf } from './loss.ts'
-import { type Act, EFFECTS, type Effect, isHarmless, type Preview, type Refusal } from './step.ts'
+import { type Act, EFFECTS, type Effect, isDestructive, isHarmless, type Preview, type Refusal } from './step.ts'
 
 /** The riskier of two effects. */
 const riskier = (a: Effect, b: Effect): Effect => (EFFECTS.indexOf(a) >= EFFECTS.indexOf(b) ? a : b)
@@ -36,7 +36,7 @@ export const gateFor = ({ step, target, preview, forced, cluster }: GateRequest)
   const losses = [...(own?.partitions ?? []), ...byForce]
   const every = effect === 'lose-data' && own?.every === true
   const flags = [`--allow ${effect}`]
-  if (effect === 'stop' || effect === 'delete' || effect === 'lose-data') flags.push(`--confirm ${shellWord(cluster)}`)
+  if (isDestructive(effect)) flags.push(`--confirm ${shellWord(cluster)}`)
   if (effect === 'lose-data') flags.push(...(every ? [EVERY_PARTITION, ...byForce] : losses).map(acceptFlag))
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes, ...(own?.statement ?? [])]
   for (const refusal of forced)

@@ -16,6 +16,9 @@ export type Effect = (typeof EFFECTS)[number]
 /** Changes nothing, or only what kdr itself has made: kdr never asks before it. */
 export const isHarmless = (effect: Effect): boolean => effect === 'read' || effect === 'notify' || effect === 'probe'
 
+/** Stops or destroys something: the operator must type its name, or name the cluster. */
+export const isDestructive = (effect: Effect): boolean => effect === 'stop' || effect === 'delete' || effect === 'lose-data'
+
 export type Resolution<T> =
   | { readonly target: T }
   /** Nothing to do, with the reason. */

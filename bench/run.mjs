@@ -11,6 +11,7 @@ import { stopped } from './measure.mjs'
 import { backup } from './parts/backup.mjs'
 import { diagnose } from './parts/diagnose.mjs'
 import { growth } from './parts/growth.mjs'
+import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
@@ -18,16 +19,30 @@ import { start } from './parts/start.mjs'
 import { workers } from './parts/workers.mjs'
 import { exitOf, print } from './table.mjs'
 
-const PARTS = { start: () => start, growth: () => growth, diagnose: () => diagnose, recover: () => recover, restore, backup, workers, memory: () => memory }
+const PARTS = {
+  start: () => start,
+  growth: () => growth,
+  diagnose: () => diagnose,
+  recover: () => recover,
+  restore,
+  backup,
+  workers,
+  memory: () => memory,
+  manifest,
+}
 const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
-  console.error(`${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}]`)
+  console.error(`${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100]`)
   process.exit(2)
 }
 
 const read = () => {
-  const options = { partitions: { type: 'string', default: '24,1000' }, codecs: { type: 'string', default: 'lz4' } }
+  const options = {
+    partitions: { type: 'string', default: '24,1000' },
+    codecs: { type: 'string', default: 'lz4' },
+    terabytes: { type: 'string', default: '2' },
+  }
   const { values, positionals } = parseArgs({ options, allowPositionals: true })
   const parts = positionals.length > 0 ? positionals : Object.keys(PARTS)
   const sizes = [...new Set(values.partitions.split(',').map(Number))].sort((a, b) => a - b)
@@ -35,7 +50,9 @@ const read = () => {
   const unknown = parts.find((part) => !(part in PARTS)) ?? codecs.find((codec) => !CODECS.includes(codec))
   if (unknown !== undefined) throw new Error(`there is no ${unknown}`)
   if (!sizes.every((size) => Number.isInteger(size) && size > 0)) throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
-  return { sizes, rows: parts.flatMap((part) => PARTS[part](codecs)) }
+  const terabytes = Number(values.terabytes)
+  if (!(terabytes > 0 && terabytes <= 100)) throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)
+  return { sizes, rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes })) }
 }
 
 const measureRows = async (machine, { sizes, rows }) => {

@@ -54,4 +54,4 @@ const rowsOf = (codec) => {
   return [row('reader', 'plainest reader', codec === 'lz4' ? 1.15 : undefined), row('consumer', 'ConsumerPerformance', codec === 'none' ? 1.33 : 0.67)]
 }
 
-export const backup = (codecs) => codecs.flatMap(rowsOf)
+export const backup = ({ codecs }) => codecs.flatMap(rowsOf)

@@ -1,7 +1,8 @@
 // Ten times as much to read takes at most ten times the CPU time, besides that of starting.
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'
-import { BACKUP, generateBackup, writeConfig, writeRun } from '../input.mjs'
+import { BACKUP, generateBackup } from '../archive.mjs'
+import { writeConfig, writeRun } from '../input.mjs'
 
 const MOST = 10
 

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'
-import { generateBackup } from '../input.mjs'
+import { generateBackup } from '../archive.mjs'
 import { NAME } from '../lab.mjs'
 import { killAndRecover } from './recover.mjs'
 

@@ -44,4 +44,4 @@ const large = (codec) => ({
     ),
 })
 
-export const restore = (codecs) => [small, ...codecs.map(large)]
+export const restore = ({ codecs }) => [small, ...codecs.map(large)]

@@ -28,7 +28,7 @@ const measureBoth = async ({ home, run, kdr }) => {
   return { ours: four, theirs: one }
 }
 
-export const workers = (codecs) =>
+export const workers = ({ codecs }) =>
   codecs.map((codec) => ({
     what: `\`kdr backup create\` of 1 GB, ${codec}, by four kdr ÷ by one`,
     lab: 'once',

@@ -1,17 +1,43 @@
 // kdr works outside of the clone: everything that it needs is in the package. Real drills and other ways to install it: test/long.
-import { rmSync } from 'node:fs'
-import { afterAll, expect, it } from 'vitest'
+import { execFileSync } from 'node:child_process'
+import { lstatSync, readdirSync, rmSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import { folderFor, install, pack } from '../helpers/installing.ts'
+import { otherNode } from '../other-node.mjs'
 import { stand } from './harness.ts'
 
 const here = stand()
 const folder = folderFor('installed')
+let bin: string
+beforeAll(() => {
+  bin = install(pack(folder), 'globally', folder)
+}, 300_000)
 afterAll(async () => {
   await here.clear()
   rmSync(folder, { recursive: true, force: true })
 })
 
+/** Of all files below a folder. */
+const bytesIn = (where: string): number =>
+  readdirSync(where, { recursive: true, encoding: 'utf8' })
+    .map((name) => lstatSync(path.join(where, name)))
+    .reduce((sum, entry) => sum + (entry.isFile() ? entry.size : 0), 0)
+
 it('drills a simulated cluster when installed from its tarball', async () => {
-  const bin = install(pack(folder), 'globally', folder)
   expect(await here.json(['drill', 'single-broker', '--simulated'], { bin })).toMatchObject({ platform: 'simulated', outcome: 'recovered', problems: [] })
+})
+
+it('takes less than 60 MB with all its packages', () => {
+  const bytes = bytesIn(path.join(bin, '..', '..'))
+  expect(bytes).toBeGreaterThan(1e6)
+  expect(bytes).toBeLessThan(60e6)
+})
+
+it('keeps compiled code on Node 24, in a folder that only its user may open', () => {
+  const cache = path.join(folder, 'cache')
+  execFileSync(otherNode(24) ?? 'node-24-could-not-be-installed', [bin, '--help'], { env: { XDG_CACHE_HOME: cache } })
+  const compiled = path.join(cache, 'kdr-compiled')
+  expect(bytesIn(compiled)).toBeGreaterThan(0)
+  expect(lstatSync(compiled).mode & 0o777).toBe(0o700)
 })

@@ -1,0 +1,1 @@
+export const otherNode: (major: number) => string | null

@@ -49,21 +49,23 @@ type Ask = ReturnType<typeof skippingSilent>
 const TRIES = 3
 const PAUSE = seconds(1)
 
-/** Repeats each question for the partitions without an answer. Each try waits only once for a silent broker. */
+/** Repeats each question for the partitions without an answer. Each try waits only once for a silent broker, and counts only if it brings no answer. */
 const insisting =
   ({ kafka, clock }: Ports, signal: AbortSignal): Ask =>
   async (question, rows) => {
     const answers = new Array<OffsetAnswer | undefined>(rows.length)
-    for (let tries = 0; tries < TRIES; tries += 1) {
-      const open = [...rows.keys()].filter((index) => answers[index]?.offset.known !== true)
-      if (open.length === 0) break
-      if (tries > 0) await clock.sleep(PAUSE, signal)
+    let open = [...rows.keys()]
+    for (let vain = 0, first = true; open.length > 0 && vain < TRIES; first = false) {
+      if (!first) await clock.sleep(PAUSE, signal)
       const ask = skippingSilent(kafka, signal)
       for (let from = 0; from < open.length; from += AT_ONCE) {
         const part = open.slice(from, from + AT_ONCE)
         const asked = part.map((index) => rows[index] as Led)
         for (const [at, answer] of (await ask(question, asked)).entries()) answers[part[at] as number] = answer
       }
+      const left = open.filter((index) => answers[index]?.offset.known !== true)
+      if (left.length === open.length) vain += 1
+      open = left
     }
     return answers
   }

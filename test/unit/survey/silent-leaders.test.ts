@@ -64,6 +64,11 @@ describe('the plans of a backup', () => {
     expect(plans.filter(({ problem }) => problem === null)).toHaveLength(22_500)
   })
 
+  it('are whole if a busy broker misses every other question', async () => {
+    const plans = await readEnds(stage((_, times) => (times % 2 === 1 ? SILENT : null)).ports, TOPICS, never)
+    expect(plans.filter(({ problem }) => problem === null)).toHaveLength(30_000)
+  })
+
   it('are whole and in order if the broker answers only the third time', async () => {
     const plans = await readEnds(stage((_, times) => (times < 3 ? SILENT : null)).ports, TOPICS, never)
     const right = plans.filter(

@@ -51,6 +51,8 @@ export interface CanaryResult {
   readonly problem: string | null
   /** How often records were sent, because all came back, but late. The other values are those of the last time. */
   readonly rounds?: number
+  /** Some acknowledged records were missing after a round, so kdr waited once more. */
+  readonly waited?: boolean
   /** These brokers do not delete topics, so kdr's own topic stays. */
   readonly left?: boolean
 }

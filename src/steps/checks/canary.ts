@@ -57,11 +57,12 @@ export const canaryRoundTrip = ({ through, thresholds, id = 'canary', beside = f
     expect: (now) => now,
     done: (now, { topic }) => {
       if (!now.canary.known || now.canary.by !== `canary ${topic}`) return { state: 'not-started', detail: 'no canary record was sent' }
-      const { sent, received, p99, lost, problem, left, rounds = 1 } = now.canary.value
+      const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = now.canary.value
       const limit = thresholds.roundTripP99
       const detail = [
         `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
         ...(p99 < limit ? [] : [`slower than ${formatDuration(limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`]),
+        ...(waited === true && lost === 0 ? ['some could be read only after a second wait'] : []),
         ...(left === true ? [`topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`] : []),
       ].join('; ')
       // A retry sends the canary again, because a failed result cannot verify anything.

@@ -85,11 +85,12 @@ export const sendCanary = async (world: World, target: CanaryTarget, fast: Milli
   const awaited = assignments.map((): Awaited => ({ ids: new Set(), from: null }))
   let round: Round = { sent: assignments.length * PER_PARTITION, received: 0, ledBy: [], p99: 0, problem: null }
   let rounds = 0
+  let waited = false
   let left = false
   await removeLeftovers(world, TIMED.test(topic), signal)
   try {
     await create(world, target, signal)
-    for (let end = Number.POSITIVE_INFINITY, waited = false; ; ) {
+    for (let end = Number.POSITIVE_INFINITY; ; ) {
       round = await sendRound(world, target, awaited, signal)
       rounds += 1
       end = Math.min(end, world.clock.monotonic() + SLOW)
@@ -106,7 +107,7 @@ export const sendCanary = async (world: World, target: CanaryTarget, fast: Milli
       if (!left) round = { ...round, problem: round.problem ?? `${topic} could not be deleted: ${wordsOf(thrown)}` }
     })
   }
-  return { at: world.clock.now(), ...round, lost: round.sent - round.received, rounds, ...(left ? { left } : {}) }
+  return { at: world.clock.now(), ...round, lost: round.sent - round.received, rounds, ...(waited ? { waited } : {}), ...(left ? { left } : {}) }
 }
 
 /** delete.topic.enable=false: a topic that stays does not mean that a broker has failed. */

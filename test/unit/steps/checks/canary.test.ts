@@ -107,7 +107,7 @@ it.each(['is empty', 'fails'])('sends records again if each fetch %s for a minut
       },
     },
   }))
-  expect(result).toMatchObject({ state: 'done', detail: expect.stringContaining('30 of 30') })
+  expect(result).toMatchObject({ state: 'done', detail: expect.stringMatching(/30 of 30 .*only after a second wait/) })
 })
 
 it('fails when an acknowledged record is gone, though all later ones come back', async () => {

@@ -75,7 +75,7 @@ const limiter = (clock: ReadPorts['clock'], settings: ObserverSettings) => {
 /**
  * The only way to take a survey. With `base`, only `aspects` are read again and everything else is copied from it. Values that were never
  * read are unknown. Throws only the reason of an aborted `signal`. Takes longer than its deadline only in a large cluster, while busy brokers
- * answer pings, or to read all schemas.
+ * answer pings, after late Metadata, or to read all schemas.
  */
 export const observer = (ports: ReadPorts, settings: ObserverSettings) => {
   const limitsAfter = limiter(ports.clock, settings)

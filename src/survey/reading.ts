@@ -35,6 +35,8 @@ interface Limit {
   readonly end: () => void
 }
 
+const tooLate = ({ length }: Limit): string => `no answer within ${formatDuration(length())}`
+
 const fixed = ({ clock, outer }: Stage, length: Millis): Limit => ({ signal: clock.deadline(length, outer), length: () => length, end: () => {} })
 
 /** When the time is over, the request gets as much more as `longer` returns; 0: none. */
@@ -78,7 +80,7 @@ export const reading = async <T>(
     return known(await Promise.race([read(signal), late]), by)
   } catch (thrown) {
     stage.outer.throwIfAborted()
-    if (signal.aborted) return unknown(`no answer within ${formatDuration(limit.length())}`, by)
+    if (signal.aborted) return unknown(tooLate(limit), by)
     return unknown(wordsOf(thrown), by, thrown instanceof KdrError ? thrown.hint : undefined)
   } finally {
     limit.end()
@@ -86,14 +88,17 @@ export const reading = async <T>(
   }
 }
 
-/** Like `reading`, for work that has no use without an answer: throws its error, or the reason of the deadline. */
+/** Like `reading`, for work that has no use without an answer: throws its error, or that its time is over. */
 export const inTimeOrThrow = async <T>(stage: Stage, length: Millis, read: (signal: AbortSignal) => Promise<T>, longer: () => Promise<Millis>): Promise<T> => {
-  const { signal, end } = renewed(stage, length, longer)
-  const { late, forget } = lateness(signal)
+  const limit = renewed(stage, length, longer)
+  const { late, forget } = lateness(limit.signal)
   try {
-    return await Promise.race([read(signal), late])
+    return await Promise.race([read(limit.signal), late])
+  } catch (thrown) {
+    stage.outer.throwIfAborted()
+    throw limit.signal.aborted ? new DOMException(tooLate(limit), 'TimeoutError') : thrown
   } finally {
-    end()
+    limit.end()
     forget()
   }
 }

@@ -57,3 +57,9 @@ it.each([
   await startRun(deps)
   expect(events.some((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))).toBe(saved)
 })
+
+it('names all the time that it gave a large cluster', async () => {
+  const { ports } = open({ topics: [{ name: 'orders', partitions: 4000, configs: {} }], groups: [] })
+  const taking = takeSavedSurvey(slowed(ports, { offsets: seconds(60) }), { cluster: 'simulated', within: seconds(8) }, signal)
+  await expect(taking).rejects.toThrow(/^no answer within 9\.\d s$/)
+})

@@ -18,7 +18,10 @@ const globals = (program: Command): Command =>
     .option('--config <file>', 'configuration file (else $KDR_CONFIG, ./kdr.yaml, $XDG_CONFIG_HOME/kdr/config.yaml)')
     .addOption(new Option('-o, --output <format>', 'format of the results; not every command has every format').choices([...ALL, 'csv']))
     .addOption(
-      new Option('--timeout <time>', 'longest wait for one look at the cluster, as 30s or 2m (default: by its size, from 8s on)').argParser(timeoutUpTo(1)),
+      new Option(
+        '--timeout <time>',
+        'longest wait for one look at the cluster, as 30s or 2m (default: by its size, from 8s on); the canary and the verification wait longer, too',
+      ).argParser(timeoutUpTo(1)),
     )
     .option('--no-color', 'no colour')
     .option('-q, --quiet', 'only results and questions, no progress')

@@ -1,6 +1,7 @@
 // Every run saves a survey before it changes anything. `kdr assess` later counts losses against it.
 import { KdrError, wordsOf } from '../errors.ts'
 import { SURVEY_FILE } from '../model/saved-survey.ts'
+import { formatDuration } from '../units.ts'
 import { mapStrings } from './codec.ts'
 import type { Context } from './context.ts'
 import { within } from './within.ts'
@@ -17,11 +18,12 @@ async function* once(text: string): AsyncGenerator<Uint8Array> {
 
 /** If no broker answers or the disk is full, the run continues without a survey, and its journal says so. */
 export const saveSurvey = async ({ deps, world, journal }: Context): Promise<void> => {
-  const { baseline, interrupt, redact } = deps
+  const { baseline, interrupt, redact, timeout } = deps
   if (baseline === undefined) return
   const lacking = (why: unknown): void => {
     journal.record({ type: 'note', text: `no survey was saved before the run, so kdr assess needs an earlier one: ${wordsOf(why)}` })
   }
+  if (timeout !== undefined) journal.record({ type: 'note', text: `kdr saves a survey before the first step: this may take ${formatDuration(timeout)}` })
   // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
   const taken = await within(baseline(interrupt.signal), interrupt.signal)
     .then((text) => ({ text: redacted(text, redact) }))

@@ -217,5 +217,6 @@ export const runDeps = async <Options>(
     reason: optionText(invocation, 'reason') ?? null,
     pastRunsSeconds: pastRuns(keeping.store, scenario.id, identity),
     pace: PACE,
+    timeout: world.timeout,
   }
 }

@@ -175,6 +175,7 @@ const depsOf = async (
     takeOver: null,
     pastRunsSeconds: pastRuns(store, scenario.id, identity),
     pace: { poll: 500, heartbeat: 15_000 },
+    timeout: world.timeout,
   }
 }
 

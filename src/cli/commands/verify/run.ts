@@ -99,6 +99,7 @@ export const verifyOnce = async (invocation: Invocation, { world, keeping, metri
     clusterFlags: world.flags,
     pastRunsSeconds: [],
     pace: PACE,
+    timeout: world.timeout,
   }
   return { result: await startRun(deps), parts }
 }

@@ -4,6 +4,7 @@ import { lstatSync, readdirSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { folderFor, install, pack } from '../helpers/installing.ts'
+// @ts-expect-error The runner's own files are plain JavaScript.
 import { otherNode } from '../other-node.mjs'
 import { stand } from './harness.ts'
 

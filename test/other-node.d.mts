@@ -1,1 +1,0 @@
-export const otherNode: (major: number) => string | null

@@ -3,7 +3,7 @@
 import v8 from 'node:v8'
 
 /** The old generation may grow by this, in percent of what is in use. Less would cost time: V8 would look through everything too often. */
-const GROWTH = 150
+const GROWTH = 100
 
 let held = false
 

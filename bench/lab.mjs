@@ -1,6 +1,6 @@
 // The cluster of a run: three brokers and three controllers as local processes. It grows from one number of partitions to the next,
 // so that a run starts only one.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { stopped } from './measure.mjs'
@@ -23,6 +23,15 @@ const replicasFor = (partitions, files) => {
   return (at) => (at % 100 < three * 100 ? 3 : 2)
 }
 
+/** Brokers keep the files of a deleted partition open until they remove its folder. In a large cluster, they have no more to spare. */
+const untilRemoved = async (folder, prefix) => {
+  const left = () => ['kafka1', 'kafka2', 'kafka3'].some((broker) => readdirSync(path.join(folder, broker, 'data')).some((name) => name.startsWith(prefix)))
+  for (let waited = 0; left(); waited += 1) {
+    if (waited === 300) throw new Error(`the brokers have not removed the folders of ${prefix}* within 5 min`)
+    await sleep(1000, undefined, { signal: stopped })
+  }
+}
+
 export const openLab = async ({ home, run, kdr }) => {
   const folder = path.join(home, 'kdr', 'labs', NAME)
   const down = async () => {
@@ -35,6 +44,8 @@ export const openLab = async ({ home, run, kdr }) => {
     const jars = argv[argv.indexOf('-cp') + 1]
     const classes = path.join(home, 'classes')
     await run(['javac', '-nowarn', '-cp', jars, '-d', classes, path.join(import.meta.dirname, 'Topics.java')])
+    const soon = ['--entity-type', 'brokers', '--entity-default', '--alter', '--add-config', 'log.segment.delete.delay.ms=1000']
+    await run([path.join(tools, 'kafka-configs'), '--bootstrap-server', bootstrap, ...soon])
     const files = Number((await run(['sh', '-c', 'ulimit -Hn'])).out) || Number.POSITIVE_INFINITY
     return { bootstrap, tools, classpath: `${jars}:${classes}`, files }
   }
@@ -61,7 +72,10 @@ export const openLab = async ({ home, run, kdr }) => {
       // Right after their creation brokers are still busy with the new partitions, and everything takes two to three times as long.
       await sleep(partitions * 3, undefined, { signal: stopped })
     },
-    remove: (prefix) => tool('kafka-topics', '--delete', '--if-exists', '--topic', `${prefix}.*`),
+    remove: async (prefix) => {
+      await tool('kafka-topics', '--delete', '--if-exists', '--topic', `${prefix}.*`)
+      await untilRemoved(folder, prefix)
+    },
   }
   return lab
 }

@@ -36,12 +36,12 @@ export const openMachine = () => {
   const env = environment(home)
   const program = [node, KDR]
   const run = (argv, more = {}) => measure(argv, { env: { ...env, ...more.env }, cwd: home, signal: more.signal })
-  /** The peak memory of each command of kdr, in MiB. */
+  /** The peak memory of each command of kdr, in MiB. Not of `kdr lab up`: the system counts the Java programs that it runs, too. */
   const peaks = new Map()
   const kdr = async (args, more) => {
     const used = await run([...program, ...args], more)
     const command = args.slice(0, ['backup', 'lab', 'runs', 'config'].includes(args[0]) ? 2 : 1).join(' ')
-    peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
+    if (command !== 'lab up') peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
     console.error(`  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s, ${Math.round(used.rss)} MiB`)
     return used
   }

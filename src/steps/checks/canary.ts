@@ -6,7 +6,8 @@ import type { Thresholds } from '../../judgement/health/check.ts'
 import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import type { Broker, Survey } from '../../model/survey.ts'
 import { formatDuration, minutes, seconds } from '../../units.ts'
-import { type CanaryTarget, canaryName, PER_PARTITION, sendCanary } from './round-trip.ts'
+import { type CanaryTarget, PER_PARTITION } from './canary-round.ts'
+import { canaryName, sendCanary } from './round-trip.ts'
 
 const ADVERTISED_HINT = 'correct its advertised.listeners, restart the broker, then resume'
 

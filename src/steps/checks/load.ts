@@ -7,7 +7,8 @@ import { isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
 import type { Broker } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import { type CanaryTarget, canaryName } from './round-trip.ts'
+import type { CanaryTarget } from './canary-round.ts'
+import { canaryName } from './round-trip.ts'
 
 /** The load ends with the first of the two. */
 export interface LoadLimits {

@@ -54,4 +54,16 @@ const rowsOf = (codec) => {
   return [row('reader', 'plainest reader', codec === 'lz4' ? 1.15 : undefined), row('consumer', 'ConsumerPerformance', codec === 'none' ? 1.33 : 0.67)]
 }
 
-export const backup = ({ codecs }) => codecs.flatMap(rowsOf)
+/** Few records in many partitions: Kafka has no tool to compare that with. */
+const whole = {
+  what: '`kdr backup create` of the whole cluster, 5 records in each of up to 1,000 partitions',
+  lab: 'each size',
+  unit: 's',
+  target: () => undefined,
+  run: ({ home, kdr }, { partitions }) => {
+    const ours = (round) => kdr(['backup', 'create', '--cluster', NAME, '--store', path.join(home, `whole-${partitions}-${round}`), '--output', 'json'])
+    return inTurn(3, { ours }, { warm: 0 })
+  },
+}
+
+export const backup = ({ codecs }) => [whole, ...codecs.flatMap(rowsOf)]

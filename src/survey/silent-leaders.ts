@@ -5,7 +5,7 @@ import type { KafkaReader, OffsetAnswer, TopicPartition } from '../ports/kafka.t
 export type LeaderQuestion = 'last-stable' | 'high-watermark' | 'log-start'
 
 export interface Led extends TopicPartition {
-  /** -1: there is none. */
+  /** -1 if the partition has no leader. */
   readonly leader: number
 }
 

@@ -1,5 +1,5 @@
 // Backups through the binary: a lab with nothing of ours in it, its corpus, and a store in a folder.
-import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
+import { mkdirSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { expect } from 'vitest'
 import { findLab } from '../../src/lab/labs.ts'
@@ -53,15 +53,6 @@ export interface Backups {
   clear(): Promise<void>
 }
 
-/** The last warnings and errors of each broker of a lab. */
-const complaintsIn = (lab: string): readonly string[] =>
-  readdirSync(lab)
-    .filter((node) => existsSync(path.join(lab, node, 'out.log')))
-    .flatMap((node) => {
-      const lines = readFileSync(path.join(lab, node, 'out.log'), 'utf8').split('\n')
-      return [`== ${node}`, ...lines.filter((line) => /WARN|ERROR/.test(line) && !/NetworkClient|KafkaConfig/.test(line)).slice(-15)]
-    })
-
 export const openBackups = async (kafka: LabVersion): Promise<Backups> => {
   const here = stand()
   const corpus = await openCorpus(kafka)
@@ -86,15 +77,8 @@ export const openBackups = async (kafka: LabVersion): Promise<Backups> => {
     store,
     up,
     down,
-    // Kafka's own producer sometimes gets no answer for two minutes about a new partition. kdr takes no part in that, so
-    // another cluster is filled, and the warnings of the first one's brokers go to the log.
     filled: async (name) => {
-      const bootstrap = await up(name)
-      await corpus.run('produce', bootstrap, kafka).catch(async (thrown: Error) => {
-        console.warn(`${thrown.message}\n${complaintsIn(path.join(here.home, 'kdr', 'labs', name)).join('\n')}`)
-        await down(name)
-        await corpus.run('produce', await up(name), kafka)
-      })
+      await corpus.run('produce', await up(name), kafka)
       return corpus.look(bootstrapOf(name))
     },
     look: (name, prefix) => corpus.look(bootstrapOf(name), prefix),

@@ -300,7 +300,8 @@ public class Corpus {
     same.setLength(size / 2 - 60);
     String letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     Properties properties = properties(codec, null);
-    properties.putAll(Map.of("linger.ms", "20", "batch.size", "262144", "buffer.memory", "134217728", "acks", "1", "enable.idempotence", "false"));
+    properties.putAll(Map.of("linger.ms", "20", "batch.size", "262144", "buffer.memory", "134217728", "acks", "1", "enable.idempotence", "false",
+        "max.in.flight.requests.per.connection", "5"));
     try (var producer = new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer())) {
       SplittableRandom quick = new SplittableRandom(7);
       for (long n = 0; n < records; n++) {
@@ -401,6 +402,9 @@ public class Corpus {
     Properties properties = new Properties();
     properties.putAll(Map.of("bootstrap.servers", bootstrap, "compression.type", codec, "acks", "all", "max.request.size", "12000000",
         "linger.ms", "5", "transaction.timeout.ms", "900000", "buffer.memory", "67108864"));
+    // A new partition may refuse the first batch and then accept the second. With both under way, the first one is out of
+    // order from then on, and expires after two minutes (KAFKA-15591).
+    properties.put("max.in.flight.requests.per.connection", "1");
     if (transaction != null) properties.put("transactional.id", transaction);
     return properties;
   }

@@ -1,6 +1,6 @@
 // The ways in which operators, the kernel and networks break containers.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Container, containersOf } from '../../adapters/docker/containers.ts'
+import { type Container, containersOf, inspect } from '../../adapters/docker/containers.ts'
 import type { Engine } from '../../adapters/docker/engine.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Role } from '../../model/member.ts'
@@ -15,6 +15,8 @@ import { wipeVolumes } from './wipe.ts'
 /** A controlled shutdown tries three times, up to about 30 s each. */
 const GRACE_SECONDS = 120
 const FREEZE_LOOKS = 50
+/** In ms: the engine needs less to start a health check that it has already decided on. */
+const CHECK_STARTS = 250
 
 export interface Ground {
   readonly lab: DockerLabFile
@@ -72,6 +74,9 @@ export const stop: Act = async ({ engine, signal }, { id, name }) => {
 
 export const pause: Act = async ({ engine, signal }, { id, name }) => {
   await engine.call(`pause ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).pause({ abortSignal }))
+  // A health check that was just starting freezes, too. Until its timeout, the engine then answers nothing about the container.
+  await sleep(CHECK_STARTS, undefined, { signal })
+  await inspect(engine, id, signal)
 }
 
 export const disconnect: Act = async ({ engine, signal }, { id, name, inspected }) => {

@@ -5,6 +5,7 @@ import { KdrError, wordsOf } from '../errors.ts'
 import type { Known, Source } from '../model/known.ts'
 import { known, unknown } from '../model/known.ts'
 import type { Clock } from '../ports/clock.ts'
+import { pendingOf } from '../ports/pending.ts'
 import type { Millis } from '../units.ts'
 import { formatDuration } from '../units.ts'
 
@@ -80,7 +81,10 @@ export const reading = async <T>(
     return known(await Promise.race([read(signal), late]), by)
   } catch (thrown) {
     stage.outer.throwIfAborted()
-    if (signal.aborted) return unknown(tooLate(limit), by)
+    if (signal.aborted) {
+      const pending = pendingOf(signal)
+      return unknown(pending === null ? tooLate(limit) : `${tooLate(limit)}: ${pending.what}`, by, pending?.hint)
+    }
     return unknown(wordsOf(thrown), by, thrown instanceof KdrError ? thrown.hint : undefined)
   } finally {
     limit.end()

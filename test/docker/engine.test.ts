@@ -7,11 +7,14 @@ import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { type Readable, Transform } from 'node:stream'
 import { createServer as createTlsServer } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { resolveEndpoint } from '../../src/adapters/docker/endpoint.ts'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
+import { systemClock } from '../../src/adapters/system/clock.ts'
 import { KdrError } from '../../src/errors.ts'
+import { reading } from '../../src/survey/reading.ts'
 import { seconds } from '../../src/units.ts'
 import { type Shells, shellsUp } from './shells.ts'
 
@@ -25,9 +28,9 @@ describe('an engine is reached', () => {
   const real = resolveEndpoint({ host: null, context: null }, process.env)
 
   /** A socket of this machine, made to look like a far one. */
-  const forward = (client: Socket): void => {
+  const forward = (client: Socket, requests: Readable = client): void => {
     const engine = real.socket === null ? connect(real.port ?? 0, real.hostname) : connect(real.socket)
-    client.pipe(engine).pipe(client)
+    requests.pipe(engine).pipe(client)
     for (const [one, other] of [
       [client, engine],
       [engine, client],
@@ -133,6 +136,23 @@ describe('an engine is reached', () => {
       process.env['PATH'] = path
     }
     expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[0]).toBe('-o BatchMode=yes -T -- ssh://me@box.example:2222 docker system dial-stdio')
+  })
+
+  it('and names the one container that it is silent about', async () => {
+    const name = `${PROJECT}-named-1`
+    const id = await shells.docker('inspect', '--format', '{{.Id}}', name)
+    const holding = (client: Socket): void => {
+      const held = new Transform({ transform: (chunk, _, next) => (String(chunk).includes(`/containers/${id}/json`) ? next() : next(null, chunk)) })
+      forward(client, client.pipe(held))
+    }
+    const platform = open({ host: `tcp://127.0.0.1:${await listen(createServer(holding))}` })
+    const seen = await reading({ clock: systemClock(), outer: soon() }, seconds(5), 'platform', platform.members)
+    await platform.close()
+    expect(seen).toMatchObject({
+      known: false,
+      why: `no answer within 5 s: the Docker engine describes every container except ${name} (running)`,
+      hint: expect.stringContaining(`docker inspect ${name}`),
+    })
   })
 
   it('or is said not to be, and why', async () => {

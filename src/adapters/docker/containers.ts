@@ -2,6 +2,7 @@
 // labels, never by name: another project may also have a container called kafka-4.
 import type Docker from 'dockerode'
 import type { Role } from '../../model/member.ts'
+import { type Pending, tellPending } from '../../ports/pending.ts'
 import { type Instant, instantFrom } from '../../units.ts'
 import { type Environment, environmentOf, rolesOf } from '../nodes/configured.ts'
 import { type Engine, statusOf } from './engine.ts'
@@ -68,6 +69,17 @@ export const inspect = async (engine: Engine, id: string, signal: AbortSignal): 
   }
 }
 
+/** The engine lists a container without waiting for it. It describes one only when no command is starting in it. */
+const silentAbout = (silent: readonly Docker.ContainerInfo[], of: number): Pending | null => {
+  const names = silent.map(({ Names, Id }) => Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12))
+  // Silence about all of them says nothing about any one.
+  if (silent.length === 0 || silent.length === of) return null
+  return {
+    what: `the Docker engine describes every container except ${silent.map(({ State }, at) => `${names[at]} (${State})`).join(', ')}`,
+    hint: `a health check or docker exec may be stuck in there. Run kdr again when this answers: docker inspect ${names.join(' ')}`,
+  }
+}
+
 /** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
 export const containersOf = async (engine: Engine, project: string, signal: AbortSignal): Promise<readonly Container[]> => {
   const filters = { label: [`${PROJECT}=${project}`] }
@@ -75,7 +87,15 @@ export const containersOf = async (engine: Engine, project: string, signal: Abor
     engine.docker.listContainers({ all: true, filters, abortSignal }),
   )
   const ours = listed.filter(({ Labels }) => Labels[SERVICE] !== undefined && Labels[ONE_OFF]?.toLowerCase() !== 'true')
-  const seen = await Promise.all(ours.map(({ Id }) => inspect(engine, Id, signal)))
+  const silent = new Set(ours)
+  tellPending(signal, () => silentAbout([...silent], ours.length))
+  const seen = await Promise.all(
+    ours.map(async (each) => {
+      const container = await inspect(engine, each.Id, signal)
+      silent.delete(each)
+      return container
+    }),
+  )
   return seen.filter((container) => container !== null).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
 

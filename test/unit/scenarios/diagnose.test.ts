@@ -77,6 +77,12 @@ const CASES: readonly Case[] = [
     { name: `${kind}: partitions not seen`, survey: { ...healthy(kind), partitions: blind }, verdict: 'unknown', because: /partitions/ },
     { name: `${kind}: platform not seen`, survey: { ...healthy(kind), members: blind }, verdict: 'unknown', because: /platform/ },
     { name: `${kind}: brokers not seen`, survey: { ...healthy(kind), brokers: blind }, verdict: 'unknown', because: /nothing to judge by/ },
+    {
+      name: `${kind}: brokers not seen, and the platform says why`,
+      survey: { ...healthy(kind), brokers: blind, members: { known: false, why: 'kafka-1 is frozen', by: 'platform' } },
+      verdict: 'unknown',
+      because: /brokers could not be read .*, nor the platform \(kafka-1 is frozen\)$/,
+    },
     { name: `${kind}: no broker at all`, survey: { ...healthy(kind), brokers: seen([]) }, verdict: 'unknown', because: /nothing to judge by/ },
     { name: `${kind}: quorum not seen`, survey: { ...healthy(kind), coordination: blind }, verdict: 'unknown', because: /quorum|cluster.id/ },
     { name: `${kind}: every broker volume blank`, survey: all(wiped, healthy(kind)), verdict: 'complete-loss', brokers: [1, 2, 3] },

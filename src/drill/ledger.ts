@@ -23,7 +23,9 @@ export interface Ledger {
 }
 
 const PARTITIONS_PER_BROKER = 2
-const PAUSE: Millis = 25
+/** Between two records of a partition. Each record is a request to three brokers: 25 ms kept half a core busy. */
+const PAUSE: Millis = 100
+const AFTER_ERROR: Millis = 250
 /** The time limit for one record: a partition may have no leader during a session timeout and an election. */
 const PRODUCE: Millis = seconds(5)
 
@@ -89,7 +91,7 @@ const write = async (
       await clock.sleep(PAUSE)
     } catch {
       unanswered.add(id)
-      await clock.sleep(PAUSE * 10)
+      await clock.sleep(AFTER_ERROR)
     }
   }
 }

@@ -5,6 +5,9 @@ import type { Known } from '../model/known.ts'
 import type { Millis } from '../units.ts'
 import type { Configs, TopicPartition } from './kafka.ts'
 
+/** In bytes: the limit for fetched batches that a backup holds at once. */
+export const FETCHED_AT_ONCE = 112 << 20
+
 interface BackupPartition {
   readonly partition: number
   readonly replicas: readonly number[]

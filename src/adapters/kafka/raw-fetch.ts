@@ -5,7 +5,7 @@ import { wholeLength } from '../../model/batches/batch.ts'
 import { partitionName } from '../../model/partitions.ts'
 import { Slabs } from '../../model/slabs.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { RawFetch, RawFetchOptions } from '../../ports/kafka-backup.ts'
+import { FETCHED_AT_ONCE, type RawFetch, type RawFetchOptions } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { Cluster } from './cluster.ts'
 import { pause } from './deadline.ts'
@@ -19,10 +19,10 @@ import { WireWriter } from './wire-writer.ts'
 
 const CONNECTIONS = 2
 /**
- * In bytes: all that a backup holds at once, 28 answers of just over 4 MiB. With less, memory is dropped whenever the disk has caught up,
- * and stays allocated until the threads that hashed it collect their garbage.
+ * In bytes: all that a backup holds at once, and a quarter more, since an answer of just over 4 MiB takes a slab of 5. With less, memory is
+ * dropped whenever the disk has caught up, and stays allocated until the threads that hashed it collect their garbage.
  */
-const REUSED = 140 << 20
+const REUSED = FETCHED_AT_ONCE * 1.25
 /** Short, because the caller knows whether there are more records: the broker need not wait for new ones. */
 const MAX_WAIT: Millis = 50
 /** A broker that sends nothing at all for this long hangs. */

@@ -1,6 +1,7 @@
 // Reads the records of all planned partitions into an archive.
 
 import { holdHeap } from '../../model/heap-growth.ts'
+import { FETCHED_AT_ONCE } from '../../ports/kafka-backup.ts'
 import { seconds } from '../../units.ts'
 import type { PartitionRows } from '../format/rows/manifest-rows.ts'
 import type { ArchiveWriter } from '../write/write-archive.ts'
@@ -15,7 +16,6 @@ import { spareCompression } from './spare-compression.ts'
 import { openThrottle } from './throttle.ts'
 import type { CreateOptions, CreatePorts, Tell } from './types.ts'
 
-const MEMORY = 112 * 1024 * 1024
 const FETCH_BYTES = 4 * 1024 * 1024
 /** Time to wait for partitions without a leader, for all of them together. The adapter has already waited before. */
 const PATIENCE = seconds(30)
@@ -41,7 +41,7 @@ export const readAll = async (
     rack,
     progress,
     throttle: openThrottle(bytesPerSecond, { fetchBytes: FETCH_BYTES, parallel }, clock),
-    memory: new Memory(MEMORY),
+    memory: new Memory(FETCHED_AT_ONCE),
     room: await fetchRoom(ports, plans, signal),
     patience: { left: PATIENCE },
     sink: {

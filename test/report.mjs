@@ -1,8 +1,15 @@
 // A vitest reporter that writes what test/tally.mjs counts: $KDR_TEST_REPORT gets each file's time and numbers, and every
 // failure with its first words. Vitest's own JSON keeps quiet about a failed `beforeAll`, whose tests are only "skipped".
 import { writeFileSync } from 'node:fs'
+import { stripVTControlCharacters } from 'node:util'
 
-const wordsOf = (errors) => errors.map((error) => String(error.message ?? error)).join('; ')
+/** A failed comparison of objects says only how many fields they have. Its diff has the values. */
+const differing = ({ diff }) =>
+  stripVTControlCharacters(diff ?? '')
+    .split('\n')
+    .filter((line) => /^[+-] (?!Expected|Received)/.test(line))
+
+const wordsOf = (errors) => errors.map((error) => [String(error.message ?? error), ...differing(error)].join(' ')).join('; ')
 
 const fileOf = (module) => {
   const failures = []

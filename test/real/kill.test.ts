@@ -1,10 +1,8 @@
 // kill -9 of kdr itself around an effect of a real recovery: resumed, it reaches the same end and applies nothing twice.
 // Every line of the journal: test/long.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { bringUp, type Ready, takeDown } from './harness.ts'
+import { bringUp, eventsOf, type Ready, takeDown } from './harness.ts'
 import { killAndResume } from './killing.ts'
-
-const KINDS = ['step.intent', 'step.acted']
 
 describe('kdr killed around an effect, Kafka 3.5', () => {
   let lab: Ready
@@ -13,7 +11,13 @@ describe('kdr killed around an effect, Kafka 3.5', () => {
   })
   afterAll(() => takeDown(lab))
 
-  it.each(KINDS)('%s', async (kind) => {
-    expect(await killAndResume(lab, { KDR_KILL_TYPE: kind })).toBe(true)
+  it('step.intent', async () => {
+    expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.intent' })).toBe(true)
+  })
+
+  it('step.acted, and --timeout applies to the saved survey', async () => {
+    expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.acted' }, ['--timeout', '40s'])).toBe(true)
+    const events = eventsOf(await lab.here.kdr(['runs', 'show', '--output', 'ndjson']))
+    expect(events).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('this may take 40 s') }))
   })
 })

@@ -15,10 +15,10 @@ export const wholeRun = async ({ here, name }: Ready): Promise<ReturnType<typeof
 }
 
 /** Breaks broker 2, kills kdr where `env` says, resumes. Returns false when there was no such line, or nothing left to resume after it. */
-export const killAndResume = async ({ here, truth, name }: Ready, env: Readonly<Record<string, string>>): Promise<boolean> => {
+export const killAndResume = async ({ here, truth, name }: Ready, env: Readonly<Record<string, string>>, flags: readonly string[] = []): Promise<boolean> => {
   const label = JSON.stringify(env)
   await here.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
-  const killed = await here.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...GRANTS, name], { env, preload: PRELOAD })
+  const killed = await here.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...flags, ...GRANTS, name], { env, preload: PRELOAD })
   const met = killed.signal === 'SIGKILL'
   if (!met) expect(killed.code, `${label}: ${killed.err}`).toBe(0)
   const between = await truth.uids()

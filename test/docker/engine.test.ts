@@ -150,8 +150,8 @@ describe('an engine is reached', () => {
     await platform.close()
     expect(seen).toMatchObject({
       known: false,
-      why: `no answer within 5 s: the Docker engine describes every container except ${name} (running)`,
-      hint: expect.stringContaining(`docker inspect ${name}`),
+      why: `no answer within 5 s: docker inspect hangs for ${name} (running)`,
+      hint: expect.stringContaining(`stuck in ${name}`),
     })
   })
 

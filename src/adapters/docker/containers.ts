@@ -69,14 +69,14 @@ export const inspect = async (engine: Engine, id: string, signal: AbortSignal): 
   }
 }
 
-/** The engine lists a container without waiting for it. It describes one only when no command is starting in it. */
+/** While a command is starting in a container, the engine still lists the container, but `docker inspect` waits. */
 const silentAbout = (silent: readonly Docker.ContainerInfo[], of: number): Pending | null => {
-  const names = silent.map(({ Names, Id }) => Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12))
-  // Silence about all of them says nothing about any one.
+  // If no container was described, the engine itself may be slow.
   if (silent.length === 0 || silent.length === of) return null
+  const names = silent.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
   return {
-    what: `the Docker engine describes every container except ${silent.map(({ State }, at) => `${names[at]} (${State})`).join(', ')}`,
-    hint: `a health check or docker exec may be stuck in there. Run kdr again when this answers: docker inspect ${names.join(' ')}`,
+    what: `docker inspect hangs for ${names}`,
+    hint: `a health check or docker exec may be stuck in ${names}. A health check ends at its timeout: run kdr again then`,
   }
 }
 

@@ -51,9 +51,8 @@ const hintOf = ({ members, brokers, coordination, partitions, clusterId, registr
 const blindness = (facts: Facts, { rows }: Table): string | null => {
   const { survey } = facts
   if (!survey.brokers.known) {
-    // kdr reaches brokers through the platform, so its reason may explain theirs.
-    const platform = survey.members.known || survey.members.why === survey.brokers.why ? '' : `, nor the platform (${survey.members.why})`
-    return `nothing to judge by: the brokers could not be read (${survey.brokers.why})${platform}`
+    const unread = survey.members.known ? 'the brokers could not be read' : 'neither the platform nor the brokers could be read'
+    return `nothing to judge by: ${unread} (${survey.brokers.why})`
   }
   // A lost disk does not show whose it was. But kdr can still see that all disks are lost.
   if (facts.ids.length === 0 && facts.absent.length === 0 && !rows.some((row) => row.everything === true && row.ask(facts).holds === true))

@@ -15,7 +15,7 @@ import { wipeVolumes } from './wipe.ts'
 /** A controlled shutdown tries three times, up to about 30 s each. */
 const GRACE_SECONDS = 120
 const FREEZE_LOOKS = 50
-/** In ms: the engine needs less to start a health check that it has already decided on. */
+/** In ms: a health check that is already due starts within this time. */
 const CHECK_STARTS = 250
 
 export interface Ground {
@@ -74,7 +74,7 @@ export const stop: Act = async ({ engine, signal }, { id, name }) => {
 
 export const pause: Act = async ({ engine, signal }, { id, name }) => {
   await engine.call(`pause ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).pause({ abortSignal }))
-  // A health check that was just starting freezes, too. Until its timeout, the engine then answers nothing about the container.
+  // A health check that was just starting freezes, too. Then `docker inspect` of the container hangs until the check's timeout.
   await sleep(CHECK_STARTS, undefined, { signal })
   await inspect(engine, id, signal)
 }

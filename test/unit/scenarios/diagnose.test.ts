@@ -78,10 +78,10 @@ const CASES: readonly Case[] = [
     { name: `${kind}: platform not seen`, survey: { ...healthy(kind), members: blind }, verdict: 'unknown', because: /platform/ },
     { name: `${kind}: brokers not seen`, survey: { ...healthy(kind), brokers: blind }, verdict: 'unknown', because: /nothing to judge by/ },
     {
-      name: `${kind}: brokers not seen, and the platform says why`,
-      survey: { ...healthy(kind), brokers: blind, members: { known: false, why: 'kafka-1 is frozen', by: 'platform' } },
+      name: `${kind}: neither platform nor brokers seen`,
+      survey: { ...healthy(kind), brokers: blind, members: blind },
       verdict: 'unknown',
-      because: /brokers could not be read .*, nor the platform \(kafka-1 is frozen\)$/,
+      because: /neither the platform nor the brokers could be read/,
     },
     { name: `${kind}: no broker at all`, survey: { ...healthy(kind), brokers: seen([]) }, verdict: 'unknown', because: /nothing to judge by/ },
     { name: `${kind}: quorum not seen`, survey: { ...healthy(kind), coordination: blind }, verdict: 'unknown', because: /quorum|cluster.id/ },

@@ -17,23 +17,23 @@ const ALONE = ['--maxWorkers=1', '--no-file-parallelism']
 const without = (files) => files.flatMap((file) => ['--exclude', file])
 
 const QUICK = [
-  { name: 'unit', minutes: 2, reason: () => null, args: SIDE_BY_SIDE },
-  { name: 'simulated', minutes: 2, reason: () => null, args: [...SIDE_BY_SIDE, ...without(KILLS)] },
+  { name: 'unit', minutes: 4, reason: () => null, args: SIDE_BY_SIDE },
+  { name: 'simulated', minutes: 3, reason: () => null, args: [...SIDE_BY_SIDE, ...without(KILLS)] },
   { name: 'core', minutes: 1, reason: kafkaReason, args: ['--project', 'real', ...SIDE_BY_SIDE, ...CORE] },
 ]
 const REST = [
-  { name: 'kills', minutes: 3, reason: () => null, args: ['--project', 'simulated', ...SIDE_BY_SIDE, ...KILLS] },
-  { name: 'real', minutes: 20, reason: kafkaReason, args: [...SIDE_BY_SIDE, ...without(CORE)] },
+  { name: 'kills', minutes: 2, reason: () => null, args: ['--project', 'simulated', ...SIDE_BY_SIDE, ...KILLS] },
+  { name: 'real', minutes: 16, reason: kafkaReason, args: [...SIDE_BY_SIDE, ...without(CORE)] },
 ]
 /** Lanes that run beside each other, one tier after another in each: these tests mostly wait, and Kubernetes takes the longest. */
 const BESIDE = [
   [
     { name: 'pages', minutes: 1, reason: chromiumReason, args: ALONE },
-    { name: 'docker', minutes: 7, reason: dockerReason, lab: dockerLab, args: ALONE },
-    { name: 'contract', minutes: 5, reason: kafkaReason, args: ALONE },
-    { name: 'hosts', minutes: 3, reason: hostsReason, lab: hostsLab, args: ALONE },
+    { name: 'docker', minutes: 13, reason: dockerReason, lab: dockerLab, args: ALONE },
+    { name: 'contract', minutes: 7, reason: kafkaReason, args: ALONE },
+    { name: 'hosts', minutes: 4, reason: hostsReason, lab: hostsLab, args: ALONE },
   ],
-  [{ name: 'kubernetes', minutes: 15, reason: kubernetesReason, lab: kubernetesLab, args: ALONE }],
+  [{ name: 'kubernetes', minutes: 23, reason: kubernetesReason, lab: kubernetesLab, args: ALONE }],
 ]
 
 /** What has no lab here is left out. */

@@ -150,7 +150,7 @@ describe('an engine is reached', () => {
     await platform.close()
     expect(seen).toMatchObject({
       known: false,
-      why: `no answer within 5 s: docker inspect hangs for ${name} (running)`,
+      why: `no answer within 5 s: docker inspect of ${name} (running) hangs`,
       hint: expect.stringContaining(`stuck in ${name}`),
     })
   })

@@ -75,8 +75,8 @@ const silentAbout = (silent: readonly Docker.ContainerInfo[], of: number): Pendi
   if (silent.length === 0 || silent.length === of) return null
   const names = silent.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
   return {
-    what: `docker inspect hangs for ${names}`,
-    hint: `a health check or docker exec may be stuck in ${names}. A health check ends at its timeout: run kdr again then`,
+    what: `docker inspect of ${names} hangs`,
+    hint: `a health check or docker exec may be stuck in ${names}. Wait for the timeout of the health check, then run kdr again`,
   }
 }
 

@@ -23,7 +23,7 @@ export interface Ledger {
 }
 
 const PARTITIONS_PER_BROKER = 2
-/** Between two records of a partition. Each record is a request to three brokers: 25 ms kept half a core busy. */
+/** Between two records of a partition. Each record is a request to three brokers, so a quarter of this pause keeps half a core busy. */
 const PAUSE: Millis = 100
 const AFTER_ERROR: Millis = 250
 /** The time limit for one record: a partition may have no leader during a session timeout and an election. */

@@ -15,7 +15,7 @@ describe('kdr killed around an effect, Kafka 3.5', () => {
     expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.intent' })).toBe(true)
   })
 
-  it('step.acted, and --timeout applies to the saved survey', async () => {
+  it('step.acted, and the run names the time of --timeout', async () => {
     expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.acted' }, ['--timeout', '40s'])).toBe(true)
     const events = eventsOf(await lab.here.kdr(['runs', 'show', '--output', 'ndjson']))
     expect(events).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('this may take 40 s') }))

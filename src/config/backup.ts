@@ -2,11 +2,10 @@
 
 import type { BackupFile } from './backup-schema.ts'
 import { type Config, type ConfigRequest, configBase } from './load.ts'
-import { placeOf, resolveSecret } from './references.ts'
+import { resolveSecret } from './references.ts'
+import { storePath } from './store-location.ts'
 
 export interface BackupSettings {
-  /** A folder's absolute path or `s3://bucket/prefix`; null if not configured. */
-  readonly store: string | null
   readonly s3: {
     readonly endpoint: string | null
     readonly region: string | null
@@ -34,16 +33,18 @@ const fileOf = ({ settings }: Config, cluster: string | null): BackupFile => {
 }
 
 /**
- * Makes a path absolute. `base` is the folder of the configuration file, or the current folder for a path from the command line.
+ * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `storePath`. Only commands that need the store call it, so
+ * that a wrong store does not block the recovery of a broker.
  */
-export const storePath = (named: string, base: string, home: string | null = null): string =>
-  named.startsWith('s3://') ? named.replace(/\/+$/, '') : placeOf(named, base, home)
+export const configuredStore = (config: Config, cluster: string | null, cwd: string): string | null => {
+  const { store } = fileOf(config, cluster)
+  return store === undefined ? null : storePath(store, configBase(config, cwd), config.home)
+}
 
-export const backupSettings = (config: Config, cluster: string | null, cwd: string): BackupSettings => {
-  const { store, s3 = {}, encryption = {}, keep = {} } = fileOf(config, cluster)
+export const backupSettings = (config: Config, cluster: string | null): BackupSettings => {
+  const { s3 = {}, encryption = {}, keep = {} } = fileOf(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
-    store: store === undefined ? null : storePath(store, configBase(config, cwd), config.home),
     s3: { endpoint, region, pathStyle, storageClass, sse: sse === undefined ? null : { kind: sse.kind, keyId: sse.keyId ?? null }, objectLock },
     recipients: encryption.recipients ?? [],
     keep: { days: keep.days ?? null, full: keep.full ?? null },

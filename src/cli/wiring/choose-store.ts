@@ -1,8 +1,9 @@
 // Chooses the store and the backup of a command: by flag, by path, by the configuration. Never guesses.
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { type BackupSecrets, type BackupSettings, backupSecrets, backupSettings, storePath } from '../../config/backup.ts'
+import { type BackupSecrets, type BackupSettings, backupSecrets, backupSettings, configuredStore } from '../../config/backup.ts'
 import { type Config, loadConfig } from '../../config/load.ts'
+import { storePath } from '../../config/store-location.ts'
 import { type KdrError, usage } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Invocation, optionText } from '../invocation.ts'
@@ -29,7 +30,7 @@ const clusterOf = (invocation: Invocation, { settings }: Config): string | null 
 /** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */
 const isPath = (name: string, cwd: string): boolean => name.includes('/') || (/\.(tar\.gz|manifest\.json)$/.test(name) && existsSync(join(cwd, name)))
 
-const folderOf = (path: string, cwd: string): string => (path.startsWith('s3://') ? path.slice(0, path.lastIndexOf('/')) : dirname(storePath(path, cwd)))
+const folderOf = (path: string, cwd: string): string => storePath(dirname(storePath(path, cwd)), cwd)
 
 /** `full_backup_20261123_031500` from the name of any of its files; `latest` stays `latest`. */
 export const backupIn = (given: string): string => basename(given).replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
@@ -41,17 +42,17 @@ const missing = (path: string | null): KdrError =>
     'no-store',
   )
 
-/** `backup` is the command's argument; its path may name the store. Throws `no-store` (exit 2). */
+/** `backup` is the command's argument; its path may name the store. Throws `no-store` and `bad-store` (both exit 2). */
 export const chooseStore = (invocation: Invocation, backup?: string): ChosenStore => {
   const request = configRequest(invocation)
   const config = loadConfig(request)
   const cluster = clusterOf(invocation, config)
-  const settings = backupSettings(config, cluster, request.cwd)
+  const settings = backupSettings(config, cluster)
   const flag = optionText(invocation, 'store')
   const named = flag === undefined ? null : storePath(flag, request.cwd)
   const byPath = named === null && backup !== undefined && isPath(backup, request.cwd) ? folderOf(backup, request.cwd) : null
-  const where = named ?? byPath ?? settings.store
-  if (where === null || where === '') throw missing(config.path)
+  const where = named ?? byPath ?? configuredStore(config, cluster, request.cwd)
+  if (where === null) throw missing(config.path)
   return { where, settings, secrets: () => backupSecrets(config, cluster, request) }
 }
 
@@ -60,7 +61,7 @@ export const storeNamed = (invocation: Invocation, where: string): ChosenStore =
   const request = configRequest(invocation)
   const config = loadConfig(request)
   const cluster = clusterOf(invocation, config)
-  return { where, settings: backupSettings(config, cluster, request.cwd), secrets: () => backupSecrets(config, cluster, request) }
+  return { where, settings: backupSettings(config, cluster), secrets: () => backupSecrets(config, cluster, request) }
 }
 
 /**

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { backupSecrets, backupSettings } from '../../../src/config/backup.ts'
+import { backupSecrets, backupSettings, configuredStore } from '../../../src/config/backup.ts'
 import { EXAMPLE } from '../../../src/config/example.ts'
 import { type ConfigRequest, loadConfig, stateRoot } from '../../../src/config/load.ts'
 import { parseConfig } from '../../../src/config/parse.ts'
@@ -244,7 +244,10 @@ describe('the backup settings', () => {
   const settings = (text: string, name: string | null) => {
     writeFileSync(join(folder, 'kdr.yaml'), text)
     const config = loadConfig(request({}))
-    return { of: backupSettings(config, name, '/elsewhere'), secrets: (env: Record<string, string>) => backupSecrets(config, name, request(env)) }
+    return {
+      of: { ...backupSettings(config, name), store: configuredStore(config, name, '/elsewhere') },
+      secrets: (env: Record<string, string>) => backupSecrets(config, name, request(env)),
+    }
   }
 
   it('of a cluster override the general ones, key by key', () => {

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { backupSettings } from '../../../src/config/backup.ts'
+import { configuredStore } from '../../../src/config/backup.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { parseConfig } from '../../../src/config/parse.ts'
 import { resolveCluster } from '../../../src/config/resolve-cluster.ts'
@@ -138,7 +138,7 @@ describe('a value', () => {
   it('may begin with ~ if it is a path', () => {
     const text = 'backup: { store: ~/backups }\nclusters: { prod: { platform: { kubernetes: { namespace: k, kubeconfig: ~/.kube/config } } } }'
     const config = load(text)
-    expect(backupSettings(config, 'prod', '/').store).toBe('/home/me/backups')
+    expect(configuredStore(config, 'prod', '/')).toBe('/home/me/backups')
     expect(resolveCluster(config, 'prod', request).platform).toMatchObject({ kubeconfig: '/home/me/.kube/config' })
   })
 })

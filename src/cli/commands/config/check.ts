@@ -1,6 +1,6 @@
 // kdr config check: checks that the file is valid and that everything it refers to exists.
 
-import { backupSecrets } from '../../../config/backup.ts'
+import { backupSecrets, configuredStore } from '../../../config/backup.ts'
 import { escalationOf } from '../../../config/escalation.ts'
 import { type Config, type ConfigRequest, loadConfig } from '../../../config/load.ts'
 import { type Complaint, ConfigError } from '../../../config/parse.ts'
@@ -42,6 +42,12 @@ const callChecks = (config: Config, name: string | null, request: ConfigRequest)
     .map((check) => ({ path: '', check }))
 }
 
+/** A cluster without a store of its own has the general one, which is checked once. */
+const storeChecks = (config: Config, name: string | null, { cwd }: ConfigRequest): readonly Check[] => {
+  if (name !== null && config.settings.clusters?.[name]?.backup?.store === undefined) return []
+  return [{ path: `${name === null ? '' : `clusters.${name}.`}backup.store`, check: () => configuredStore(config, name, cwd) }]
+}
+
 interface Checked {
   readonly path: string | null
   readonly clusters: readonly string[]
@@ -57,6 +63,7 @@ const complaintsOf = async (invocation: Invocation): Promise<Checked> => {
   const clusters = Object.keys(config.settings.clusters ?? {})
   const checks: readonly Check[] = [
     { path: '', check: () => backupSecrets(config, null, request) },
+    ...[null, ...clusters].flatMap((name) => storeChecks(config, name, request)),
     ...clusters.flatMap((name): readonly Check[] => [
       { path: '', check: () => resolveCluster(config, name, request) },
       ...(config.settings.clusters?.[name]?.scramUsers ?? []).map(({ username }) => ({

@@ -1,7 +1,7 @@
 // Checks what backups need: a store that answers and accepts writes, and permission to read everything that a backup contains.
 // Writes nothing.
 import fs from 'node:fs'
-import { wordsOf } from '../../../errors.ts'
+import { KdrError, wordsOf } from '../../../errors.ts'
 import type { Known } from '../../../model/known.ts'
 import type { Invocation } from '../../invocation.ts'
 import { type ChosenStore, chooseStore } from '../../wiring/choose-store.ts'
@@ -56,6 +56,9 @@ export const storeFindings = async (invocation: Invocation): Promise<readonly Fi
   try {
     chosen = chooseStore(invocation)
   } catch (thrown) {
+    // A store that is named wrongly is a mistake, not a choice: every scheduled backup fails.
+    if (thrown instanceof KdrError && (thrown.code === 'bad-store' || thrown.code === 'usage'))
+      return [finding('backup-store', STORE, true, 'FAIL', thrown.message, hintOf(thrown))]
     return [finding('backup-store', STORE, false, 'UNKNOWN', wordsOf(thrown), 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix')]
   }
   return [await storeFinding(invocation, chosen)]

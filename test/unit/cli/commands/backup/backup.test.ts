@@ -342,3 +342,25 @@ it('the shell lines of the runbook work on an archive', () => {
   const manifest = JSON.parse(readFileSync(join(kdr.home, 'backup-manifest.json'), 'utf8')) as Record<string, unknown>
   expect(manifest).toMatchObject({ topics: ['orders'], backup_date: '2026-11-23T03:15:00.250Z' })
 })
+
+describe('a store that is neither a folder nor s3://', () => {
+  const config = (text: string): void => writeFileSync(join(kdr.home, 'kdr.yaml'), text)
+  const CLUSTER = 'clusters:\n  prod:\n    kafka: { bootstrap: ["127.0.0.1:1"] }\n'
+
+  it('is refused from the configuration, a flag and the path of a backup, and becomes no folder', async () => {
+    config(`backup:\n  store: gs://company/prod\n${CLUSTER}`)
+    const before = readdirSync(kdr.home)
+    for (const args of ['create', 'create --store gs://company/prod', `verify gs://company/prod/${FULL}.tar.gz`]) {
+      const { code, err } = await kdr(['backup', ...args.split(' ')])
+      expect([code, err], args).toEqual([2, expect.stringContaining('cannot store backups in gs://company/prod')])
+    }
+    expect(readdirSync(kdr.home).filter((name) => name !== 'state')).toEqual(before)
+    expect((await kdr(['backup', 'list', '--store', folder])).code).toBe(0)
+  })
+
+  it('fails kdr config check and kdr doctor', async () => {
+    config(`${CLUSTER}    backup: { store: "abfss://kafka@company/prod" }\n`)
+    expect(await kdr(['config', 'check'])).toMatchObject({ code: 2, err: expect.stringContaining('clusters.prod.backup.store') })
+    expect((await kdr(['doctor', '--timeout', '1s'])).out).toMatch(/FAIL +Backup store/)
+  })
+})

@@ -48,10 +48,12 @@ export const noticed = (value: unknown, onRead: () => void): unknown => listened
 /** For a type with optional fields, `Whole<T>` demands a field that no value has: journalled values must have `null`, otherwise a missing field could not be recognised. */
 export type Whole<T> = true extends HasOptional<T> ? { readonly 'a target has no optional fields, use null': never } : unknown
 
-type HasOptional<T> = T extends readonly (infer Item)[]
-  ? HasOptional<Item>
-  : T extends object
-    ? string extends keyof T
-      ? HasOptional<T[keyof T]>
-      : { [Key in keyof T]-?: Record<never, never> extends Pick<T, Key> ? true : HasOptional<T[Key]> }[keyof T]
-    : never
+type HasOptional<T> = T extends string
+  ? never
+  : T extends readonly (infer Item)[]
+    ? HasOptional<Item>
+    : T extends object
+      ? string extends keyof T
+        ? HasOptional<T[keyof T]>
+        : { [Key in keyof T]-?: Record<never, never> extends Pick<T, Key> ? true : HasOptional<T[Key]> }[keyof T]
+      : never

@@ -1,4 +1,5 @@
 // The diagnosis of a cluster, as `kdr diagnose` shows it and the steps of a recovery use it.
+import type { GoodNews } from './evidence.ts'
 import type { Source } from './known.ts'
 import type { Verdict } from './survey.ts'
 
@@ -21,13 +22,16 @@ export interface Advice {
 /** One of possibly several problems at the same time. */
 export interface Incident extends Advice {
   readonly layer: Layer
-  readonly verdict: Verdict
+  readonly verdict: Problem
   readonly brokers: readonly number[]
   readonly because: string
 }
 
+/** A verdict that needs no evidence of health: something is broken, or not known. */
+export type Problem = Exclude<Verdict, 'healthy'>
+
 export interface Diagnosis extends Advice {
-  readonly verdict: Verdict
+  readonly verdict: Problem | GoodNews<'healthy'>
   /** The affected brokers, ascending. */
   readonly brokers: readonly number[]
   readonly because: string

@@ -1,12 +1,15 @@
 // What the readiness checks look at, for a cluster on Kubernetes that is ready in every way. A test changes what it is about.
+
 import { type Facts, LIMITS } from '../../src/judgement/readiness/check.ts'
 import type { Judged } from '../../src/judgement/readiness/readiness.ts'
 import { judgeReadiness } from '../../src/judgement/readiness/readiness.ts'
+import { claim } from '../../src/model/evidence.ts'
 import { fed, type ToolInput } from '../../src/model/kafka-tools.ts'
 import { valueOr } from '../../src/model/known.ts'
 import type { Precautions } from '../../src/model/precautions.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { FOR_PEOPLE } from '../../src/scenarios/index.ts'
+import { SOME } from './grades.ts'
 import { healthy, NOW, seen } from './survey.ts'
 
 const HOUR = 3_600_000
@@ -40,7 +43,7 @@ export const readyFacts = (change: Partial<Facts> = {}): Facts => {
   const survey = onKubernetes(healthy('zookeeper'))
   return {
     survey,
-    diagnosis: { verdict: 'healthy', because: 'all is well', next: [] },
+    diagnosis: { verdict: claim('healthy', SOME), because: 'all is well', next: [] },
     commands: { kafka: (tool: string, args: readonly string[], input?: ToolInput) => fed([tool, ...args].join(' '), input) } as unknown as Facts['commands'],
     kdr: (...words) => `kdr ${words.join(' ')}`,
     precautions: seen(valueOr(survey.members, []).map(({ name }) => careful(name))),

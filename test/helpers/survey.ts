@@ -1,6 +1,6 @@
 // Surveys for tests: healthy clusters of three kinds, and the few changes that make them sick. Everything
 // is plain data, so a test says exactly what was seen and what was not.
-import { type Known, known, unknown } from '../../src/model/known.ts'
+import { isKnownTrue, type Known, known, unknown } from '../../src/model/known.ts'
 import type { QuorumView } from '../../src/model/kraft.ts'
 import type { LogSignal, Member, Role, Volume } from '../../src/model/member.ts'
 import { type PartitionRow, PartitionTable, type Reassigning, type TopicInfo } from '../../src/model/partitions.ts'
@@ -59,6 +59,7 @@ const broker = (id: number, change: Partial<Broker> = {}): Broker => ({
   incarnation: seen(BigInt(4_294_967_296 + id)),
   rack: null,
   endpoint: `127.0.0.1:${19_000 + id}`,
+  advertised: seen(true),
   logDirs: seen([DIR]),
   ...change,
 })
@@ -171,9 +172,15 @@ export const changeMember = (survey: Survey, name: string, change: Partial<Membe
   members: survey.members.known ? seen(survey.members.value.map((one) => (one.name === name ? { ...one, ...change } : one))) : survey.members,
 })
 
+/** As in a real survey, a broker that does not answer has no word on its advertised address. */
+const changed = (one: Broker, change: Partial<Broker>): Broker => {
+  const { advertised: _, ...silent } = one
+  return { ...(change.reachable === undefined || isKnownTrue(change.reachable) ? one : silent), ...change }
+}
+
 export const changeBroker = (survey: Survey, id: number, change: Partial<Broker>): Survey => ({
   ...survey,
-  brokers: survey.brokers.known ? seen(survey.brokers.value.map((one) => (one.id === id ? { ...one, ...change } : one))) : survey.brokers,
+  brokers: survey.brokers.known ? seen(survey.brokers.value.map((one) => (one.id === id ? changed(one, change) : one))) : survey.brokers,
 })
 
 export const changeRows = (survey: Survey, change: (one: PartitionRow) => PartitionRow): Survey => ({

@@ -1,9 +1,11 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
+
 import { describe, expect, it } from 'vitest'
 import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import type { Grade } from '../../src/judgement/health/graded.ts'
+import type { Plain } from '../../src/model/evidence.ts'
 import { known } from '../../src/model/known.ts'
 import type { Connector } from '../../src/model/survey.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
@@ -56,7 +58,7 @@ interface Verified {
   readonly result: RunResult
   readonly parts: readonly PartReport[]
   /** The ids of the checks with this result. */
-  having(grade: Grade): readonly string[]
+  having(grade: Plain<Grade>): readonly string[]
   detailOf(id: string): string
 }
 

@@ -1,7 +1,9 @@
 // Finds the runbook that fits, with the first-match table of kafka-operations.md and one survey. A row that cannot be decided ends the
 // match with `unknown` and names what could not be read. `healthy` needs every row to be known false.
+
 import { LOOK } from '../../engine/guarding.ts'
 import { type Diagnosis, type Evidence, type Incident, LAYERS } from '../../model/diagnosis.ts'
+import { claim, examined } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { adviceFor, warningsFor } from './advice.ts'
@@ -119,18 +121,33 @@ const found = (match: Asked, asked: readonly Asked[], survey: Survey, table: Tab
   }
 }
 
-const healthyOf = (facts: Facts, denied: readonly Evidence[], notSeen: readonly string[]): Diagnosis => ({
-  verdict: 'healthy',
-  brokers: [],
-  because: `all ${facts.ids.length} brokers are up, there is a quorum, and every partition has its full ISR`,
-  evidence: denied.map((item) => speaksFor('healthy', item.what, item.source)),
-  compound: [],
-  incidents: [],
-  notSeen,
-  doNot: [],
-  next: [],
-  instead: null,
-})
+const healthyWords = (brokers: number, partitions: number): string => {
+  const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
+  return `${up}, there is a quorum, and ${partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'}`
+}
+
+/** No row holds. That alone is no good news: every broker must have been seen to serve, and the partitions must have been read. */
+const healthyOf = (facts: Facts, denied: readonly Evidence[], notSeen: readonly string[]): Diagnosis => {
+  const { partitions } = facts.survey
+  const statuses = [...facts.status.values()]
+  const other = statuses.find(({ status }) => status !== 'up')
+  if (other !== undefined) return unknownBecause(`not known: ${other.because}`, facts, denied)
+  if (!partitions.known) return unknownBecause(`not known: the partitions: ${partitions.why}`, facts, denied)
+  const up = examined(statuses.length, 'broker')
+  if (up === null) return unknownBecause('nothing to judge by: kdr found no broker', facts, denied)
+  return {
+    verdict: claim('healthy', up),
+    brokers: [],
+    because: healthyWords(up.count, partitions.value.size),
+    evidence: denied.map((item) => speaksFor('healthy', item.what, item.source)),
+    compound: [],
+    incidents: [],
+    notSeen,
+    doNot: [],
+    next: [],
+    instead: null,
+  }
+}
 
 /** Pure; errors: none. Source of the table: kafka-operations.md §1. */
 export const diagnoseBy =

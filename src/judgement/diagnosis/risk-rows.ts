@@ -119,7 +119,7 @@ const neverEnough = ({ survey }: Facts): Answer => {
       advice: `give ${few(topics)} more replicas (kafka-reassign-partitions), or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ${shellWord(topics[0] ?? '')} --add-config min.insync.replicas=1)`,
     }
   if (blind.size > 0) return unseen(`min.insync.replicas of ${few([...blind])}`)
-  return fails(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
+  return table.size === 0 ? beside : fails(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
 }
 
 const refuses = (table: PartitionTable, row: PartitionRow): boolean => {
@@ -132,6 +132,7 @@ const replicasBehind = ({ survey }: Facts): Answer => {
   if (!survey.partitions.known) return unseen(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const behind = Array.from(table.rows()).filter(({ replicas, isr, leader }) => leader < 0 || replicas.some((id) => !isr.includes(id)))
+  if (table.size === 0) return beside
   if (behind.length === 0) return fails(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
   const leaderless = behind.filter(({ leader }) => leader < 0).length
   const because = `every broker is up, but ${behind.length} partitions are under-replicated${leaderless > 0 ? `, ${leaderless} of them leaderless` : ''} (${few(behind.map(partitionName))})${consequences(behind.filter((row) => refuses(table, row)))}`

@@ -1,10 +1,12 @@
 // A row of the diagnosis table is a pure question to a survey, answered with yes, no, or not known. Each scenario has its own rows, and
 // `table.ts` puts them in order.
 
-import type { Evidence, Layer } from '../../model/diagnosis.ts'
+import type { Evidence, Layer, Problem } from '../../model/diagnosis.ts'
+import type { Evidence as Examined } from '../../model/evidence.ts'
 import type { Source } from '../../model/known.ts'
 import type { Member, Role } from '../../model/member.ts'
 import { type Survey, unmatchedBrokers, type Verdict } from '../../model/survey.ts'
+import { failed, notChecked, type Outcome, passed } from '../health/check.ts'
 import { absentOf } from './absent.ts'
 import { speaksAgainst, speaksFor } from './evidence.ts'
 import type { BrokerStatus } from './status.ts'
@@ -17,6 +19,8 @@ export interface Answer {
   readonly evidence: readonly Evidence[]
   /** What a no leaves open. */
   readonly open?: string
+  /** What a no rests on, where a check reports it as PASS; null: there was nothing to examine. */
+  readonly examined?: Examined | null
   /** The brokers that the answer is about. */
   readonly brokers: readonly number[]
   /** The metadata is lost for good: there is no command to run. */
@@ -34,7 +38,7 @@ export interface Answer {
 /** One question to a survey, and what a yes means. */
 export interface Row {
   readonly layer: Layer
-  readonly verdict: Verdict
+  readonly verdict: Problem
   /** Clients still work: this row comes after the rows where they do not. */
   readonly serves?: true
   /** Every disk is lost. This also holds if no broker ids are known any more and nothing can start. */
@@ -105,3 +109,9 @@ export const NO_SPARE = 'do not restart a broker: the cluster has no redundancy 
 
 /** Another row answers this case: this one neither holds nor speaks against it. */
 export const beside: Answer = { holds: false, because: '', evidence: [], brokers: [] }
+
+/** The answer of a row as the outcome of a check. */
+export const outcomeOf = ({ holds: isBroken, because, examined = null }: Answer): Outcome => {
+  if (isBroken === null) return { result: 'UNKNOWN', detail: because }
+  return isBroken ? failed(because) : passed(examined, because, notChecked(because))
+}

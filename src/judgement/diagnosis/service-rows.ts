@@ -1,5 +1,6 @@
 // The last layers of the diagnosis table: Kafka Connect and the applications, which depend on everything else. The runbook has no page
 // for them, but kdr reports their failures, so that a cluster with failed applications is not called healthy.
+import { examined } from '../../model/evidence.ts'
 import type { Member } from '../../model/member.ts'
 import type { Connector, ConnectWorker } from '../../model/survey.ts'
 import { few } from './evidence.ts'
@@ -25,7 +26,8 @@ const judgeWorkers = (workers: readonly ConnectWorker[], down: readonly Member[]
   const [first] = blind
   if (first !== undefined && !first.connectors.known) return unseen(`the connectors of ${few(blind.map(({ member }) => member))}: ${first.connectors.why}`)
   const count = new Set(told.flatMap(({ value }) => value.map(({ name }) => name))).size
-  return fails('connect', `${count} connectors run, with every task`, told[0]?.by ?? by)
+  const words = count === 0 ? 'Connect has no connectors' : `${count} connectors run, with every task`
+  return { ...fails('connect', words, told[0]?.by ?? by), examined: examined(count, 'connector') }
 }
 
 /** A connector or one of its tasks has failed, or a worker does not run. HTTP 200 only proves that a process runs. */
@@ -74,6 +76,7 @@ export const applicationsFail: TableRow = {
     const [failed, blind] = [named(true), named(null)]
     if (failed.length > 0) return holds('applications', `${few(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
     if (blind.length > 0) return unseen(`whether ${few(blind)} runs, or has finished its work`)
-    return fails('applications', members.length === 0 ? 'no application is watched' : `no application of ${members.length} has failed`, by)
+    const words = members.length === 0 ? 'no application is watched' : `no application of ${members.length} has failed`
+    return { ...fails('applications', words, by), examined: examined(members.length, 'service') }
   },
 }

@@ -1,11 +1,13 @@
 // One check of the cluster's health: its result, and what it compares with. The thresholds are a choice of kdr, not of Kafka, so they are
 // configurable.
+import { claim, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { PartitionRow } from '../../model/partitions.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { few } from '../diagnosis/evidence.ts'
 import type { FoundBefore } from './found-before.ts'
 
-export type Result = 'PASS' | 'FAIL' | 'UNKNOWN'
+/** UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails nothing. */
+export type Result = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
 
 export interface Check {
   /** Stable, in kebab-case. */
@@ -30,6 +32,7 @@ export interface Thresholds {
 export const DEFAULT_THRESHOLDS: Thresholds = { diskUsed: 0.8, leaderImbalance: 0.1, roundTripP99: seconds(2) }
 
 export type Finding = Omit<Check, 'id' | 'title'>
+export type Outcome = Pick<Check, 'result' | 'detail'>
 
 /** What every check compares with. */
 export interface Bars {
@@ -39,8 +42,24 @@ export interface Bars {
   readonly asBefore: (row: PartitionRow) => boolean
 }
 
-export const found = (passed: boolean, detail: string, source: string): Finding => ({ result: passed ? 'PASS' : 'FAIL', detail, source })
+export const failed = (detail: string): Outcome => ({ result: 'FAIL', detail })
+export const unseen = (why: string): Outcome => ({ result: 'UNKNOWN', detail: `not known: ${why}` })
+/** Only for things whose absence kdr has seen, such as the consumer groups of a new cluster. */
+export const notChecked = (why: string): Outcome => ({ result: 'NOT_CHECKED', detail: why })
+
+/** PASS if anything was examined. `otherwise`: `notChecked` where a cluster may well have none of these things. */
+export const passed = (evidence: Evidence | null, detail: string, otherwise: Outcome = unseen('kdr found nothing to examine')): Outcome =>
+  evidence === null ? otherwise : { result: claim('PASS', evidence), detail }
+
+/** PASS or FAIL with the same words, for a value that is compared with a limit. */
+export const measured = (isWithin: boolean, evidence: Evidence | null, detail: string, otherwise?: Outcome): Outcome =>
+  isWithin ? passed(evidence, detail, otherwise) : failed(detail)
+
+export const from = (source: string, outcome: Outcome): Finding => ({ ...outcome, source })
+
 /** The check passes although these problems exist, because they existed before. */
 export const excused = (finding: Finding, before: readonly string[], most = 5): Finding =>
   before.length === 0 ? finding : { ...finding, before: few(before, most) }
-export const unseen = (why: string, source: string): Finding => ({ result: 'UNKNOWN', detail: `not known: ${why}`, source })
+
+/** A recovery is not verified while it has such a check. */
+export const isOpen = ({ result }: Pick<Check, 'result'>): boolean => result === 'FAIL' || result === 'UNKNOWN'

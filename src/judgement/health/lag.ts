@@ -1,9 +1,12 @@
 // Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a busy group always has
 // some records ahead of it.
+
+import { examined } from '../../model/evidence.ts'
 import type { GroupProgress } from '../../model/groups.ts'
 import { partitionName } from '../../model/partitions.ts'
 import { formatDuration, type Instant, type Millis, plural } from '../../units.ts'
 import { few } from '../diagnosis/evidence.ts'
+import { failed, notChecked, type Outcome, passed, unseen } from './check.ts'
 import type { Graded } from './graded.ts'
 
 export interface LagSample {
@@ -68,33 +71,39 @@ const lagWords = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string
   return caughtUpIn === null ? `${has}${trend === 'still' ? ', and stands still' : ''}` : `${has}, caught up in about ${formatDuration(caughtUpIn)}`
 }
 
-const lag = (lags: readonly GroupLag[]): Pick<Graded, 'result' | 'detail'> => {
+const NO_OFFSETS = notChecked('no consumer group has committed an offset')
+
+const lag = (lags: readonly GroupLag[]): Outcome => {
   const growing = lags.filter(({ trend }) => trend === 'grows')
-  if (growing.length > 0) return { result: 'FAIL', detail: few(growing.map(lagWords), 3) }
+  if (growing.length > 0) return failed(few(growing.map(lagWords), 3))
   const blind = lags.filter(({ behind }) => behind === null).map(({ group }) => group)
-  if (blind.length > 0) return { result: 'UNKNOWN', detail: `not known: the lag of ${few(blind)}` }
+  if (blind.length > 0) return unseen(`the lag of ${few(blind)}`)
   const late = lags.filter(({ trend, behind }) => trend !== 'current' && behind !== 0).sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
-  return { result: 'PASS', detail: late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : few(late.map(lagWords), 3) }
+  const words = late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : few(late.map(lagWords), 3)
+  return passed(examined(lags.length, 'consumer group'), words, NO_OFFSETS)
 }
 
 /** Such a group skips new records up to its offset, or starts again at an end of the log. */
-const outside = ({ groups }: LagSample): Pick<Graded, 'result' | 'detail'> => {
+const outside = ({ groups }: LagSample): Outcome => {
   const rows = groups.flatMap(({ group, partitions }) => partitions.map((each) => ({ group, ...each })))
   const beyond = rows.filter(({ committed, end }) => end !== null && committed > end)
   const words = beyond.map((row) => `${row.group} is at ${row.committed} of ${partitionName(row)}, which ends at ${row.end}`)
-  if (beyond.length > 0) return { result: 'FAIL', detail: few(words, 3) }
+  if (beyond.length > 0) return failed(few(words, 3))
   const blind = rows.filter(({ end }) => end === null).map(partitionName)
-  if (blind.length > 0) return { result: 'UNKNOWN', detail: `not known: the end of ${few([...new Set(blind)])}` }
-  return { result: 'PASS', detail: `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}` }
+  if (blind.length > 0) return unseen(`the end of ${few([...new Set(blind)])}`)
+  return passed(examined(rows.length, 'offset'), `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}`, NO_OFFSETS)
 }
 
-const rebalancing = (samples: readonly LagSample[]): Pick<Graded, 'result' | 'detail'> => {
-  const stuck = (samples.at(-1)?.groups ?? []).filter(({ group }) =>
-    samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCES.has(each.state))),
-  )
+const rebalancing = (samples: readonly LagSample[]): Outcome => {
+  const all = samples.at(-1)?.groups ?? []
+  const stuck = all.filter(({ group }) => samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCES.has(each.state))))
   return stuck.length > 0
-    ? { result: 'FAIL', detail: `${few(stuck.map(({ group, state }) => `${group} (${state})`))} in each of ${samples.length} samples` }
-    : { result: 'PASS', detail: 'no group rebalances all the time' }
+    ? failed(`${few(stuck.map(({ group, state }) => `${group} (${state})`))} in each of ${samples.length} samples`)
+    : passed(
+        examined(all.length, 'consumer group'),
+        `${plural(all.length, 'group')}, and none rebalances all the time`,
+        notChecked('the cluster has no consumer groups'),
+      )
 }
 
 /** `samples`: oldest first, or the reason why there are none. */
@@ -105,8 +114,10 @@ export const checkLag = (samples: readonly LagSample[] | { readonly why: string 
     { id: 'lag', title: 'Consumer groups keep up, or catch up', source: SOURCE },
   ] as const
   const last = 'why' in samples ? undefined : samples.at(-1)
-  if ('why' in samples || last === undefined)
-    return rows.map((row) => ({ ...row, result: 'UNKNOWN', detail: `not known: ${'why' in samples ? samples.why : 'no sample'}` }))
-  const findings = [outside(last), rebalancing(samples), lag(lagsIn(samples))]
-  return rows.map((row, at) => ({ ...row, ...(findings[at] ?? { result: 'UNKNOWN', detail: 'not known' }) }))
+  if ('why' in samples || last === undefined) return rows.map((row) => ({ ...row, ...unseen('why' in samples ? samples.why : 'no sample') }))
+  return [
+    { ...rows[0], ...outside(last) },
+    { ...rows[1], ...rebalancing(samples) },
+    { ...rows[2], ...lag(lagsIn(samples)) },
+  ]
 }

@@ -1,6 +1,9 @@
 // Compares the speed of a cluster with what it was: kdr's own records with a baseline, and the metrics of Prometheus with those of last week.
+
+import { examined } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import { formatBytes, formatDuration, type Instant, type Millis } from '../../units.ts'
+import { measured } from './check.ts'
 import type { Graded } from './graded.ts'
 
 /** The result of a bounded load of kdr's own records. */
@@ -44,17 +47,13 @@ export const checkLoad = (now: Known<Load> | undefined, baseline: Load | null, {
       { ...speed, result: 'INCONCLUSIVE', detail: `${rate(bytesPerSecond)}; ${NO_BASELINE}` },
       { ...latency, result: 'INCONCLUSIVE', detail: `p99 ${formatDuration(p99)}; ${NO_BASELINE}` },
     ]
+  // A load without throughput has stored nothing, and a baseline without one makes every speed look good.
+  const loads = examined(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
+  const fast = `${rate(bytesPerSecond)}, ${percent(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; at least ${percent(throughput, 1)} is needed`
+  const quick = `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`
   return [
-    {
-      ...speed,
-      result: bytesPerSecond >= baseline.bytesPerSecond * throughput ? 'PASS' : 'FAIL',
-      detail: `${rate(bytesPerSecond)}, ${percent(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; at least ${percent(throughput, 1)} is needed`,
-    },
-    {
-      ...latency,
-      result: p99 <= baseline.p99 * slowdown ? 'PASS' : 'FAIL',
-      detail: `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`,
-    },
+    { ...speed, ...measured(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast) },
+    { ...latency, ...measured(p99 <= baseline.p99 * slowdown, loads, quick) },
   ]
 }
 
@@ -78,9 +77,14 @@ const trend = ({ metric, now, lastWeek }: Trend, { throughput, slowdown }: Speed
   const { words } = METRICS[metric]
   if (now === null) return { result: 'INCONCLUSIVE', detail: 'Prometheus has no such metric of this cluster' }
   if (lastWeek === null) return { result: 'INCONCLUSIVE', detail: `${words(now)}; Prometheus has no value of last week` }
+  if (metric === 'bytes-in' && lastWeek === 0) return { result: 'INCONCLUSIVE', detail: `${words(now)}; no data came in the same hour of last week` }
   const isNormal =
     metric === 'bytes-in' ? now >= lastWeek * throughput : now <= (metric === 'group-lag' ? Math.max(SMALL_LAG, lastWeek * slowdown) : lastWeek * slowdown)
-  return { result: isNormal ? 'PASS' : 'FAIL', detail: `${words(now)}, in the same hour of last week ${words(lastWeek)}` }
+  return measured(
+    isNormal,
+    examined([now, lastWeek].filter(Number.isFinite).length, 'value'),
+    `${words(now)}, in the same hour of last week ${words(lastWeek)}`,
+  )
 }
 
 export const checkTrends = (trends: Known<readonly Trend[]>, thresholds: SpeedThresholds): readonly Graded[] => {

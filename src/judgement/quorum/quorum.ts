@@ -1,4 +1,5 @@
 // The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's metadata on their disks.
+import { examined } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
 import { type QuorumView, takesPart, VOTER_SILENCE } from '../../model/kraft.ts'
 import type { Member, MemberState } from '../../model/member.ts'
@@ -6,7 +7,7 @@ import type { Survey } from '../../model/survey.ts'
 import { inSync, type ZooKeeperView } from '../../model/zookeeper.ts'
 import { few } from '../diagnosis/evidence.ts'
 import { leftBehind } from '../diagnosis/left-behind.ts'
-import type { Check } from '../health/check.ts'
+import { type Check, failed, type Outcome, passed, unseen } from '../health/check.ts'
 
 /** `unknown`: the disk could not be read, which does not mean empty. */
 export type DiskOf = 'intact' | 'unknown' | 'blank'
@@ -141,24 +142,19 @@ export const stands = (quorum: Quorum, name: string): boolean => {
   return running < quorum.majority && member.serves === false
 }
 
+const allServe = ({ members, held, synced }: Quorum): Outcome => {
+  const named = (serves: boolean | null) => members.filter((member) => member.serves === serves).map(({ name }) => name)
+  if (held === false) return failed('no majority has a leader')
+  if (named(false).length > 0) return failed(`${few(named(false))} does not serve`)
+  if (named(null).length > 0) return unseen(few(named(null)))
+  if (held === null) return unseen('whether there is a quorum')
+  if (!synced) return { result: 'UNKNOWN', detail: 'not every follower is known to be in sync' }
+  return passed(examined(members.length, 'node'), `${members.length} of ${members.length}`)
+}
+
 /** Every node serves, one leads, and the others have all its data. `imok` from each node would prove none of this. */
 export const quorumChecks = (now: Survey): readonly Check[] => {
-  const title = 'Every node of the quorum serves, in sync with one leader'
   const seen = quorumOf(now)
-  if (!seen.known) return [{ id: 'quorum-members', title, result: 'UNKNOWN', detail: `not known: ${seen.why}`, source: seen.by }]
-  const { members, held, synced } = seen.value
-  const blind = members.filter(({ serves }) => serves === null)
-  const out = members.filter(({ serves }) => serves === false)
-  const result = held === false || out.length > 0 ? 'FAIL' : held === null || blind.length > 0 || !synced ? 'UNKNOWN' : 'PASS'
-  const words =
-    held === false
-      ? 'no majority has a leader'
-      : out.length > 0
-        ? `${few(out.map(({ name }) => name))} does not serve`
-        : blind.length > 0
-          ? `not known: ${few(blind.map(({ name }) => name))}`
-          : synced
-            ? `${members.length} of ${members.length}`
-            : 'not every follower is known to be in sync'
-  return [{ id: 'quorum-members', title, result, detail: words, source: seen.by }]
+  const outcome = seen.known ? allServe(seen.value) : unseen(seen.why)
+  return [{ id: 'quorum-members', title: 'Every node of the quorum serves, in sync with one leader', ...outcome, source: seen.by }]
 }

@@ -2,10 +2,12 @@
 
 import { patternOf } from '../../backup/create/select-topics.ts'
 import type { Decision } from '../../engine/step.ts'
-import { factsOf } from '../../judgement/diagnosis/rows.ts'
+import { factsOf, outcomeOf } from '../../judgement/diagnosis/rows.ts'
 import { applicationsFail } from '../../judgement/diagnosis/service-rows.ts'
+import { failed, passed, unseen } from '../../judgement/health/check.ts'
 import type { Graded } from '../../judgement/health/graded.ts'
 import { checkLag, type LagSample, lagsIn } from '../../judgement/health/lag.ts'
+import { examined } from '../../model/evidence.ts'
 import type { ApplicationRole } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -65,26 +67,24 @@ const health = (now: Survey, options: VerifyOptions, troubles: Troubles, why: st
     return { checks: [], notChecked: [{ what: 'Applications', why: `none is configured, and ${found}` }] }
   }
   const wrong = names.flatMap((name) => (troubles.has(name) ? [`${name}: ${troubles.get(name)}`] : []))
-  if (wrong.length > 0) return { checks: [{ ...row, result: 'FAIL', detail: wrong.join('; ') }], notChecked: [] }
-  if (why !== undefined) return { checks: [{ ...row, result: 'UNKNOWN', detail: `not known: ${why}` }], notChecked: [] }
-  return { checks: [{ ...row, result: 'PASS', detail: plural(names.length, 'application') }], notChecked: [] }
+  if (wrong.length > 0) return { checks: [{ ...row, ...failed(wrong.join('; ')) }], notChecked: [] }
+  if (why !== undefined) return { checks: [{ ...row, ...unseen(why) }], notChecked: [] }
+  return { checks: [{ ...row, ...passed(examined(names.length, 'application'), plural(names.length, 'application')) }], notChecked: [] }
 }
 
 /** Containers and pods beside Kafka, as far as the platform shows them. */
 const services = (now: Survey): readonly Graded[] => {
   if (!now.members.known || !now.members.value.some(({ roles }) => roles.includes('service'))) return []
-  const { holds, because } = applicationsFail.ask(factsOf(now, {}))
-  const result = holds === null ? 'UNKNOWN' : holds ? 'FAIL' : 'PASS'
-  return [{ id: 'services', title: 'No service beside Kafka has failed', result, detail: because, source: now.members.by }]
+  return [{ id: 'services', title: 'No service beside Kafka has failed', ...outcomeOf(applicationsFail.ask(factsOf(now, {}))), source: now.members.by }]
 }
 
 const event = ({ event: wanted }: VerifyOptions, troubles: Troubles, why: string | undefined): Found => {
   if (wanted === null) return { checks: [], notChecked: [{ what: 'Test event', why: 'not configured: set event' }] }
   const trouble = troubles.get(EVENT)
   const row = { id: 'event', title: 'A test event arrives in its topic', source: wanted.topic }
-  if (trouble !== undefined) return { checks: [{ ...row, result: 'FAIL', detail: trouble }], notChecked: [] }
-  const detail = why === undefined ? `${wanted.topic} has it` : `not known: ${why}`
-  return { checks: [{ ...row, result: why === undefined ? 'PASS' : 'UNKNOWN', detail }], notChecked: [] }
+  if (trouble !== undefined) return { checks: [{ ...row, ...failed(trouble) }], notChecked: [] }
+  const outcome = why === undefined ? passed(examined(1, 'test event'), `${wanted.topic} has it`) : unseen(why)
+  return { checks: [{ ...row, ...outcome }], notChecked: [] }
 }
 
 export const judgeApplication = (options: VerifyOptions, troubles: Troubles, unable: Unable): Decision<PartReport> =>

@@ -26,7 +26,8 @@ interface Judging {
 export const summary = (checks: readonly Graded[]): string => {
   const grade = overall(checks)
   const passed = checks.filter(({ result }) => result === 'PASS').length
-  return grade === 'PASS' ? `${plural(passed, 'check')} passed` : `${grade}: ${named(checks, grade)}`
+  if (grade === 'PASS') return `${plural(passed, 'check')} passed`
+  return `${grade}: ${named(checks, grade) || 'there was nothing to check'}`
 }
 
 /** The id of the step that has the report of this part. */

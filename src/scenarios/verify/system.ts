@@ -1,6 +1,6 @@
 // The checks of the system: nodes, quorum, partitions, disks, and the services beside Kafka. The same functions judge every recovery.
 import { few } from '../../judgement/diagnosis/evidence.ts'
-import { factsOf } from '../../judgement/diagnosis/rows.ts'
+import { factsOf, outcomeOf } from '../../judgement/diagnosis/rows.ts'
 import { connectFails } from '../../judgement/diagnosis/service-rows.ts'
 import type { Check } from '../../judgement/health/check.ts'
 import type { Graded } from '../../judgement/health/graded.ts'
@@ -70,12 +70,13 @@ const connect = (now: Survey, platform: boolean, expected: readonly string[]): F
     if (workers.length === 0 && !expected)
       return { checks: [], notChecked: [{ what, why: platform ? 'the cluster has none' : `${NOT_CONFIGURED}: set connect.urls` }] }
   }
-  const { holds, because, evidence } = connectFails.ask(factsOf(now, {}))
+  const answer = connectFails.ask(factsOf(now, {}))
+  const { holds, evidence } = answer
   const row = { id: 'connect', title: 'Every connector and every task runs', source: evidence[0]?.source ?? 'Connect' }
   const there = connectorsIn(now)
   const missing = there === null ? [] : expected.filter((name) => !there.includes(name))
   if (holds === false && missing.length > 0) return { checks: [{ ...row, result: 'FAIL', detail: `the baseline also has ${few(missing)}` }], notChecked: [] }
-  return { checks: [{ ...row, result: holds === null ? 'UNKNOWN' : holds ? 'FAIL' : 'PASS', detail: because }], notChecked: [] }
+  return { checks: [{ ...row, ...outcomeOf(answer) }], notChecked: [] }
 }
 
 /** `expected`: schemas that the registry must have. */

@@ -1,8 +1,10 @@
 // Proves a recovery of a lost majority: no log ends before its committed offset, and no more records are lost than the operator
 // accepted.
+
 import type { Decision } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
-import type { Check } from '../../judgement/health/check.ts'
+import { type Check, notChecked, passed } from '../../judgement/health/check.ts'
+import { examined } from '../../model/evidence.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -33,7 +35,8 @@ export const keptEnds =
     }
     if (wrong.length > 0) return [{ ...check, result: 'FAIL', detail: few(wrong), source: now.logs.by }]
     if (blind.length > 0) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${few(blind)}`, source: now.logs.by }]
-    return [{ ...check, result: 'PASS', detail: `${plural(compared, 'partition')} compared with the snapshot`, source: now.logs.by }]
+    const words = `${plural(compared, 'partition')} compared with the snapshot`
+    return [{ ...check, ...passed(examined(compared, 'partition'), words, notChecked('the snapshot has no committed offsets')), source: now.logs.by }]
   }
 
 /**

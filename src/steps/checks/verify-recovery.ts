@@ -1,7 +1,7 @@
 // Verification: the RTO clock stops here, and only here. Unknown never becomes PASS.
 import { type Decision, look, type Progress, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
-import type { Check, Thresholds } from '../../judgement/health/check.ts'
+import { type Check, isOpen, type Thresholds } from '../../judgement/health/check.ts'
 import { type FoundBefore, foundBefore, NOTHING_BEFORE } from '../../judgement/health/found-before.ts'
 import { checkHealth } from '../../judgement/health/health.ts'
 import { lossBound } from '../../judgement/health/loss-bound.ts'
@@ -16,13 +16,18 @@ const BESIDES: ReadonlySet<string> = new Set(['disk', 'leader-balance', 'canary-
 /** Reported only at the end of the run: kdr elects preferred leaders after the recovery is verified. */
 const BALANCE = 'leader-balance'
 
-const failing = (checks: readonly Check[]): readonly string[] =>
-  checks.filter(({ result }) => result !== 'PASS').map(({ result, title, detail }) => `${title}: ${result}, ${detail}`)
+const failing = (checks: readonly Check[]): readonly string[] => checks.filter(isOpen).map(({ result, title, detail }) => `${title}: ${result}, ${detail}`)
 
 /** Problems that existed before the run. */
 const earlier = (checks: readonly Check[]): string => {
   const words = [...new Set(checks.flatMap(({ before }) => before ?? []))]
   return words.length === 0 ? '' : `; problems from before the run: ${words.join('; ')}`
+}
+
+/** Checks that had nothing to examine. They do not count as passed. */
+const skipped = (checks: readonly Check[]): string => {
+  const words = [...new Set(checks.flatMap(({ result, detail }) => (result === 'NOT_CHECKED' ? [detail] : [])))]
+  return words.length === 0 ? '' : `; not checked: ${words.join('; ')}`
 }
 
 /** What a recovery has to prove. */
@@ -94,13 +99,18 @@ export const verifyRecovery = (proof: Proof): Step => {
 }
 
 const verified = (now: Survey, brokers: readonly number[], all: readonly Check[]): Progress => {
-  const checks = all.filter(({ id }) => !BESIDES.has(id))
+  const needed = all.filter(({ id }) => !BESIDES.has(id))
+  const checks = needed.filter(({ result }) => result !== 'NOT_CHECKED')
   const besides = failing(all.filter(({ id }) => BESIDES.has(id) && id !== BALANCE))
   const silent = brokers.filter((broker) => !canaryThrough(now, broker))
   const wrong = [...failing(checks), ...(silent.length === 0 ? [] : [`no canary record came back through broker ${few(silent)}`])]
   const measure = { done: checks.length + 1 - wrong.length, total: checks.length + 1, unit: 'checks' }
   return wrong.length === 0
-    ? { state: 'done', detail: `${measure.total} checks passed${besides.length > 0 ? `; also: ${besides.join('; ')}` : ''}${earlier(checks)}`, measure }
+    ? {
+        state: 'done',
+        detail: `${measure.total} checks passed${skipped(needed)}${besides.length > 0 ? `; also: ${besides.join('; ')}` : ''}${earlier(checks)}`,
+        measure,
+      }
     : { state: 'under-way', detail: wrong.join('; '), measure }
 }
 

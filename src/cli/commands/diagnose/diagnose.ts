@@ -24,7 +24,7 @@ const lookOnce = async (world: World, { globals }: Invocation, signal: AbortSign
   const survey = await world.observe([...ALL_ASPECTS, 'transactions'], null, signal)
   const told = diagnose(survey)
   const diagnosis = world.settings.platform.kind === 'none' ? (await import('../../wiring/no-platform.ts')).withoutRecovery(told, world.flags) : told
-  return { cluster: world.name, config: globals.config, flags: world.flags, survey, diagnosis, impact: impactOf(survey) }
+  return { cluster: world.name, config: globals.config, flags: world.flags, survey, diagnosis, impact: impactOf(survey, diagnosis) }
 }
 
 const exitOf = ({ diagnosis: { verdict } }: DiagnosisView): Exit => (verdict === 'unknown' ? 'unknown' : 'ok')

@@ -1,5 +1,7 @@
 // Prints a verification as text, as JSON (docs/json.md) and for JUnit.
+
 import { type Grade, overall } from '../../../judgement/health/graded.ts'
+import { type Plain, plain } from '../../../model/evidence.ts'
 import type { PartName } from '../../../scenarios/verify/id.ts'
 import type { Judged, PartReport } from '../../../scenarios/verify/options.ts'
 import { formatInstant, type Instant, plural } from '../../../units.ts'
@@ -20,6 +22,14 @@ const HEADS: Readonly<Record<PartName, string>> = { system: 'System', applicatio
 const WIDTH = 'INCONCLUSIVE'.length + 2
 
 const checksOf = ({ parts }: VerificationView): readonly Judged[] => parts.flatMap(({ checks }) => checks)
+
+const resultsOf = ({ checks }: PartReport): readonly Judged[] => checks.filter(({ result }) => result !== 'NOT_CHECKED')
+
+/** What the cluster does not have, and the checks that had nothing to examine. */
+const notCheckedOf = ({ checks, notChecked }: PartReport): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
+  ...checks.flatMap(({ id, result, title, detail }) => (result === 'NOT_CHECKED' ? [{ id, what: title, why: detail }] : [])),
+  ...notChecked,
+]
 
 const painted = (grade: Grade, { green, red, yellow }: Style): string => {
   const word = grade.padEnd(WIDTH)
@@ -43,12 +53,13 @@ const COUNTED = [
 
 /** `FAIL: 1 failed, 20 passed`. */
 const verdictLine = (view: VerificationView): string => {
-  const checks = checksOf(view)
+  const checks = view.parts.flatMap(resultsOf)
   const counts = COUNTED.flatMap(([grade, word]) => {
     const count = checks.filter(({ result }) => result === grade).length
     return count === 0 ? [] : [`${count} ${word}`]
   })
-  return `${overall(checks)}: ${counts.join(', ')} of ${plural(checks.length, 'check')}`
+  const words = checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
+  return `${overall(checksOf(view))}: ${words}`
 }
 
 const nextLines = (view: VerificationView, { bold }: Style): readonly string[] =>
@@ -62,10 +73,10 @@ export const verificationLine = (view: VerificationView): string => {
 }
 
 export const verificationLines = (view: VerificationView, style: Style, columns: number, verbose: boolean): readonly string[] => [
-  ...view.parts.flatMap(({ part, checks, notChecked }) => [
-    style.bold(HEADS[part]),
-    ...checks.flatMap((check) => checkLines(check, style, columns, verbose)),
-    ...notChecked.flatMap(({ what, why }) => wrap(`${'not checked'.padEnd(WIDTH)}${what}: ${why}`, columns, '', ' '.repeat(WIDTH))),
+  ...view.parts.flatMap((report) => [
+    style.bold(HEADS[report.part]),
+    ...resultsOf(report).flatMap((check) => checkLines(check, style, columns, verbose)),
+    ...notCheckedOf(report).flatMap(({ what, why }) => wrap(`${'not checked'.padEnd(WIDTH)}${what}: ${why}`, columns, '', ' '.repeat(WIDTH))),
     '',
   ]),
   ...wrap(verdictLine(view), columns, '', '  '),
@@ -96,10 +107,10 @@ export const verificationJson = (view: VerificationView): unknown => {
     at: formatInstant(at),
     result: overall(checksOf(view)),
     exitCode,
-    checks: parts.flatMap(({ part, checks }) =>
-      checks.map(({ id, title, result, detail, source, commands }) => ({ part, id, title, result, detail, source, commands })),
+    checks: parts.flatMap((report) =>
+      resultsOf(report).map(({ id, title, result, detail, source, commands }) => ({ part: report.part, id, title, result, detail, source, commands })),
     ),
-    notChecked: parts.flatMap(({ part, notChecked }) => notChecked.map(({ what, why }) => ({ part, what, why }))),
+    notChecked: parts.flatMap((report) => notCheckedOf(report).map((each) => ({ part: report.part, ...each }))),
     groups: parts
       .flatMap(({ groups }) => groups)
       .map(({ group, state, behind, trend, caughtUpIn }) => ({
@@ -113,18 +124,19 @@ export const verificationJson = (view: VerificationView): unknown => {
   }
 }
 
-const JUNIT: Readonly<Record<Grade, 'passed' | 'failure' | 'error' | 'skipped'>> = {
+const JUNIT: Readonly<Record<Plain<Grade>, 'passed' | 'failure' | 'error' | 'skipped'>> = {
   PASS: 'passed',
   FAIL: 'failure',
   UNKNOWN: 'error',
   INCONCLUSIVE: 'skipped',
+  NOT_CHECKED: 'skipped',
 }
 
-/** A case for each check. UNKNOWN is an error, and INCONCLUSIVE counts as skipped. */
+/** A case for each check. UNKNOWN is an error, and a check without a result counts as skipped. */
 export const verificationJunit = (parts: readonly PartReport[]): string =>
   junitText(
     'verify',
     parts.flatMap(({ part, checks }) =>
-      checks.map(({ title, result, detail }) => ({ name: title, group: `verify.${part}`, seconds: 0, result: JUNIT[result], says: detail })),
+      checks.map(({ title, result, detail }) => ({ name: title, group: `verify.${part}`, seconds: 0, result: JUNIT[plain(result)], says: detail })),
     ),
   )

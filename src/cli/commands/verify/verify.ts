@@ -1,6 +1,8 @@
 // kdr verify: checks a cluster after a recovery, or on any other day. Repeats with --watch.
+
 import { EXIT_CODES, type Exit, KdrError, usage } from '../../../errors.ts'
-import { type Grade, overall } from '../../../judgement/health/graded.ts'
+import { overall } from '../../../judgement/health/graded.ts'
+import { type Plain, plain } from '../../../model/evidence.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import { PARTS, type PartName } from '../../../scenarios/verify/id.ts'
 import { type Millis, seconds } from '../../../units.ts'
@@ -22,7 +24,7 @@ const AGAIN: Millis = seconds(60)
 /** Commander has checked the name. */
 const partsOf = ({ args: [named] }: Invocation): readonly PartName[] => PARTS.filter((part) => named === undefined || part === named)
 
-const EXITS: Readonly<Record<Grade, Exit>> = { FAIL: 'failed', UNKNOWN: 'unknown', PASS: 'ok', INCONCLUSIVE: 'ok' }
+const EXITS: Readonly<Record<Plain<ReturnType<typeof overall>>, Exit>> = { FAIL: 'failed', UNKNOWN: 'unknown', PASS: 'ok', INCONCLUSIVE: 'ok' }
 
 type Verify = (signal: AbortSignal) => Promise<VerificationView & { readonly exit: Exit }>
 
@@ -49,7 +51,7 @@ const verifier = async (invocation: Invocation, world: World, parts: readonly Pa
       throw new KdrError(result.why, { code: 'not-verified', exit: result.exit, ...(result.hint === null ? {} : { hint: result.hint }) })
     }
     const checks = found.flatMap((part) => part.checks)
-    const exit = EXITS[overall(checks)]
+    const exit = EXITS[plain(overall(checks))]
     if (file !== undefined) writeJunit(file, terminal.redact(verificationJunit(found)))
     if (saves) terminal.err(...wrap(keepBaseline(env, target, options.baseline, found), terminal.columns, '', '  '))
     return {

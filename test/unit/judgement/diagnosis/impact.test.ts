@@ -1,8 +1,12 @@
 // The impact on clients: each partition counts once, by its worst problem, and is unknown if it could not be read.
+
 import { describe, expect, it } from 'vitest'
-import { impactOf } from '../../../../src/judgement/diagnosis/impact.ts'
+import { impactOf as impactBeside } from '../../../../src/judgement/diagnosis/impact.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { blind, changeBroker, changeRows, dead, healthy, killed, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { diagnose } from '../../../../src/scenarios/diagnose.ts'
+import { blind, changeBroker, changeMember, changeRows, dead, healthy, killed, row, seen, table, topic } from '../../../helpers/survey.ts'
+
+const impactOf = (survey: Survey) => impactBeside(survey, diagnose(survey))
 
 const mixed = (survey: Survey): Survey => ({
   ...survey,
@@ -13,11 +17,13 @@ const mixed = (survey: Survey): Survey => ({
 })
 
 describe('the impact', () => {
-  it('is nothing on a healthy cluster', () => expect(impactOf(healthy())).toMatchObject({ leaderless: 0, refusingWrites: 0, underReplicated: 0, topics: [] }))
+  it('is nothing on a healthy cluster', () =>
+    expect(impactOf(healthy())).toMatchObject({ level: 'no impact', leaderless: 0, refusingWrites: 0, underReplicated: 0, topics: [] }))
 
   it('counts partitions that refuse writes or have no leader, and names the topics, the worst first', () => {
     const two = killed(killed(mixed(healthy()), 2), 3)
     expect(impactOf(two)).toEqual({
+      level: 'affected',
       text: 'of 4 partitions, 2 have no leader that clients reach, 1 refuses writes with acks=all, 1 lacks replicas; topics: payments, single, logs',
       leaderless: 2,
       refusingWrites: 1,
@@ -32,6 +38,26 @@ describe('the impact', () => {
 
   it('says so where no broker is up', () => {
     expect(impactOf([1, 2, 3].reduce(dead, healthy()))).toMatchObject({ text: 'no broker is up: clients cannot reach any partition', leaderless: null })
+  })
+
+  it('is none while the quorum lacks only a spare node', () => {
+    expect(impactOf(changeMember(healthy('kraft'), 'ctl2', { state: seen('stopped') })).text).toBe('none: all 9 partitions have a leader and every replica')
+  })
+
+  it('is not none without a partition', () => {
+    const empty = { ...healthy(), partitions: table([], []) }
+    expect(impactOf(empty)).toMatchObject({ level: 'not checked', text: 'not checked: the cluster has no partitions' })
+    const starting = [1, 2, 3].reduce((now, id) => changeBroker(now, id, { reachable: blind }), empty)
+    expect(impactOf(starting)).toMatchObject({ level: 'unknown', text: 'not known: kdr found no partition' })
+  })
+
+  it('is not known for the partitions of a leader that does not answer, though Metadata looks well', () => {
+    expect(impactOf(changeBroker(healthy(), 3, { reachable: blind }))).toMatchObject({ level: 'unknown', text: 'of 9 partitions, 3 have an unknown state' })
+  })
+
+  it('is not none while a transaction hangs', () => {
+    const hanging = { ...healthy(), transactions: seen([{ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null }]) }
+    expect(impactOf(hanging)).toMatchObject({ level: 'unknown', text: expect.stringMatching(/^not known/) })
   })
 
   it('is unknown if it could not be read', () => {

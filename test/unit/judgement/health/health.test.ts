@@ -1,9 +1,12 @@
 // Every check passes on a healthy cluster, fails only for its own fault, and is UNKNOWN if its values could not be read.
+
 import { describe, expect, it } from 'vitest'
-import { type Check, DEFAULT_THRESHOLDS, type Result } from '../../../../src/judgement/health/check.ts'
-import { overall } from '../../../../src/judgement/health/graded.ts'
+import { DEFAULT_THRESHOLDS, type Result } from '../../../../src/judgement/health/check.ts'
+import { type Graded, overall } from '../../../../src/judgement/health/graded.ts'
 import { checkHealth } from '../../../../src/judgement/health/health.ts'
+import type { Plain } from '../../../../src/model/evidence.ts'
 import type { LogDir, Survey } from '../../../../src/model/survey.ts'
+import { graded } from '../../../helpers/grades.ts'
 import { BY, blind, changeBroker, changeQuorum, changeRows, changeZooKeeper, dead, dimmed, healthy, row, seen, table, topic } from '../../../helpers/survey.ts'
 
 const dir = (change: Partial<LogDir>): LogDir => ({ path: '/d', error: null, usableBytes: 60, totalBytes: 100, ...change })
@@ -28,11 +31,12 @@ const leaderless = (mode: 'not-serving' | 'follower'): Survey => {
   return changeZooKeeper(healthy(), { servers, quorum: mode === 'not-serving' ? seen(false) : blind })
 }
 
-const CASES: readonly (readonly [string, string, Survey, Result])[] = [
+const CASES: readonly (readonly [string, string, Survey, Plain<Result>])[] = [
   ['brokers-registered', 'one is dead', dead(healthy(), 2), 'FAIL'],
   ['brokers-registered', 'one is silent', changeBroker(healthy(), 2, { reachable: blind }), 'UNKNOWN'],
   ['brokers-registered', 'none was seen', { ...healthy(), brokers: seen([]) }, 'UNKNOWN'],
   ['cluster-id', 'sources disagree', { ...healthy(), clusterId: blind }, 'UNKNOWN'],
+  ['advertised', 'no address was tried', [1, 2, 3].reduce((now, id) => changeBroker(now, id, { advertised: blind }), healthy()), 'UNKNOWN'],
   ['quorum', 'lost', changeZooKeeper(healthy(), { quorum: seen(false) }), 'FAIL'],
   ['quorum', 'every ZooKeeper lives and none leads', leaderless('not-serving'), 'FAIL'],
   ['quorum', 'every ZooKeeper follows and none leads', leaderless('follower'), 'UNKNOWN'],
@@ -85,6 +89,13 @@ describe('checkHealth', () => {
     expect(resultOf(survey, id)).toBe(result)
     if (result !== 'PASS') expect(overall(checkHealth(survey))).not.toBe('PASS')
   })
+  it('does not check partitions that the cluster does not have, and fails nothing for that', () => {
+    expect(resultOf(skewed(0, 3), 'internal-topics')).toBe('NOT_CHECKED')
+    const checks = checkHealth(skewed(0, 0))
+    const skipped = checks.filter(({ result }) => result === 'NOT_CHECKED').map(({ id }) => id)
+    expect(skipped).toEqual(['leaderless', 'under-min-isr', 'under-replicated', 'internal-topics', 'leader-balance'])
+    expect(overall(checks)).toBe('PASS')
+  })
   it('never passes a check because of missing information', () => {
     for (const [id, , survey, result] of CASES) {
       if (result === 'PASS') continue
@@ -101,10 +112,12 @@ describe('checkHealth', () => {
 })
 
 describe('overall', () => {
-  const check = (result: Result): Check => ({ id: result, title: '', result, detail: '', source: BY })
+  const check = (result: Plain<Result>): Graded => ({ id: result, title: '', result: graded(result), detail: '', source: BY })
   it.each([
     [[], 'UNKNOWN'],
     [['PASS'], 'PASS'],
+    [['PASS', 'NOT_CHECKED'], 'PASS'],
+    [['NOT_CHECKED'], 'INCONCLUSIVE'],
     [['PASS', 'UNKNOWN'], 'UNKNOWN'],
     [['UNKNOWN', 'FAIL', 'PASS'], 'FAIL'],
   ] as const)('%j → %s', (results, verdict) => {

@@ -1,4 +1,5 @@
 // A verification as people, scripts and CI read it.
+
 import { describe, expect, it } from 'vitest'
 import {
   screenLines,
@@ -10,12 +11,14 @@ import {
   verificationLines,
 } from '../../../../../src/cli/commands/verify/output.ts'
 import { styleFor } from '../../../../../src/cli/output/text.ts'
+import type { Plain } from '../../../../../src/model/evidence.ts'
 import type { Judged, PartReport } from '../../../../../src/scenarios/verify/options.ts'
+import { graded } from '../../../../helpers/grades.ts'
 
-const check = (id: string, result: Judged['result'], detail: string): Judged => ({
+const check = (id: string, result: Plain<Judged['result']>, detail: string): Judged => ({
   id,
   title: `Check ${id}`,
-  result,
+  result: graded(result),
   detail,
   source: 'test',
   commands: [`look at ${id}`],

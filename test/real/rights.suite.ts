@@ -13,6 +13,7 @@ import { findLab } from '../../src/lab/labs.ts'
 import type { AclBinding } from '../../src/model/contents.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { codeOf, seen } from '../contract/subject.ts'
+import { hidingOffsetsTopic } from '../lab/hidden-offsets.ts'
 import { type RealLab, realLab } from '../lab/real-lab.ts'
 import { stand, until } from './harness.ts'
 
@@ -171,6 +172,12 @@ export const rightsSuite = (kafka: LabVersion): void => {
       ])
     })
 
+    it('finds no group before the first commit, and does not create __consumer_offsets to find out', async () => {
+      expect(await all.groupOffsets(null, soon())).toEqual([])
+      expect(await all.groupOffsets(['absent'], soon())).toEqual([{ group: 'absent', state: 'Dead', protocolType: '', offsets: [] }])
+      expect((await all.topics(['__consumer_offsets'], soon())).topics).toEqual([])
+    })
+
     it('commits for no group that somebody is in', async () => {
       const { Kafka, logLevel } = (await import('kafkajs')).default
       const client = new Kafka({ brokers: [...(findLab(lab.name, lab.home)?.bootstrap ?? [])], logLevel: logLevel.NOTHING })
@@ -187,6 +194,23 @@ export const rightsSuite = (kafka: LabVersion): void => {
       await all.commitOffsets('open-busy', [row], soon(60_000))
       await all.commitOffsets('closed', [row], soon())
       expect((await all.groupOffsets(null, soon())).map(({ group, offsets }) => `${group} ${offsets.length}`)).toEqual(['closed 1', 'open-busy 1'])
+    })
+
+    it('reads every group, and sees its own commits, where a service hides __consumer_offsets', async () => {
+      const dial = hidingOffsetsTopic(openProcess(lab.stateFile).dial)
+      const bootstrap = findLab(lab.name, lab.home)?.bootstrap ?? []
+      const hidden = openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: 5000 })
+      try {
+        expect((await hidden.topics(['__consumer_offsets'], soon())).missing).toMatchObject([{ error: 'UNKNOWN_TOPIC_OR_PARTITION' }])
+        await hidden.commitOffsets('closed', [{ topic: 'open', partition: 0, offset: 0n, leaderEpoch: -1, metadata: 'seen' }], soon())
+        const groups = await hidden.groupOffsets(null, soon())
+        expect(groups).toMatchObject([{ group: 'closed', offsets: [{ metadata: 'seen' }] }, { group: 'open-busy' }])
+        expect(groups).toEqual(await all.groupOffsets(null, soon()))
+        expect(await hidden.groupOffsets(['closed', 'unused'], soon())).toMatchObject([groups[0], { group: 'unused', state: 'Dead' }])
+        expect(await hidden.describeGroup('closed', soon())).toMatchObject({ state: 'Empty' })
+      } finally {
+        await hidden.close()
+      }
     })
 
     it('says of everything a principal may not see that it is unknown', async () => {
@@ -206,9 +230,7 @@ export const rightsSuite = (kafka: LabVersion): void => {
       expect(await limited.groupOffsets(['open-busy'], soon())).toMatchObject([{ group: 'open-busy', offsets: [{ offset: 0n }] }])
       expect(await codeOf(limited.groupOffsets(['closed'], soon()))).toBe('groups-incomplete')
       const whyNot = async () => limited.groupOffsets(null, soon()).then(String, wordsOf)
-      expect(await whyNot()).toContain('may not describe __consumer_offsets')
-      await all.createAcls([acl('limited', 'TOPIC', '__consumer_offsets', 'DESCRIBE')], soon())
-      await until('it may describe the topic', async () => (await whyNot()).includes('may not describe the cluster'))
+      expect(await whyNot()).toContain('may not describe the cluster')
       await all.createAcls([acl('limited', 'CLUSTER', 'kafka-cluster', 'DESCRIBE')], soon())
       await until('it may describe the cluster', async () => /offsets of group closed.*GROUP_AUTHORIZATION_FAILED/.test(await whyNot()))
     })
@@ -288,6 +310,7 @@ export const rightsSuite = (kafka: LabVersion): void => {
         const done = await restore()
         expect(done.code, done.out + done.err).toBe(0)
         expect(JSON.parse(done.out)).toMatchObject({ records: 1, groups: 1, status: 'complete' })
+        expect((await limited.topics(['__consumer_offsets'], soon())).missing).toMatchObject([{ error: 'TOPIC_AUTHORIZATION_FAILED' }])
       })
     })
   })

@@ -1,10 +1,11 @@
 // Queries to each broker: pings, log directories and groups.
 import { KdrError, wordsOf } from '../../errors.ts'
-import { coordinatorPartition, type GroupDescription, OFFSETS_TOPIC } from '../../model/groups.ts'
+import type { GroupDescription } from '../../model/groups.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { GroupInfo, LogDir } from '../../model/survey.ts'
 import type { Ping } from '../../ports/kafka.ts'
 import { type Cluster, PULSE } from './cluster.ts'
+import { locateGroups, readCoordinators } from './coordinators.ts'
 import { errorName, errorWords, failOn } from './error-codes.ts'
 import { endpointOf } from './freshest.ts'
 import { DescribeGroups, ListGroups } from './messages/access.ts'
@@ -127,14 +128,10 @@ export const readGroups = async (cluster: Cluster, signal: AbortSignal): Promise
 
 const noCoordinator = (group: string, why: string): KdrError => new KdrError(`group ${group} has no coordinator: ${why}`, { code: 'no-coordinator' })
 
-/** Asks the leader of the group's partition: FindCoordinator would create `__consumer_offsets`. Throws `no-coordinator`. */
+/** Throws `no-coordinator`. */
 export const readGroup = async (cluster: Cluster, group: string, signal: AbortSignal): Promise<GroupDescription> => {
-  const { answer } = await cluster.freshest([OFFSETS_TOPIC], signal)
-  const partitions = answer.topics.find(({ name }) => name === OFFSETS_TOPIC)?.count ?? 0
-  if (partitions === 0) throw noCoordinator(group, `${OFFSETS_TOPIC} does not exist`)
-  const partition = coordinatorPartition(group, partitions)
-  const [place] = await cluster.leaders([{ topic: OFFSETS_TOPIC, partition }], signal)
-  if (place === undefined || 'why' in place) throw noCoordinator(group, `${OFFSETS_TOPIC}-${partition}: ${place?.why ?? 'no answer'}`)
+  const [place] = await locateGroups(cluster, await readCoordinators(cluster, signal), [group], signal)
+  if (place === undefined || 'why' in place) throw noCoordinator(group, place?.why ?? 'no answer')
   const { error, ...described } = await cluster.ask(place.endpoint, 'look', DescribeGroups, group, signal)
   failOn(`DescribeGroups of ${group} at ${place.endpoint}`, error)
   return described

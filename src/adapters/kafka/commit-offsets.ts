@@ -3,25 +3,16 @@ import { partitionName } from '../../model/partitions.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { Cluster } from './cluster.ts'
 import { pages } from './controller-requests.ts'
+import { findCoordinator } from './coordinators.ts'
 import { pause } from './deadline.ts'
 import { kafkaError } from './error-codes.ts'
 import { LOADING, PATIENCE, POLL } from './group-offsets.ts'
-import { FindCoordinator, OffsetCommit } from './messages/groups.ts'
+import { OffsetCommit } from './messages/groups.ts'
 
 /** All commits of a request become one record batch of `__consumer_offsets`, which must fit into its max.message.bytes. */
 const COMMITS_PER_REQUEST = 200
 /** The coordinator may not know a new topic yet, or its followers may be late (7). Repeating a commit does no harm. */
 const COMMIT_AGAIN = [...LOADING, 3, 7]
-
-const coordinatorOf = async (
-  cluster: Cluster,
-  group: string,
-  signal: AbortSignal,
-): Promise<string | { readonly error: number; readonly message: string | null }> => {
-  const { by } = await cluster.freshest([], signal)
-  const { error, message, host, port } = await cluster.ask(by, 'write', FindCoordinator, group, signal)
-  return error === 0 ? `${host.includes(':') ? `[${host}]` : host}:${port}` : { error, message }
-}
 
 /** Returns the offsets that were not committed, and why. */
 const commitOnce = async (
@@ -30,7 +21,7 @@ const commitOnce = async (
   offsets: readonly GroupOffset[],
   signal: AbortSignal,
 ): Promise<{ readonly what: string; readonly error: number; readonly message: string | null; readonly left: readonly GroupOffset[] } | null> => {
-  const place = await coordinatorOf(cluster, group, signal)
+  const place = await findCoordinator(cluster, 'write', group, signal)
   if (typeof place !== 'string') return { what: `group ${group} has no coordinator`, ...place, left: offsets }
   const answers = await cluster.ask(place, 'write', OffsetCommit, { group, offsets }, signal)
   const errors = new Map(answers.map((answer) => [partitionName(answer), answer.error]))

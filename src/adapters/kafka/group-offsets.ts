@@ -1,10 +1,11 @@
 // Reads the committed offsets of groups, completely or not at all.
 import { KdrError, wordsOf } from '../../errors.ts'
-import { coordinatorPartition, OFFSETS_TOPIC, SHARE } from '../../model/groups.ts'
+import { OFFSETS_TOPIC, SHARE } from '../../model/groups.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { Cluster } from './cluster.ts'
 import { pages } from './controller-requests.ts'
+import { type CoordinatorView, findCoordinator, locateGroups, probeCoordinators, readCoordinators } from './coordinators.ts'
 import { pause } from './deadline.ts'
 import { errorName, failOn } from './error-codes.ts'
 import { type ListedGroup, ListGroups } from './messages/access.ts'
@@ -17,79 +18,6 @@ export const POLL: Millis = 250
 const GROUPS_PER_REQUEST = 50
 
 const incomplete = (why: string, hint?: string): KdrError => new KdrError(why, { code: 'groups-incomplete', ...(hint === undefined ? {} : { hint }) })
-
-const UNKNOWN_TOPIC = 3
-const LEADER_NOT_AVAILABLE = 5
-const NOT_COORDINATOR = 16
-const TOPIC_AUTHORIZATION_FAILED = 29
-
-type Coordinator = { readonly endpoint: string } | { readonly why: string }
-
-/**
- * Leaders of the partitions of `__consumer_offsets`, or why one has none. Empty where no group ever
- * committed; null where the principal may not see that topic.
- */
-const coordinators = async (cluster: Cluster, signal: AbortSignal): Promise<readonly Coordinator[] | null> => {
-  const { answer } = await cluster.freshest([OFFSETS_TOPIC], signal)
-  const { error, partitions } = answer.topics.find(({ name }) => name === OFFSETS_TOPIC) ?? { error: -1, partitions: [] }
-  if (error === UNKNOWN_TOPIC) return []
-  if (error === TOPIC_AUTHORIZATION_FAILED) return null
-  if (error !== 0 && error !== LEADER_NOT_AVAILABLE) throw incomplete(`cannot describe ${OFFSETS_TOPIC}: ${errorName(error)}`)
-  const rows = partitions.map((_, partition) => ({ topic: OFFSETS_TOPIC, partition }))
-  return cluster.leaders(rows, signal)
-}
-
-const endpointOf = (leaders: readonly Coordinator[], partition: number): string => {
-  const leader = leaders[partition] ?? { why: 'the answer lacks the partition' }
-  if ('endpoint' in leader) return leader.endpoint
-  throw incomplete(`cannot read the groups in ${OFFSETS_TOPIC}-${partition}: ${leader.why}`)
-}
-
-/** Finds coordinators without `__consumer_offsets`, and without creating it: all other brokers answer NOT_COORDINATOR. */
-const askAround = async (cluster: Cluster, groups: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
-  const found = new Map<string, string>()
-  const endpoints = [...(await cluster.registered(signal)).values()]
-  await Promise.allSettled(
-    endpoints.map(async (endpoint) => {
-      for (const { group, error } of await cluster.ask(endpoint, 'look', OffsetFetch, groups, signal)) if (error !== NOT_COORDINATOR) found.set(group, endpoint)
-    }),
-  )
-  signal.throwIfAborted()
-  return found
-}
-
-/**
- * Groups by their coordinator; for `groups` null, all coordinators, without names. Named groups need
- * only their own coordinators. null where kdr cannot find some of them yet.
- */
-const places = async (
-  cluster: Cluster,
-  groups: readonly string[] | null,
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, readonly string[] | null> | null> => {
-  const leaders = await coordinators(cluster, signal)
-  const byPlace = new Map<string, string[] | null>()
-  if (groups === null) {
-    if (leaders === null)
-      throw incomplete(
-        `some groups may be missing, because this principal may not describe ${OFFSETS_TOPIC}`,
-        `Grant it DESCRIBE on topic ${OFFSETS_TOPIC}, or name the groups`,
-      )
-    const endpoints = leaders.map((_, partition) => endpointOf(leaders, partition))
-    if (endpoints[0] !== undefined) await mustSeeAll(cluster, endpoints[0], signal)
-    for (const endpoint of endpoints) byPlace.set(endpoint, null)
-    return byPlace
-  }
-  const found = leaders === null ? await askAround(cluster, groups, signal) : null
-  for (const group of leaders?.length === 0 ? [] : groups) {
-    const endpoint = found === null ? leaders && endpointOf(leaders, coordinatorPartition(group, leaders.length)) : found.get(group)
-    if (endpoint == null) return null
-    const mine = byPlace.get(endpoint)
-    if (mine) mine.push(group)
-    else byPlace.set(endpoint, [group])
-  }
-  return byPlace
-}
 
 /**
  * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe (KafkaApis.handleListGroupsRequest).
@@ -134,36 +62,97 @@ const offsetsAt = async (
   })
 }
 
-/** Reads from one broker. A named group that the broker does not know is Dead. */
-const readAt = async (
-  cluster: Cluster,
-  endpoint: string,
-  named: readonly string[] | null,
-  signal: AbortSignal,
-): Promise<readonly GroupOffsets[] | typeof RETRIED> => {
-  const all = await listAt(cluster, endpoint, signal)
-  if (all === RETRIED) return RETRIED
-  const found = new Map(all.map((group) => [group.id, group]))
-  const listed = named === null ? all : named.map((id) => found.get(id) ?? { id, state: 'Dead', protocolType: '' })
-  return offsetsAt(cluster, endpoint, listed, signal)
-}
+type GroupsByBroker = ReadonlyMap<string, readonly ListedGroup[]>
 
-/** Asks each coordinator once. Returns every group, or null: some must be asked again. */
-const readOnce = async (cluster: Cluster, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[] | null> => {
-  const byPlace = await places(cluster, groups, signal)
-  if (byPlace === null) return null
-  const results = await Promise.allSettled(Array.from(byPlace, ([endpoint, named]) => readAt(cluster, endpoint, named, signal)))
+/** One result for each broker, or RETRIED if any of them says so. Throws `groups-incomplete` with every failure. */
+const fromAll = async <T>(requests: readonly Promise<T | typeof RETRIED>[], signal: AbortSignal): Promise<readonly T[] | typeof RETRIED> => {
+  const results = await Promise.allSettled(requests)
   signal.throwIfAborted()
   const failures = results.flatMap((result) => (result.status === 'rejected' ? [wordsOf(result.reason)] : []))
   if (failures.length > 0) throw incomplete(`cannot read all groups: ${failures.join('; ')}`)
-  const rows: GroupOffsets[] = []
-  for (const result of results) {
-    if (result.status === 'rejected' || result.value === RETRIED) return null
-    rows.push(...result.value)
+  const values = results.flatMap((result) => (result.status === 'fulfilled' && result.value !== RETRIED ? [result.value as T] : []))
+  return values.length < results.length ? RETRIED : values
+}
+
+const listEverywhere = async (cluster: Cluster, endpoints: Iterable<string>, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRIED> => {
+  const asked = [...new Set(endpoints)]
+  const lists = await fromAll(
+    asked.map((endpoint) => listAt(cluster, endpoint, signal)),
+    signal,
+  )
+  return lists === RETRIED ? RETRIED : new Map(asked.map((endpoint, at) => [endpoint, lists[at] ?? []]))
+}
+
+const add = (byBroker: Map<string, ListedGroup[]>, endpoint: string, group: ListedGroup): void => {
+  const groups = byBroker.get(endpoint)
+  if (groups === undefined) byBroker.set(endpoint, [group])
+  else groups.push(group)
+}
+
+/** Several brokers list a group while it moves, and some services list all groups at every broker. Then FindCoordinator decides. */
+const atCoordinators = async (cluster: Cluster, lists: GroupsByBroker, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRIED> => {
+  const listedBy = new Map<string, { readonly group: ListedGroup; readonly only: string | null }>()
+  for (const [endpoint, groups] of lists) for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
+  const byBroker = new Map<string, ListedGroup[]>()
+  for (const { group, only } of listedBy.values()) {
+    const found = only ?? (await findCoordinator(cluster, 'look', group.id, signal))
+    if (typeof found === 'string') add(byBroker, found, group)
+    else if (LOADING.includes(found.error)) return RETRIED
+    else throw incomplete(`cannot find the coordinator of group ${group.id}: ${errorName(found.error)}`)
   }
-  const nowhere = byPlace.size === 0 ? (groups ?? []) : []
-  for (const group of nowhere) rows.push({ group, state: 'Dead', protocolType: '', offsets: [] })
-  return rows.sort((a, b) => (a.group < b.group ? -1 : 1))
+  return byBroker
+}
+
+/** Every group of the cluster. If Metadata does not show `__consumer_offsets`, every broker must list its groups: the topic may be hidden. */
+const allGroups = async (cluster: Cluster, view: CoordinatorView, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRIED> => {
+  const leaders = view.leaders?.map((leader, partition) => {
+    if ('endpoint' in leader) return leader.endpoint
+    throw incomplete(`cannot read the groups in ${OFFSETS_TOPIC}-${partition}: ${leader.why}`)
+  })
+  const endpoints = leaders ?? view.brokers
+  const lists = await listEverywhere(cluster, endpoints, signal)
+  if (lists === RETRIED) return RETRIED
+  const coordinated = leaders === undefined ? await probeCoordinators(cluster, view, signal) : 'all'
+  if (coordinated === 'some') return RETRIED
+  if (coordinated === 'none' && [...lists.values()].every(({ length }) => length === 0)) return lists
+  await mustSeeAll(cluster, endpoints[0] as string, signal)
+  return atCoordinators(cluster, lists, signal)
+}
+
+const dead = (id: string): ListedGroup => ({ id, state: 'Dead', protocolType: '' })
+
+/** Needs only the coordinators of these groups. A group that its coordinator does not know is Dead. null: the cluster never had a group. */
+const namedGroups = async (
+  cluster: Cluster,
+  view: CoordinatorView,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<GroupsByBroker | null | typeof RETRIED> => {
+  const endpoints: string[] = []
+  for (const [at, place] of (await locateGroups(cluster, view, names, signal)).entries()) {
+    if ('endpoint' in place) endpoints.push(place.endpoint)
+    else if (view.leaders !== null) throw incomplete(`cannot read group ${names[at]} in ${place.why}`)
+    else return (await probeCoordinators(cluster, view, signal)) === 'none' ? null : RETRIED
+  }
+  const lists = await listEverywhere(cluster, endpoints, signal)
+  if (lists === RETRIED) return RETRIED
+  const listed = new Map([...lists.values()].flat().map((group) => [group.id, group]))
+  const byBroker = new Map<string, ListedGroup[]>()
+  for (const [at, id] of names.entries()) add(byBroker, endpoints[at] as string, listed.get(id) ?? dead(id))
+  return byBroker
+}
+
+/** Asks each coordinator once. */
+const readOnce = async (cluster: Cluster, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[] | typeof RETRIED> => {
+  const view = await readCoordinators(cluster, signal)
+  const byBroker = groups === null ? await allGroups(cluster, view, signal) : await namedGroups(cluster, view, groups, signal)
+  if (byBroker === RETRIED) return RETRIED
+  if (byBroker === null) return (groups ?? []).map((group) => ({ group, state: 'Dead', protocolType: '', offsets: [] }))
+  const rows = await fromAll(
+    Array.from(byBroker, ([endpoint, listed]) => offsetsAt(cluster, endpoint, listed, signal)),
+    signal,
+  )
+  return rows === RETRIED ? RETRIED : rows.flat()
 }
 
 /** Throws `groups-incomplete`, which names the missing groups, and `no-broker-answered`. */
@@ -171,7 +160,7 @@ export const readGroupOffsets = async (cluster: Cluster, groups: readonly string
   const end = performance.now() + PATIENCE
   for (;;) {
     const read = await readOnce(cluster, groups, signal)
-    if (read !== null) return read
+    if (read !== RETRIED) return read.toSorted((a, b) => (a.group < b.group ? -1 : 1))
     if (performance.now() > end) throw incomplete(`some group coordinators are still missing or loading after ${PATIENCE / 1000} s`)
     await pause(POLL, signal)
   }

@@ -1,11 +1,11 @@
 // What this principal may do with the cluster, topics and groups, by the brokers' own decision
 // (KIP-430). Without an authorizer, it may do everything.
 import { wordsOf } from '../../errors.ts'
-import { coordinatorPartition, OFFSETS_TOPIC } from '../../model/groups.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { Operations, Permits } from '../../ports/kafka-backup.ts'
 import type { Cluster } from './cluster.ts'
 import { pages } from './controller-requests.ts'
+import { locateGroups, readCoordinators } from './coordinators.ts'
 import { errorWords } from './error-codes.ts'
 import type { LinkSettings } from './link.ts'
 import type { Message } from './message.ts'
@@ -53,19 +53,15 @@ const asAsked = (names: readonly string[], found: readonly (readonly [string, Kn
   return new Map(names.map((name) => [name, said.get(name) ?? unknown('the answer lacks this name', 'the brokers')]))
 }
 
-/** The coordinator of a group is the leader of its partition. While there is no such topic yet, any broker can answer. */
+/** The groups by their coordinator. For a group without one, kdr asks any broker. */
 const coordinatorsOf = async (
   cluster: Cluster,
   groups: readonly string[],
   by: string,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, readonly string[]>> => {
-  const { answer } = await cluster.freshest([OFFSETS_TOPIC], signal)
-  const count = answer.topics.find(({ name }) => name === OFFSETS_TOPIC)?.count ?? 0
-  if (count === 0) return new Map([[by, groups]])
-  const rows = groups.map((group) => ({ topic: OFFSETS_TOPIC, partition: coordinatorPartition(group, count) }))
   const byPlace = new Map<string, string[]>()
-  for (const [at, place] of (await cluster.leaders(rows, signal)).entries()) {
+  for (const [at, place] of (await locateGroups(cluster, await readCoordinators(cluster, signal), groups, signal)).entries()) {
     const endpoint = 'endpoint' in place ? place.endpoint : by
     const some = byPlace.get(endpoint) ?? []
     byPlace.set(endpoint, some)

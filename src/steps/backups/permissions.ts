@@ -7,7 +7,6 @@ import { changesTo } from '../../backup/restore/topic-configs.ts'
 import { look, type Resolution, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { aclName, quotaNames } from '../../model/contents.ts'
-import { OFFSETS_TOPIC } from '../../model/groups.ts'
 import type { Known } from '../../model/known.ts'
 import type { Aspect, Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -57,11 +56,8 @@ const allTopicNeeds = (from: Restoring, now: Survey): readonly Need[] => {
   return topics.flatMap((topic) => topicNeeds(from, now, topic, byTopic.get(topic.target) ?? []))
 }
 
-/** kdr needs these permissions to see every group; a group that it may not see would count as missing. */
-const SEEING_GROUPS: readonly Need[] = [
-  { resource: 'CLUSTER', name: '', operation: 'DESCRIBE' },
-  { resource: 'TOPIC', name: OFFSETS_TOPIC, operation: 'DESCRIBE' },
-]
+/** kdr needs this permission to see every group; a group that it may not see would count as missing. */
+const SEEING_GROUPS: readonly Need[] = [{ resource: 'CLUSTER', name: '', operation: 'DESCRIBE' }]
 
 const groupsFor = (from: Restoring, { groups }: BackupMetadata): readonly string[] => {
   if (!withDataOf(from) || !from.options.groups) return []
@@ -117,7 +113,11 @@ const resolveRights = async (from: Restoring, world: ReadWorld, now: Survey): Pr
   const quotas = withMetadataOf(from) ? quotasFor(from, metadata.quotas).flatMap(quotaNames) : []
   const groups = groupsFor(from, metadata)
   const { topics } = from.plan.value()
-  const permits = await world.backup.permits([...topics.map(({ target }) => target), OFFSETS_TOPIC], groups, signal)
+  const permits = await world.backup.permits(
+    topics.map(({ target }) => target),
+    groups,
+    signal,
+  )
   const rights = now.rights.known ? now.rights.value : { acls: now.rights, quotas: now.rights, groups: now.rights }
   const refused = await wouldBeRefused(from, world, now, signal)
   const onCluster = (operation: string): Need => ({ resource: 'CLUSTER', name: '', operation })

@@ -50,6 +50,8 @@ export interface DeploymentPlan {
   readonly digest: string
   /** Empty: the cluster already matches the files. */
   readonly changes: readonly DeploymentChange[]
+  /** Parts of the files that kdr does not apply, each with the reason. Omitted: there are none. */
+  readonly skipped?: readonly string[]
   /** An earlier run was interrupted, so data on the disks belongs to the cluster that it was building. Omitted: there was none. */
   readonly begun?: true
 }

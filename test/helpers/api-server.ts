@@ -12,7 +12,13 @@ const SET = {
   apiVersion: 'apps/v1',
   kind: 'StatefulSet',
   metadata: { name: 'kafka', namespace: 'kafka', uid: 'u1', generation: 3, resourceVersion: '77' },
-  spec: { serviceName: 'k', replicas: 3, selector: { matchLabels: { app: 'kafka' } }, template: { metadata: { labels: { app: 'kafka' } }, spec: {} } },
+  spec: {
+    serviceName: 'k',
+    fieldOfLaterKubernetes: 'kept',
+    replicas: 3,
+    selector: { matchLabels: { app: 'kafka' } },
+    template: { metadata: { labels: { app: 'kafka' } }, spec: {} },
+  },
 }
 
 interface ApiServer {

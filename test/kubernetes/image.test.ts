@@ -42,7 +42,7 @@ afterAll(async () => {
 
 const runIn = async (...args: readonly string[]): Promise<{ readonly code: number | undefined; readonly log: string }> => {
   const pod = podOf(args)
-  await all.objects.patch(pod as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
+  await applyText(all, JSON.stringify(pod))
   try {
     const code = await until('the pod has ended', async () => {
       const { status } = await all.core.readNamespacedPod({ name: POD, namespace: NAMESPACE })

@@ -2,6 +2,7 @@
 // kubeconfig of its own, as an operator would be given it.
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { KubernetesObjectApi } from '@kubernetes/client-node'
 import { parseAllDocuments, stringify } from 'yaml'
 import { type KubeClient, openClient } from '../../src/adapters/kubernetes/client.ts'
 import { KUBECONFIG } from './harness.ts'
@@ -14,12 +15,14 @@ export const admin = (namespace: string): KubeClient => openAs(KUBECONFIG, names
 
 const documentsOf = (text: string): readonly Manifest[] => parseAllDocuments(text).map((document) => document.toJS() as Manifest)
 
-export const applyText = async ({ objects }: KubeClient, text: string): Promise<void> => {
+export const applyText = async ({ config }: KubeClient, text: string): Promise<void> => {
+  const objects = KubernetesObjectApi.makeApiClient(config)
   for (const manifest of documentsOf(text)) await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
 }
 
 /** What was applied, taken away again; what is not there is fine. */
-export const removeText = async ({ objects }: KubeClient, text: string): Promise<void> => {
+export const removeText = async ({ config }: KubeClient, text: string): Promise<void> => {
+  const objects = KubernetesObjectApi.makeApiClient(config)
   for (const manifest of documentsOf(text)) {
     await objects.delete(manifest as never).catch((thrown: { readonly code?: number }) => {
       if (thrown.code !== 404) throw thrown

@@ -3,7 +3,7 @@
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { V1Pod } from '@kubernetes/client-node'
+import { KubernetesObjectApi, type V1Pod } from '@kubernetes/client-node'
 import { type KubeClient, openClient } from '../../src/adapters/kubernetes/client.ts'
 import type { KubernetesSettings } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 
@@ -37,7 +37,8 @@ export const openSpace = async (namespace: string, selectors: KubernetesSettings
   const kubeconfig = process.env['KUBECONFIG'] ?? labKubeconfig
   const settings: KubernetesSettings = { cluster: namespace, kubeconfig, context: null, namespace, selectors, env: process.env }
   const client = openClient(settings)
-  const { core, objects } = client
+  const { core } = client
+  const objects = KubernetesObjectApi.makeApiClient(client.config)
   const apply = async (manifest: Readonly<Record<string, unknown>>): Promise<void> => {
     await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
   }

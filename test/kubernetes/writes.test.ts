@@ -8,6 +8,7 @@ import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
 import type { WorkloadWriter } from '../../src/ports/platform.ts'
 import { minutes } from '../../src/units.ts'
 import { scaledContract } from '../contract/scaled.contract.ts'
+import { kubectl } from './harness.ts'
 import { openSpace, type Space, serviceOf, setOf, soon, until } from './space.ts'
 
 const NAMESPACE = 'kdr-writes'
@@ -217,8 +218,7 @@ describe('workloads', () => {
     const kept: string[] = []
     const looked = await version('kafka')
     // What is no part of its spec refuses nothing, and is carried over all the same.
-    const noted = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'kafka', namespace: NAMESPACE, annotations: { note: 'written since' } } }
-    await space.client.objects.patch(noted, undefined, undefined, 'somebody', undefined, 'application/merge-patch+json')
+    kubectl('-n', NAMESPACE, 'annotate', 'statefulset', 'kafka', 'note=written since')
     await workloads.recreate({ name: 'kafka', version: looked }, { podManagementPolicy: 'Parallel', replicas: 3 }, (manifest) => kept.push(manifest), soon())
     const now = await readSet('kafka')
     expect(now.metadata?.uid).not.toBe(old.metadata?.uid)

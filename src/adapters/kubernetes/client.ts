@@ -12,8 +12,8 @@ import {
   CoordinationV1Api,
   CoreV1Api,
   createConfiguration,
+  type HttpMethod,
   type KubeConfig,
-  KubernetesObjectApi,
   Observable,
   type ObservableMiddleware,
   PolicyV1Api,
@@ -36,6 +36,14 @@ export interface Ask {
   readonly namespace?: string | null
 }
 
+interface JsonRequest {
+  readonly method: 'GET' | 'POST' | 'PATCH'
+  readonly path: string
+  readonly query?: Readonly<Record<string, string>>
+  readonly body?: string
+  readonly contentType?: string
+}
+
 export interface KubeClient {
   /** Fixed at opening; for code that opens its own sockets (exec, port-forward). */
   readonly config: KubeConfig
@@ -51,8 +59,6 @@ export interface KubeClient {
   readonly authorization: AuthorizationV1Api
   readonly autoscaling: AutoscalingV2Api
   readonly batch: BatchV1Api
-  /** Server-side apply for objects of any kind. The objects must name their namespace. */
-  readonly objects: KubernetesObjectApi
   readonly context: string
   readonly server: string
   readonly namespace: string
@@ -67,6 +73,8 @@ export interface KubeClient {
    * `too-many-requests`, `kubernetes-unreachable` or `kubernetes-error`, whose `cause` is the ApiException.
    */
   call<T>(signal: AbortSignal, ask: Ask, fn: (options: ConfigurationOptions) => Promise<T>): Promise<T>
+  /** Like `call`, but past the library's models: the body is sent as it is, and the answer is plain JSON. */
+  request<T>(signal: AbortSignal, ask: Ask, request: JsonRequest): Promise<T>
   close(): void
 }
 
@@ -158,6 +166,24 @@ const withSignal = <T>(signal: AbortSignal, work: Promise<T>): Promise<T> =>
     work.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
   })
 
+/** Rejects with an ApiException where the API server refuses, as the typed APIs do. */
+const send = async (configuration: Configuration, request: JsonRequest, userAgent: string, signal: AbortSignal): Promise<unknown> => {
+  const context = configuration.baseServer.makeRequestContext(request.path, request.method as HttpMethod)
+  for (const [name, value] of Object.entries(request.query ?? {})) context.setQueryParam(name, value)
+  context.setHeaderParam('Accept', 'application/json')
+  context.setHeaderParam('User-Agent', userAgent)
+  if (request.body !== undefined) {
+    context.setHeaderParam('Content-Type', request.contentType ?? 'application/json')
+    context.setBody(request.body)
+  }
+  context.setSignal(signal)
+  await configuration.authMethods.default?.applySecurityAuthentication(context)
+  const { httpStatusCode, headers, body } = await configuration.httpApi.send(context).toPromise()
+  const text = await body.text()
+  if (httpStatusCode < 200 || httpStatusCode > 299) throw new ApiException(httpStatusCode, 'Unsuccessful HTTP Request', text, headers)
+  return JSON.parse(text)
+}
+
 /** Reads the kubeconfig and connects to nothing. Throws what `loadKubeconfig` throws. */
 export const openClient = (choice: KubeconfigChoice & { readonly namespace: string }): KubeClient => {
   const { config, context, server, inCluster, logins } = loadKubeconfig(choice)
@@ -170,6 +196,19 @@ export const openClient = (choice: KubeconfigChoice & { readonly namespace: stri
     authMethods: { default: auth },
     middleware: [before((context) => context.setHeaderParam('User-Agent', userAgent))],
   })
+  const call: KubeClient['call'] = async (signal, ask, fn) => {
+    signal.throwIfAborted()
+    // One signal ends a whole survey of dozens of parallel calls: without this, Node would print a
+    // leak warning on the terminal.
+    setMaxListeners(0, signal)
+    try {
+      const options: ConfigurationOptions = { middleware: [before((context) => context.setSignal(signal))], middlewareMergeStrategy: 'append' }
+      return await whenAsked(() => loggedIn(signal, () => fn(options)), signal)
+    } catch (thrown) {
+      if (signal.aborted) throw signal.reason
+      throw translate(thrown, wordsOfAsk(ask, namespace), server)
+    }
+  }
   return {
     config,
     loggedIn,
@@ -180,7 +219,6 @@ export const openClient = (choice: KubeconfigChoice & { readonly namespace: stri
     authorization: new AuthorizationV1Api(configuration),
     autoscaling: new AutoscalingV2Api(configuration),
     batch: new BatchV1Api(configuration),
-    objects: new KubernetesObjectApi(configuration),
     context,
     server,
     namespace,
@@ -190,19 +228,8 @@ export const openClient = (choice: KubeconfigChoice & { readonly namespace: stri
       const now = loadKubeconfig(choice)
       return { context: now.context, server: now.server }
     },
-    call: async (signal, ask, fn) => {
-      signal.throwIfAborted()
-      // One signal ends a whole survey of dozens of parallel calls: without this, Node would print a
-      // leak warning on the terminal.
-      setMaxListeners(0, signal)
-      try {
-        const options: ConfigurationOptions = { middleware: [before((context) => context.setSignal(signal))], middlewareMergeStrategy: 'append' }
-        return await whenAsked(() => loggedIn(signal, () => fn(options)), signal)
-      } catch (thrown) {
-        if (signal.aborted) throw signal.reason
-        throw translate(thrown, wordsOfAsk(ask, namespace), server)
-      }
-    },
+    call,
+    request: <T>(signal: AbortSignal, ask: Ask, request: JsonRequest) => call(signal, ask, () => send(configuration, request, userAgent, signal) as Promise<T>),
     close: auth.close,
   }
 }

@@ -1,9 +1,10 @@
 // Puts a disk in memory behind the volume claim of a broker, with a StorageClass that lets claims grow. kdr itself plays the driver of that
 // class: when the claim asks for more, it frees what the fault has taken.
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubernetesObject, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
 import { readClaim, sizeOf } from '../../adapters/kubernetes/disks/claim-size.ts'
+import { createObject, type JsonObject, type Manifest } from '../../adapters/kubernetes/objects.ts'
 import { KdrError } from '../../errors.ts'
 import { untilBroken } from '../until.ts'
 import type { MemoryDisk } from './memory-disk.ts'
@@ -13,12 +14,10 @@ const DRIVER = 'kdr.dev/lab'
 
 const isGone = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code === 'not-found'
 
-const create = (client: KubeClient, object: KubernetesObject & { readonly [key: string]: unknown }, signal: AbortSignal): Promise<unknown> =>
-  client
-    .call(signal, { verb: 'create', resource: `${object.kind}`, name: object.metadata?.name ?? '' }, () => client.objects.create(object))
-    .catch((thrown: unknown) => {
-      if (!(thrown instanceof KdrError && thrown.code === 'conflict')) throw thrown
-    })
+const create = (client: KubeClient, object: Manifest & JsonObject, signal: AbortSignal): Promise<unknown> =>
+  createObject(client, object, signal).catch((thrown: unknown) => {
+    if (!(thrown instanceof KdrError && thrown.code === 'conflict')) throw thrown
+  })
 
 /** Kubernetes deletes these objects together with the namespace. */
 const ownedBy = async ({ core, call, namespace: name }: KubeClient, signal: AbortSignal) => {

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KubernetesObject, V1Container, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
-import { parseAllDocuments } from 'yaml'
+import { parseDocuments } from '../../adapters/kubernetes/kubectl-yaml.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { INSTALLED } from '../installed.ts'
 import { RELEASES } from '../versions.ts'
@@ -34,8 +34,7 @@ const merge = (base: unknown, patch: unknown): unknown => {
   return { ...base, ...Object.fromEntries(Object.entries(patch).map(([key, value]) => [key, key in base ? merge(base[key], value) : value])) }
 }
 
-const documents = (file: string): readonly KubernetesObject[] =>
-  parseAllDocuments(readFileSync(join(INSTALLED.deploy, file), 'utf8')).map((document) => document.toJS() as KubernetesObject)
+const documents = (file: string): readonly KubernetesObject[] => parseDocuments(readFileSync(join(INSTALLED.deploy, file))) as readonly KubernetesObject[]
 
 const small = (objects: readonly KubernetesObject[], patches: readonly KubernetesObject[]): readonly KubernetesObject[] =>
   objects.map((object) => {

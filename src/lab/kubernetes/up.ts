@@ -4,6 +4,8 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubernetesObject } from '@kubernetes/client-node'
 import { type KubeClient, openClient } from '../../adapters/kubernetes/client.ts'
+import { createObject, type Manifest } from '../../adapters/kubernetes/objects.ts'
+import { withLastApplied } from '../../adapters/kubernetes/rebuild/apply.ts'
 import { failureOf } from '../../adapters/kubernetes/write/pod-failure.ts'
 import { KdrError, wordsOf } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
@@ -50,14 +52,9 @@ const mustBeDisposable = async ({ core, call, context }: KubeClient, signal: Abo
   if (found.metadata?.labels?.[MARK] !== 'true') throw refusal(`its namespace default has no label ${MARK}=true`)
 }
 
-const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
-
 /** Creates the object as `kubectl apply` would, because people deploy with that. */
-const create = ({ objects, call }: KubeClient, object: KubernetesObject, signal: AbortSignal): Promise<unknown> => {
-  const annotations = { ...object.metadata?.annotations, [LAST_APPLIED]: JSON.stringify(object) }
-  const applied = { ...object, metadata: { ...object.metadata, annotations } }
-  return call(signal, { verb: 'create', resource: `${object.kind}`, name: object.metadata?.name ?? '' }, () => objects.create(applied))
-}
+const create = (client: KubeClient, object: KubernetesObject, signal: AbortSignal): Promise<unknown> =>
+  createObject(client, withLastApplied(object as Manifest, object as Manifest), signal)
 
 const OTHER_IMAGE = 'name an image that this cluster has or can pull: --image <image>'
 

@@ -12,7 +12,7 @@ import { minutes, plural, seconds } from '../../units.ts'
 
 interface ToBuild extends Pick<DeploymentPlan, 'source' | 'digest'> {
   readonly changes: readonly string[]
-  /** Lines in the format of diff. */
+  /** Lines in the format of diff, and then what kdr skips. */
   readonly diff: readonly string[]
 }
 
@@ -82,9 +82,11 @@ export const applyDeployment = (files: readonly string[], given: Given): Step =>
       const { deployment } = await world.survey()
       if (!deployment.known)
         return { unknown: `the changes of the deployment could not be read: ${deployment.why}`, hint: deployment.hint ?? 'name its files: --deployment PATH' }
-      const { source, digest, changes } = deployment.value
-      if (changes.length === 0) return { nothing: `the cluster already matches ${source}` }
-      return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff: changes.flatMap(({ diff }) => diff) } }
+      const { source, digest, changes, skipped } = deployment.value
+      if (changes.length === 0)
+        return { nothing: `the cluster already matches ${source}${skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`}` }
+      const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
+      return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff } }
     },
     preview: ({ source, changes, diff }) => ({
       sentence: `apply ${source}: ${plural(changes.length, 'change')}`,

@@ -4,6 +4,7 @@ import { KdrError } from '../../../errors.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import type { ClaimSize } from '../../../ports/disks.ts'
 import type { KubeClient } from '../client.ts'
+import { readObject } from '../objects.ts'
 import { claimName } from '../read/roster.ts'
 
 const UNITS: Readonly<Record<string, number>> = {
@@ -71,10 +72,7 @@ interface StorageClass {
 const byClass = async (client: KubeClient, { spec }: V1PersistentVolumeClaim, signal: AbortSignal): Promise<string | null> => {
   const name = spec?.storageClassName ?? ''
   if (name === '') return 'it has no StorageClass'
-  const ask = { verb: 'get', resource: 'storageclasses.storage.k8s.io', name, namespace: null }
-  const found = (await client.call(signal, ask, () =>
-    client.objects.read({ apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } }),
-  )) as StorageClass
+  const found = await readObject<StorageClass>(client, { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } }, signal)
   if (found.allowVolumeExpansion === true) return null
   const allow = `kubectl patch storageclass ${shellWord(name)} -p '{"allowVolumeExpansion":true}'`
   return `StorageClass ${name} does not allow volume expansion. If its driver can grow volumes, allow it: ${allow}`

@@ -1,13 +1,15 @@
 // Puts a copy of a ZooKeeper server's files on the volume claims of a server without a pod. A pod of kdr's own mounts them
 // at the server's own paths. The copy appears whole under its name or not at all, and older files are kept beside it.
-import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import type { V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import type { CopiedFile } from '../../../model/zookeeper-copy/copied-file.ts'
 import type { Run } from '../../log-dir/run.ts'
 import { placeBy } from '../../zookeeper/place-by-commands.ts'
 import type { KubeClient } from '../client.ts'
+import { createObject } from '../objects.ts'
 import { envOf } from '../read/roles.ts'
 import { claimName, type Entry } from '../read/roster.ts'
+import { readWorkload } from '../write/spec-version.ts'
 import { type Disk, diskCommand, parseDisks } from './disk.ts'
 import { type Claimed, claimedOf, textOf, type Visitor } from './disk-pod.ts'
 
@@ -33,20 +35,19 @@ const foldersOf = ({ name, container }: Entry, claims: readonly Claimed[]): { re
 
 /** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
 const makeClaims = async (client: KubeClient, { name, set }: Entry, claims: readonly Claimed[], signal: AbortSignal): Promise<void> => {
-  const { core, namespace } = client
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
-  for (const { metadata, spec } of set?.spec?.volumeClaimTemplates ?? []) {
-    const claim = claimName(metadata?.name ?? '', set?.metadata?.name ?? '', ordinal)
+  if (set?.metadata?.name === undefined) return
+  // Read again as plain JSON: a claim needs every field of its template.
+  const whole = (await readWorkload(client, { kind: 'StatefulSet', name: set.metadata.name }, signal)) as V1StatefulSet | null
+  for (const { metadata, spec } of (whole ?? set).spec?.volumeClaimTemplates ?? []) {
+    const claim = claimName(metadata?.name ?? '', set.metadata.name, ordinal)
     if (!claims.some((each) => each.claim === claim)) continue
-    const labels = { ...metadata?.labels, ...set?.spec?.selector.matchLabels }
+    const labels = { ...metadata?.labels, ...set.spec?.selector.matchLabels }
     const annotations = metadata?.annotations === undefined ? {} : { annotations: metadata.annotations }
-    const body: V1PersistentVolumeClaim = { metadata: { name: claim, labels, ...annotations }, ...(spec === undefined ? {} : { spec }) }
-    const ask = { verb: 'create', resource: 'persistentvolumeclaims', name: claim }
-    await client
-      .call(signal, ask, (options) => core.createNamespacedPersistentVolumeClaim({ namespace, body, fieldManager: 'kdr' }, options))
-      .catch((thrown: unknown) => {
-        if (!(thrown instanceof KdrError && thrown.code === 'conflict')) throw thrown
-      })
+    const body = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: claim, labels, ...annotations }, spec }
+    await createObject(client, body, signal).catch((thrown: unknown) => {
+      if (!(thrown instanceof KdrError && thrown.code === 'conflict')) throw thrown
+    })
   }
 }
 

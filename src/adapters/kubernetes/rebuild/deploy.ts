@@ -6,14 +6,14 @@ import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import type { Building } from '../../../ports/rebuild.ts'
 import { seconds } from '../../../units.ts'
+import { findResource, type Manifest } from '../objects.ts'
 import type { Inside } from '../read/inside.ts'
 import { selects } from '../read/selectors.ts'
 import { failureOf } from '../write/pod-failure.ts'
 import { specVersion } from '../write/spec-version.ts'
-import { apply, readNow, withHeld } from './apply.ts'
+import { apply, isForbiddenNamespace, readNow, withHeld } from './apply.ts'
 import { claimsOf, isLost, removeLost } from './claims.ts'
 import { type Scaled, scaleWith } from './hold.ts'
-import type { Manifest } from './manifests.ts'
 import { isBehind, isMarked, markFor, REBUILDING } from './mark.ts'
 import { refuseLooseVolumes, refuseOldData } from './old-data.ts'
 import { type Ground, type Parts, planOf } from './plan.ts'
@@ -21,6 +21,7 @@ import type { WantedSet } from './sets-left.ts'
 import { clusterSets, isCluster, isQuorum } from './workloads.ts'
 
 const POLL = seconds(1)
+const NEW_KIND_TIMEOUT = seconds(60)
 
 type Registered = NonNullable<Building['registered']>
 
@@ -62,14 +63,26 @@ const untilReady = async (ground: Ground, which: (set: V1StatefulSet) => boolean
 const applyOne = async ({ client, selectors }: Ground, manifest: Manifest, signal: AbortSignal): Promise<void> => {
   const now = await readNow(client, manifest, signal)
   const wanted = withHeld(manifest, now, selectors)
-  if (manifest.kind !== 'StatefulSet' || !isCluster(manifest as V1StatefulSet, selectors)) return void (await apply(client, wanted, false, signal))
+  if (manifest.kind !== 'StatefulSet' || !isCluster(manifest as V1StatefulSet, selectors))
+    return void (await apply(client, { manifest, wanted, now }, false, signal))
   const mark = markFor(manifest as V1StatefulSet, await claimsOf(client, [manifest as V1StatefulSet], signal), Date.now())
   const annotations = { ...wanted.metadata.annotations, [REBUILDING]: mark }
-  await apply(client, { ...wanted, metadata: { ...wanted.metadata, annotations } }, false, signal)
+  await apply(client, { manifest, wanted: { ...wanted, metadata: { ...wanted.metadata, annotations } }, now }, false, signal)
+}
+
+/** The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does, `apply` says so. */
+const untilServed = async ({ client }: Ground, manifest: Manifest, signal: AbortSignal): Promise<void> => {
+  const deadline = performance.now() + NEW_KIND_TIMEOUT
+  while ((await findResource(client, manifest, signal)) === null && performance.now() < deadline) await sleep(POLL, undefined, { signal })
 }
 
 const buildSets = async (ground: Ground, { manifests, sets }: Parts, signal: AbortSignal): Promise<void> => {
-  for (const manifest of manifests) await applyOne(ground, manifest, signal)
+  for (const manifest of manifests) {
+    await untilServed(ground, manifest, signal)
+    await applyOne(ground, manifest, signal).catch((error: unknown) => {
+      if (!isForbiddenNamespace(manifest, error)) throw error
+    })
+  }
   const claims = await claimsOf(
     ground.client,
     sets.map(({ set }) => set),

@@ -1,18 +1,10 @@
-// Reads the manifests from which a cluster is rebuilt, unchanged and in their order.
+// Reads the manifests from which a cluster is rebuilt, as `kubectl apply -f` reads them.
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import type { KubernetesObject } from '@kubernetes/client-node'
-import { parseAllDocuments } from 'yaml'
 import { KdrError, wordsOf } from '../../../errors.ts'
 import { shellWord } from '../../../model/shell-word.ts'
-
-/** An object of any kind. */
-export interface Manifest extends KubernetesObject {
-  readonly apiVersion: string
-  readonly kind: string
-  readonly metadata: NonNullable<KubernetesObject['metadata']> & { readonly name: string }
-  readonly items?: readonly unknown[]
-}
+import { parseDocuments } from '../kubectl-yaml.ts'
+import { isJsonObject, type JsonObject, type Manifest } from '../objects.ts'
 
 export const badDeployment = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'bad-deployment', exit: 'usage', hint, cause })
@@ -30,40 +22,56 @@ const filesIn = (path: string): readonly string[] => {
   const names = readdirSync(path).sort()
   const maker = names.map((name) => MAKERS[name]).find((each) => each !== undefined)
   if (maker !== undefined) throw badDeployment(`${path} must be rendered first`, `${maker(path)}, then --deployment kafka.yaml`)
-  return names.filter((name) => /\.(?:ya?ml|json)$/.test(name)).map((name) => join(path, name))
+  return names
+    .filter((name) => /\.(?:ya?ml|json)$/.test(name))
+    .map((name) => join(path, name))
+    .filter((file) => statSync(file, { throwIfNoEntry: false })?.isDirectory() !== true)
 }
 
-const isManifest = (value: unknown): value is Manifest => {
-  if (typeof value !== 'object' || value === null) return false
-  const { apiVersion, kind, metadata } = value as Partial<Manifest>
-  return typeof apiVersion === 'string' && typeof kind === 'string' && (typeof metadata?.name === 'string' || kind.endsWith('List'))
+const isText = (value: unknown): value is string => typeof value === 'string' && value !== ''
+
+/** Throws an Error. A list is whatever has `items`, not whatever is called …List; the items of a ServiceList need not name their kind. */
+const manifestsIn = (value: unknown): readonly Manifest[] => {
+  const { apiVersion, kind, metadata, items } = isJsonObject(value) ? value : ({} as JsonObject)
+  if (!isText(apiVersion) || !isText(kind)) throw new Error('a document lacks its apiVersion or kind')
+  if (items === null) return []
+  if (Array.isArray(items)) {
+    const inherited = kind === 'List' ? {} : { apiVersion, kind: kind.replace(/List$/, '') }
+    return items.flatMap((item) => manifestsIn({ ...inherited, ...item }))
+  }
+  const { name, namespace = null } = isJsonObject(metadata) ? metadata : ({} as JsonObject)
+  if (!isText(name)) throw new Error(`a ${kind} lacks its name, or the name needs quotes`)
+  if (namespace !== null && typeof namespace !== 'string') throw new Error(`the namespace of ${kind} ${name} needs quotes`)
+  return [value as Manifest]
 }
 
 const objectsIn = (file: string): readonly Manifest[] => {
-  const bad = (why: string, cause?: unknown) =>
-    badDeployment(`${file} is not a Kubernetes manifest: ${why}`, 'name the manifests that the cluster was deployed with', cause)
-  const documents = parseAllDocuments(readFileSync(file, 'utf8'))
-  const values = [...documents].map((document): unknown => {
-    const [error] = document.errors
-    if (error !== undefined) throw bad(wordsOf(error), error)
-    try {
-      return document.toJS()
-    } catch (cause) {
-      // An unknown alias, or aliases that expand to too much data.
-      throw bad(wordsOf(cause), cause)
-    }
-  })
-  const objects = values.filter((value) => value !== null && value !== undefined)
-  if (!objects.every(isManifest)) throw bad('a document lacks its apiVersion, kind or name')
-  const listed = objects.flatMap((object) => (object.kind.endsWith('List') ? (object.items ?? []) : [object]))
-  if (!listed.every(isManifest)) throw bad('an item of a list lacks its apiVersion, kind or name')
-  return listed
+  try {
+    return parseDocuments(readFileSync(file)).flatMap(manifestsIn)
+  } catch (error) {
+    throw badDeployment(`${file} is not a Kubernetes manifest: ${wordsOf(error)}`, 'name the manifests that the cluster was deployed with', error)
+  }
 }
 
-/** Leaves out the namespace itself: it must exist already, because it identifies the cluster. Throws `bad-deployment`. */
-export const readManifests = (paths: readonly string[], namespace: string): readonly Manifest[] =>
-  paths
+/** The API server refuses an object that refers to a missing object of these kinds. */
+const STAGES = [
+  ['Namespace', 'CustomResourceDefinition'],
+  ['PriorityClass', 'ServiceAccount', 'ClusterRole', 'Role'],
+]
+
+/** Groups in the order to apply them: an object needs only objects of earlier groups. Each group keeps the order of the files. */
+export const inStages = (manifests: readonly Manifest[]): readonly (readonly Manifest[])[] => [
+  ...STAGES.map((kinds) => manifests.filter(({ kind }) => kinds.includes(kind))),
+  manifests.filter(({ kind }) => !STAGES.flat().includes(kind)),
+]
+
+const identityOf = ({ apiVersion, kind, metadata }: Manifest): string => [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
+
+/** In the order to apply them. Of two manifests for one object, the last one counts. Throws `bad-deployment`. */
+export const readManifests = (paths: readonly string[], namespace: string): readonly Manifest[] => {
+  const read = paths
     .flatMap(filesIn)
     .flatMap(objectsIn)
-    .filter(({ kind }) => kind !== 'Namespace')
-    .map((object) => ({ ...object, metadata: { ...object.metadata, namespace: object.metadata.namespace ?? namespace } }))
+    .map((object) => ({ ...object, metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace } }))
+  return inStages([...new Map(read.map((manifest) => [identityOf(manifest), manifest])).values()]).flat()
+}

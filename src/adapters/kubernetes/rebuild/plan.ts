@@ -3,12 +3,13 @@ import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
+import { type Manifest, toJson } from '../objects.ts'
 import { mainContainerOf } from '../read/containers.ts'
 import { type RoleSelectors, rolesOf } from '../read/roles.ts'
-import { apply, readNow, withHeld } from './apply.ts'
+import { apply, isForbiddenNamespace, readNow, withHeld } from './apply.ts'
 import { claimsOf, isLost, refuseLeftClaims } from './claims.ts'
 import { diffOf } from './diff.ts'
-import { badDeployment, type Manifest, readManifests } from './manifests.ts'
+import { badDeployment, inStages, readManifests } from './manifests.ts'
 import { isBegun, isMarked } from './mark.ts'
 import { type WantedSet, wantedSets } from './sets-left.ts'
 import { clusterSets, isCluster, isQuorum } from './workloads.ts'
@@ -55,17 +56,71 @@ const partsOf = async (ground: Ground, files: readonly string[], left: readonly 
 const digestOf = ({ manifests, sets }: Parts): string => {
   const wanted = sets.map(({ set, replicas }) => [set.metadata?.name, replicas, set.spec?.template])
   return createHash('sha256')
-    .update(JSON.stringify([manifests, wanted]))
+    .update(JSON.stringify([manifests, wanted], (_, value) => (typeof value === 'bigint' ? toJson(value) : value)))
     .digest('hex')
 }
 
-const changeOf = async ({ client, selectors }: Ground, manifest: Manifest, signal: AbortSignal): Promise<readonly DeploymentChange[]> => {
-  const now = await readNow(client, manifest, signal)
-  const then = await apply(client, withHeld(manifest, now, selectors), true, signal)
+interface Referring extends Manifest {
+  readonly roleRef?: { readonly kind?: string; readonly name?: string }
+  readonly spec?: {
+    readonly group?: string
+    readonly names?: { readonly kind?: string }
+    readonly serviceAccountName?: string
+    readonly priorityClassName?: string
+  }
+}
+
+/** Whether the API server judges `object` by `other`. */
+const dependsOn = (object: Referring, other: Referring): boolean => {
+  const { name } = other.metadata
+  switch (other.kind) {
+    case 'Namespace':
+      return object.kind !== 'Namespace' && object.metadata.namespace === name
+    case 'CustomResourceDefinition':
+      return object.kind === other.spec?.names?.kind && object.apiVersion.startsWith(`${other.spec.group}/`)
+    case 'ServiceAccount':
+      return object.kind === 'Pod' && object.spec?.serviceAccountName === name
+    case 'PriorityClass':
+      return object.kind === 'Pod' && object.spec?.priorityClassName === name
+    default:
+      return object.roleRef?.kind === other.kind && object.roleRef.name === name
+  }
+}
+
+interface Planned {
+  readonly manifest: Manifest
+  /** null: the object already matches its manifest. */
+  readonly change: DeploymentChange | null
+  /** kdr may not apply this manifest, and continues without it. */
+  readonly isSkipped?: true
+}
+
+/** `earlier`: what is applied before. A dry run cannot judge an object whose namespace, definition or role is still to come. */
+const planOne = async ({ client, selectors }: Ground, manifest: Manifest, earlier: readonly Planned[], signal: AbortSignal): Promise<Planned> => {
   const what = `${manifest.kind} ${manifest.metadata.name}`
-  if (now === null) return [{ what, change: 'create', diff: [] }]
-  const diff = diffOf(now, then)
-  return diff.length === 0 ? [] : [{ what, change: 'change', diff: diff.map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`) }]
+  const now = await readNow(client, manifest, signal)
+  const isToCome = ({ manifest: other, change }: Planned) => change?.change === 'create' || (change !== null && other.kind === 'CustomResourceDefinition')
+  if (earlier.some((other) => isToCome(other) && dependsOn(manifest, other.manifest)))
+    return { manifest, change: { what, change: now === null ? 'create' : 'change', diff: [] } }
+  const then = await apply(client, { manifest, wanted: withHeld(manifest, now, selectors), now }, true, signal)
+  if (now === null) return { manifest, change: { what, change: 'create', diff: [] } }
+  const diff = diffOf(now, then).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
+  return { manifest, change: diff.length === 0 ? null : { what, change: 'change', diff } }
+}
+
+const planManifests = async (ground: Ground, manifests: readonly Manifest[], signal: AbortSignal): Promise<readonly Planned[]> => {
+  const planAll = (some: readonly Manifest[], earlier: readonly Planned[]) =>
+    Promise.all(
+      some.map((manifest) =>
+        planOne(ground, manifest, earlier, signal).catch((error: unknown): Planned => {
+          if (!isForbiddenNamespace(manifest, error)) throw error
+          return { manifest, change: null, isSkipped: true }
+        }),
+      ),
+    )
+  const planned: Planned[] = []
+  for (const stage of inStages(manifests)) planned.push(...(await planAll(stage, planned)))
+  return planned
 }
 
 const scaling = ({ set, replicas }: WantedSet): readonly DeploymentChange[] => {
@@ -83,8 +138,9 @@ export const planOf = async (ground: Ground, files: readonly string[], signal: A
   const lost = claims
     .filter(isLost)
     .map(({ metadata }): DeploymentChange => ({ what: `volume claim ${metadata?.name}, whose volume is gone`, change: 'create', diff: [] }))
-  const applied = await Promise.all(parts.manifests.map((manifest) => changeOf(ground, manifest, signal)))
-  const changes = [...lost, ...applied.flat(), ...parts.sets.flatMap(scaling)]
+  const applied = await planManifests(ground, parts.manifests, signal)
+  const skipped = applied.filter(({ isSkipped }) => isSkipped).map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
+  const changes = [...lost, ...applied.flatMap(({ change }) => change ?? []), ...parts.sets.flatMap(scaling)]
   const begun = isBegun(left, claims, (set) => isQuorum(set, ground.selectors), Date.now())
   const marked = left.filter(isMarked).map(({ metadata }) => metadata?.name)
   // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
@@ -94,6 +150,7 @@ export const planOf = async (ground: Ground, files: readonly string[], signal: A
     digest: digestOf(parts),
     parts,
     changes: changes.length === 0 && begun ? [end] : changes,
+    ...(skipped.length === 0 ? {} : { skipped }),
     ...(begun ? { begun: true as const } : {}),
   }
 }

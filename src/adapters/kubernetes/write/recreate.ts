@@ -6,6 +6,7 @@ import { KdrError, wordsOf } from '../../../errors.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import type { Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
+import { createObject, type Manifest, readObject, unlessNotFound } from '../objects.ts'
 import { mayPass, patiently } from '../patience.ts'
 import { atVersion, type WorkloadRef } from './spec-version.ts'
 
@@ -32,24 +33,16 @@ const manifestOf = ({ metadata, spec }: V1StatefulSet): V1StatefulSet => {
 
 const withChange = (set: V1StatefulSet, change: Change): V1StatefulSet => ({ ...set, ...(set.spec === undefined ? {} : { spec: { ...set.spec, ...change } }) })
 
-const create = (client: KubeClient, body: V1StatefulSet, signal: AbortSignal, dryRun?: 'All'): Promise<V1StatefulSet> =>
-  client.call(signal, { verb: 'create', resource: RESOURCE, name: body.metadata?.name ?? '' }, (options) =>
-    client.apps.createNamespacedStatefulSet({ namespace: client.namespace, body, fieldManager: 'kdr', ...(dryRun === undefined ? {} : { dryRun }) }, options),
-  )
+const create = (client: KubeClient, set: V1StatefulSet, signal: AbortSignal, dryRun = false): Promise<unknown> =>
+  createObject(client, set as Manifest, signal, { dryRun })
 
 /** Finds out by a dry run what the API server would refuse, before the deletion. Its own name is taken, so it uses another. */
-const rehearse = (client: KubeClient, { metadata, ...rest }: V1StatefulSet, signal: AbortSignal): Promise<V1StatefulSet> =>
-  create(client, { ...rest, metadata: { ...metadata, name: `${metadata?.name?.slice(0, 40)}-kdr-rehearsal` } }, signal, 'All')
+const rehearse = (client: KubeClient, { metadata, ...rest }: V1StatefulSet, signal: AbortSignal): Promise<unknown> =>
+  create(client, { ...rest, metadata: { ...metadata, name: `${metadata?.name?.slice(0, 40)}-kdr-rehearsal` } }, signal, true)
 
-const readSet = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1StatefulSet | null> => {
-  const { apps, namespace } = client
-  try {
-    return await client.call(signal, { verb: 'get', resource: RESOURCE, name }, (options) => apps.readNamespacedStatefulSet({ name, namespace }, options))
-  } catch (thrown) {
-    if (hasCode(thrown, 'not-found')) return null
-    throw thrown
-  }
-}
+/** As plain JSON, with the fields that the client library does not know. */
+const readSet = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1StatefulSet | null> =>
+  unlessNotFound(readObject<V1StatefulSet>(client, { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name } }, signal))
 
 /** Ignores the caller's signal: if an answer was lost, the StatefulSet may already be gone. A repeated request finds out. */
 const orphan = async (client: KubeClient, { metadata }: V1StatefulSet, resourceVersion: string): Promise<void> => {

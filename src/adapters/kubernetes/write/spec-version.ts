@@ -35,15 +35,22 @@ const workloadChanged = ({ kind, name, version }: WorkloadRef, now: string): Kdr
     hint: 'Look again: kdr diagnose',
   })
 
-/** Lists instead of getting: every role that may see workloads may list them. */
-const read = async (client: KubeClient, of: WorkloadRef, signal: AbortSignal): Promise<V1StatefulSet | V1Deployment | null> => {
-  const { apps, namespace } = client
+/**
+ * Lists instead of getting: every role that may see workloads may list them. The workload is plain JSON with every field, also those that
+ * the client library does not know, so it can be written back.
+ */
+export const readWorkload = async (
+  client: KubeClient,
+  of: Pick<WorkloadRef, 'kind' | 'name'>,
+  signal: AbortSignal,
+): Promise<V1StatefulSet | V1Deployment | null> => {
+  const { namespace } = client
   const resource = resourceOf(of)
-  const one = { namespace, fieldSelector: `metadata.name=${of.name}` }
-  const { items } = await client.call<{ readonly items: readonly (V1StatefulSet | V1Deployment)[] }>(
+  const path = `/apis/apps/v1/namespaces/${encodeURIComponent(namespace)}/${resource.replace('.apps', '')}`
+  const { items } = await client.request<{ readonly items: readonly (V1StatefulSet | V1Deployment)[] }>(
     signal,
-    { verb: 'list', resource, name: of.name },
-    (options) => (resource === 'statefulsets.apps' ? apps.listNamespacedStatefulSet(one, options) : apps.listNamespacedDeployment(one, options)),
+    { verb: 'list', resource, name: of.name, namespace },
+    { method: 'GET', path, query: { fieldSelector: `metadata.name=${of.name}` } },
   )
   return items[0] ?? null
 }
@@ -59,7 +66,7 @@ export const atVersion = async <T>(
   write: (resourceVersion: string, now: V1StatefulSet | V1Deployment) => Promise<T>,
 ): Promise<T> => {
   for (;;) {
-    const now = await read(client, of, signal)
+    const now = await readWorkload(client, of, signal)
     if (now === null) throw workloadChanged(of, 'gone')
     const { metadata } = now
     if (specVersion(metadata) !== of.version) throw workloadChanged(of, `${metadata?.generation ?? 'unknown'}`)

@@ -4,6 +4,7 @@ import { PatchStrategy, setHeaderOptions } from '@kubernetes/client-node'
 import { KdrError, wordsOf } from '../../../errors.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import { type KubeClient, statusBody } from '../client.ts'
+import { patchObject } from '../objects.ts'
 import { atVersion, resourceOf, type WorkloadRef } from './spec-version.ts'
 
 const FIELD_MANAGER = 'kdr'
@@ -105,10 +106,8 @@ export const applyManifest = async (client: KubeClient, manifest: Readonly<Recor
   const { apiVersion, kind, metadata } = manifest as { apiVersion?: string; kind?: string; metadata?: { name?: string; namespace?: string } }
   if (!apiVersion || !kind || !metadata?.name) throw new KdrError('the manifest lacks its apiVersion, kind or name', { code: 'bad-manifest' })
   const spec = { ...manifest, apiVersion, kind, metadata: { ...metadata, name: metadata.name, namespace: metadata.namespace ?? client.namespace } }
-  const ask = { verb: 'patch', resource: kind, name: metadata.name, namespace: spec.metadata.namespace }
   try {
-    // `patch` takes a whole configuration instead of the options of `call`, so the signal ends only the wait.
-    await client.call(signal, ask, () => client.objects.patch(spec, undefined, undefined, FIELD_MANAGER, false, PatchStrategy.ServerSideApply))
+    await patchObject(client, spec, { type: 'apply-patch+yaml', body: spec }, signal)
   } catch (thrown) {
     const conflicts = thrown instanceof KdrError && thrown.code === 'conflict' ? conflictsIn(thrown) : []
     if (conflicts.length === 0) throw thrown

@@ -35,6 +35,11 @@ describe('recreating a StatefulSet', () => {
     expect(JSON.parse(kept[0] ?? '')).toMatchObject({ kind: 'StatefulSet', spec: { serviceName: 'k' } })
   })
 
+  it('keeps a field that the client library does not know, also in the saved manifest', async () => {
+    const { set, kept } = await recreated({})
+    for (const each of [set, JSON.parse(kept[0] ?? '')]) expect(each).toHaveProperty('spec.fieldOfLaterKubernetes', 'kept')
+  })
+
   it('leaves it unchanged if its deletion is forbidden', async () => {
     const server = await apiServer({ DELETE: { code: 403 } })
     const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })

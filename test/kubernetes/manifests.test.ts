@@ -1,0 +1,179 @@
+// kdr applies a user's manifests as kubectl does. Both get the same files, each in its own namespace, and the API server must
+// store the same objects.
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import { yamlOf } from '../../src/cli/run/pods/yaml.ts'
+import { kubectl } from './harness.ts'
+import { applyText, kubeconfigOf, removeText, shipped } from './principals.ts'
+import { openSpace, type Space, setOf, soon, until } from './space.ts'
+
+const BY_KDR = 'kdr-test-by-kdr'
+const BY_KUBECTL = 'kdr-test-by-kubectl'
+const folder = mkdtempSync(path.join(tmpdir(), 'kdr-manifests-'))
+
+let spaces: readonly [Space, Space]
+let platform: ReturnType<typeof openKubernetes>
+
+const clusterWide = (side: string) => [`storageclass/${side}`, `crd/accesslists.${side}.example.com`, `namespace/${side}-shop`]
+
+beforeAll(async () => {
+  kubectl('delete', '--ignore-not-found', ...[BY_KDR, BY_KUBECTL].flatMap(clusterWide))
+  spaces = await Promise.all([openSpace(BY_KDR, {}), openSpace(BY_KUBECTL, {})])
+  platform = openKubernetes(spaces[0].settings)
+})
+afterAll(async () => {
+  await platform.close()
+  kubectl('delete', '--ignore-not-found', '--wait=false', ...[BY_KDR, BY_KUBECTL].flatMap(clusterWide))
+  await Promise.all(spaces.map((space) => space.remove()))
+  rmSync(folder, { recursive: true })
+})
+
+const write = (name: string, content: string | Buffer): string => {
+  const file = path.join(folder, name)
+  mkdirSync(path.dirname(file), { recursive: true })
+  writeFileSync(file, content)
+  return file
+}
+
+/** A folder of ./manifests for one namespace. */
+const filesFor = (name: string, side: string): string => {
+  const source = path.join(import.meta.dirname, 'manifests', name)
+  for (const file of readdirSync(source)) write(path.join(side, name, file), readFileSync(path.join(source, file), 'utf8').replaceAll('SIDE', side))
+  return path.join(folder, side, name)
+}
+
+const planOf = async (files: readonly string[], by = platform) => {
+  if (by.rebuild === null) throw new Error('Kubernetes builds no cluster')
+  return by.rebuild.plan(files, soon())
+}
+
+/** Returns what kdr announced. Afterwards nothing may be left to do: the step of a run waits for that. */
+const deploy = async (files: readonly string[], by = platform) => {
+  const plan = await planOf(files, by)
+  await by.builder?.deploy(files, plan, soon(120_000))
+  expect((await planOf(files, by)).changes).toEqual([])
+  return plan
+}
+
+const VOLATILE = ['uid', 'resourceVersion', 'generation', 'creationTimestamp', 'status', 'deployment.kubernetes.io/revision']
+
+/** What the API server stores, with every digit of large numbers. */
+const stored = (side: string, files: string): readonly unknown[] => {
+  const text = kubectl('get', '-f', files, '-o', 'json', '--kubeconfig', kubeconfigFor(side))
+  const exact = text.replaceAll(side, 'SIDE').replaceAll(/^(\s*)(-?\d{16,})(,?)$/gm, '$1"$2"$3')
+  return JSON.parse(exact, (key, value) => (VOLATILE.includes(key) ? undefined : value)).items
+}
+
+/** With `--namespace`, kubectl would refuse objects of other namespaces. */
+const kubeconfigFor = (side: string): string => {
+  const config = JSON.parse(spaces[0].client.config.exportConfig())
+  for (const { context } of config.contexts) context.namespace = side
+  return write(`${side}.kubeconfig`, JSON.stringify(config))
+}
+
+const applyByKubectl = (files: string): string => kubectl('apply', '-f', files, '--kubeconfig', kubeconfigFor(BY_KUBECTL))
+
+const expectSame = (name: string, count: number): void => {
+  const objects = stored(BY_KDR, filesFor(name, BY_KDR))
+  expect(objects).toHaveLength(count)
+  expect(objects).toEqual(stored(BY_KUBECTL, filesFor(name, BY_KUBECTL)))
+}
+
+const field = (object: string, jsonPath: string): string => kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
+const BROKERS = JSON.stringify(setOf(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll('"app":"broker"', '"app":"kafka"')
+const brokers = (): string => write('brokers.json', BROKERS)
+
+it('creates the same objects', async () => {
+  const { changes } = await deploy([filesFor('first', BY_KDR)])
+  expect(changes.filter(({ change }) => change === 'create')).toHaveLength(21)
+  // kubectl does not wait until the API server serves a new kind.
+  const files = filesFor('first', BY_KUBECTL)
+  applyByKubectl(write('definition.yaml', readFileSync(path.join(files, 'custom.yml'), 'utf8').split('---')[0] ?? ''))
+  kubectl('wait', '--for=condition=Established', `crd/accesslists.${BY_KUBECTL}.example.com`)
+  applyByKubectl(files)
+  expectSame('first', 22)
+  expect(field('networkpolicy/kafka', '.spec.ingress[0].from[0].podSelector.matchLabels.app')).toBe('billing')
+  expect(field('statefulset/kafka', '.spec.template.spec.volumes[0].configMap.defaultMode')).toBe('493')
+})
+
+it('changes them in the same way, keeps what others have added, and announces every change without secrets', async () => {
+  for (const side of [BY_KDR, BY_KUBECTL]) {
+    kubectl('-n', side, 'set', 'env', 'statefulset/kafka', '-c', 'kafka', 'BY_HAND=1', 'KAFKA_HEAP_OPTS=-Xmx9g')
+    kubectl('-n', side, 'label', 'service/kafka', 'by=hand')
+  }
+  const { changes } = await deploy([filesFor('second', BY_KDR)])
+  applyByKubectl(filesFor('second', BY_KUBECTL))
+  expectSame('second', 9)
+  expect(changes).toHaveLength(9)
+  expect(changes.flatMap(({ diff }) => diff)).toContain('- NetworkPolicy others spec.ingress[0]: {}')
+  expect(JSON.stringify(changes)).not.toMatch(new RegExp(`battery-staple|${btoa('battery-staple')}`))
+})
+
+it('changes one of two variables with the same name', async () => {
+  const files = filesFor('second', BY_KDR)
+  const text = readFileSync(path.join(files, 'changed.yaml'), 'utf8').replace('SET_TWICE, value: b', 'SET_TWICE, value: c')
+  await deploy([write('twice.yaml', text)])
+  expect(field('statefulset/kafka', '.spec.template.spec.containers[1].env[*].value')).toBe('a c')
+})
+
+it('creates objects again from what kubectl get saved', async () => {
+  const objects = ['statefulset/kafka', 'service/kafka', 'deployment/billing', 'networkpolicy/kafka']
+  const saved = write('saved.yaml', kubectl('-n', BY_KDR, 'get', ...objects, '-o', 'yaml', '--show-managed-fields'))
+  const specs = () => objects.map((object) => field(object, '.spec'))
+  const before = specs()
+  kubectl('-n', BY_KDR, 'delete', ...objects)
+  await deploy([saved])
+  expect(specs()).toEqual(before)
+})
+
+it('reads files from Windows, and kubectl reads what kdr writes', async () => {
+  const data = { word: 'no', mode: '0755', size: '1_000', lines: 'größer\nnext\n' }
+  const text = (name: string) => `\ufeff${yamlOf([{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data }]).replaceAll('\n', '\r\n')}`
+  write('windows/utf-8.yaml', `${text('utf-8')}---\r\n${text('joined')}`)
+  write('windows/utf-16le.yaml', Buffer.from(text('utf-16le'), 'utf16le'))
+  const files = path.dirname(write('windows/utf-16be.yaml', Buffer.from(text('utf-16be'), 'utf16le').swap16()))
+  await deploy([files, brokers()])
+  applyByKubectl(files)
+  expect(stored(BY_KDR, files)).toEqual(stored(BY_KUBECTL, files))
+  expect(stored(BY_KDR, files)).toMatchObject([{ data }, { data }, { data }, { data }])
+})
+
+it.each([
+  ['a misspelt field', 'kind: Secret\nmetadata: { name: new }\nstringDate: { password: hunter2 }', 'unknown field "stringDate"'],
+  ['a misspelt field of an existing object', 'kind: Secret\nmetadata: { name: keys }\nstringData: { password: hunter2 }\ntyp: Opaque', 'unknown field "typ"'],
+  ['a text that lacks its quotes', 'kind: Secret\nmetadata: { name: new }\nstringData: { password: hunter2, tls: no }', 'cannot unmarshal bool'],
+  ['an unknown kind', 'kind: Secrets\nmetadata: { name: keys }', 'has no kind Secrets in v1'],
+])('refuses %s before any change, as kubectl does', async (_, text, why) => {
+  const file = write('refused.yaml', `apiVersion: v1\n${text}\n`)
+  expect(() => applyByKubectl(file)).toThrow()
+  const error = await planOf([file, brokers()]).catch((thrown: unknown) => thrown)
+  expect(error).toMatchObject({ code: 'bad-deployment', exit: 'usage', hint: expect.not.stringContaining('delete') })
+  expect((error as Error).message).toContain(why)
+  expect((error as Error).message).not.toMatch(new RegExp(`hunter2|${btoa('hunter2')}|${btoa('battery-staple')}`))
+})
+
+it('applies an object that is too large for the annotation of kubectl', async () => {
+  const large = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'large' }, data: { text: 'x'.repeat(300_000) } }
+  await deploy([write('large.json', JSON.stringify(large)), brokers()])
+  expect(field('configmap/large', '.data.text')).toHaveLength(300_000)
+})
+
+it("continues without a namespace's manifest under kdr's own Role, and says so", async () => {
+  const [{ client, settings }] = spaces
+  const role = shipped('rbac-recovery.yaml', BY_KDR)
+  await applyText(client, role)
+  const limited = openKubernetes({ ...settings, kubeconfig: await kubeconfigOf(client, 'kdr-recovery', folder) })
+  try {
+    const namespace = write('namespace.yaml', `apiVersion: v1\nkind: Namespace\nmetadata: { name: ${BY_KDR}, labels: { team: other } }\n`)
+    const changed = write('labelled.json', BROKERS.replace('"name":"broker"', '"name":"broker","labels":{"by":"role"}'))
+    await until('the Role applies', () => planOf([changed], limited).catch(() => null))
+    expect((await deploy([namespace, changed], limited)).skipped).toEqual([`Namespace ${BY_KDR}, which kdr may not change`])
+    expect(field('statefulset/broker', '.metadata.labels.by')).toBe('role')
+  } finally {
+    await limited.close()
+    await removeText(client, role)
+  }
+})

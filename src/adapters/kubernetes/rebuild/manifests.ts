@@ -31,23 +31,23 @@ const filesIn = (path: string): readonly string[] => {
 const isText = (value: unknown): value is string => typeof value === 'string' && value !== ''
 
 /** Throws an Error. A list is whatever has `items`, not whatever is called …List; the items of a ServiceList need not name their kind. */
-const manifestsIn = (value: unknown): readonly Manifest[] => {
+const manifestsIn = (value: unknown, place: string): readonly Manifest[] => {
   const { apiVersion, kind, metadata, items } = isJsonObject(value) ? value : ({} as JsonObject)
-  if (!isText(apiVersion) || !isText(kind)) throw new Error('a document lacks its apiVersion or kind')
+  if (!isText(apiVersion) || !isText(kind)) throw new Error(`${place} lacks its apiVersion or kind`)
   if (items === null) return []
   if (Array.isArray(items)) {
     const inherited = kind === 'List' ? {} : { apiVersion, kind: kind.replace(/List$/, '') }
-    return items.flatMap((item) => manifestsIn({ ...inherited, ...item }))
+    return items.flatMap((item, at) => manifestsIn({ ...inherited, ...item }, `item ${at + 1} of ${place}`))
   }
   const { name, namespace = null } = isJsonObject(metadata) ? metadata : ({} as JsonObject)
-  if (!isText(name)) throw new Error(`a ${kind} lacks its name, or the name needs quotes`)
+  if (!isText(name)) throw new Error(`the ${kind} in ${place} lacks its name, or the name needs quotes`)
   if (namespace !== null && typeof namespace !== 'string') throw new Error(`the namespace of ${kind} ${name} needs quotes`)
   return [value as Manifest]
 }
 
 const objectsIn = (file: string): readonly Manifest[] => {
   try {
-    return parseDocuments(readFileSync(file)).flatMap(manifestsIn)
+    return parseDocuments(readFileSync(file)).flatMap((document, at) => manifestsIn(document, `document ${at + 1}`))
   } catch (error) {
     throw badDeployment(`${file} is not a Kubernetes manifest: ${wordsOf(error)}`, 'name the manifests that the cluster was deployed with', error)
   }

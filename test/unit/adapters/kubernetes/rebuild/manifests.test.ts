@@ -48,6 +48,7 @@ it('a kind whose name ends with List is an object, and of two manifests for one 
 it.each([
   ['spec: { password: "hunter2 }\n', 'line 5: unexpected end of the stream within a double quoted scalar'],
   ['spec:\n  replicas: {{ .Values.replicas }}\n', 'a key is itself a mapping, as in a template with {{ }} that was not rendered'],
+  ['---\napiVersion: v1\nkind: List\nitems: [{ kind: Secret }]\n', 'item 1 of document 2 lacks its apiVersion or kind'],
   ['spec: &itself [*itself]\n', 'its aliases expand to too much data'],
   ['spec: { limit: .inf }\n', '.inf and .nan are not allowed: put them in quotes'],
   ['spec: { <<: text }\n', '<< needs a mapping or a list of mappings'],

@@ -52,6 +52,17 @@ export class KdrError extends Error {
   }
 }
 
+/** A failure that may be gone at the next attempt: an overloaded service, or the network. */
+export class TransientError extends KdrError {
+  /** In milliseconds, how long the service has asked kdr to wait; null: it has not. */
+  readonly retryAfter: number | null
+
+  constructor(message: string, parts: ErrorParts & { readonly retryAfter?: number | null }) {
+    super(message, parts)
+    this.retryAfter = parts.retryAfter ?? null
+  }
+}
+
 /** A mistake in the command line or in a file that the operator wrote: kdr has touched nothing, exit 2. */
 export const usage = (message: string, hint: string, code = 'usage'): KdrError => new KdrError(message, { code, exit: 'usage', hint })
 

@@ -2,6 +2,7 @@
 // ledger. Only disposable clusters have a Faults port, so a drill cannot break any other cluster.
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
+import { Journal } from '../engine/journal.ts'
 import { startRun } from '../engine/runner.ts'
 import { KdrError, wordsOf } from '../errors.ts'
 import type { Restored } from '../judgement/assess/types.ts'
@@ -88,7 +89,9 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     const score = await timed('read the ledger back', () => ledger.score(clock.deadline(patience, signal)))
     const restored = restoredIn(settled, before.takenAt)
     const lost = await timed('assess the losses', () => lostSince(deps, { before, restored, topic: ledger.topic }, signal))
-    return reportOf(request, { healthy, broken, told, run, score, lost, phases })
+    const report = reportOf(request, { healthy, broken, told, run, score, lost, phases })
+    recordScore(deps, report)
+    return report
   } finally {
     if (!recovered) await scaleUp()
     await ledger.stop()
@@ -96,6 +99,16 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     // After a failed recovery, a resumed run still needs the backups.
     for (const each of recovered ? [prepared, saved] : [prepared])
       await each?.clear(clock.deadline(seconds(30))).catch(() => tell('kdr could not delete the data that the drill prepared'))
+  }
+}
+
+/** Without this line, every later reader of the journal would count a failed drill by what its run has said. */
+const recordScore = <Options>({ store, ports, redact }: RunDeps<Options>, { run, ledger, problems }: DrillReport): void => {
+  const journal = new Journal(store.find(run), { clock: ports.clock, redact, events: () => {}, check: () => {} })
+  try {
+    journal.record({ type: 'drill.scored', acknowledged: ledger.acknowledged, lost: ledger.lost, problems })
+  } finally {
+    journal.close()
   }
 }
 
@@ -113,7 +126,8 @@ const lostSince = async <Options>({ ports }: RunDeps<Options>, { before, restore
   try {
     const now = await takeSavedSurvey(ports, { cluster: before.cluster, within: LOOK }, signal)
     const { partitions } = await assessLosses(ports.kafka, { against: { kind: 'survey', name: 'before', survey: before }, now, restored }, signal)
-    return partitions.filter((each) => each.topic === topic).reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
+    const own = partitions.filter((each) => each.topic === topic)
+    return own.length === 0 ? null : own.reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
   } catch {
     signal.throwIfAborted()
     return null

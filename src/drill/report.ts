@@ -2,6 +2,7 @@
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { EVERY_PARTITION, lossesOf } from '../engine/loss.ts'
 import type { Diagnosis } from '../model/diagnosis.ts'
+import { claim, examined, type GoodNews } from '../model/evidence.ts'
 import type { Survey, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'
 import type { LedgerScore } from './read-ledger.ts'
@@ -25,6 +26,8 @@ export interface DrillReport {
   readonly lossAccepted: readonly string[]
   readonly run: string
   readonly rtoSeconds: number | null
+  /** A pass rests on the acknowledged records that the drill has looked for. */
+  readonly result: GoodNews<'PASS'> | 'FAIL'
   /** Why the drill failed; empty if it passed. */
   readonly problems: readonly string[]
 }
@@ -94,11 +97,12 @@ export const reportOf = <Options>(
   const named = membersOf(healthy, got.brokers)
   const right = got.verdict === expected && named.every((member) => broken.includes(member))
   const accepted = acceptedIn(run)
+  const records = examined(score.acknowledged, 'acknowledged record')
   const problems = [
     ...(right ? [] : [`diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ${broken.join(', ')}: ${got.because}`]),
     ...(run.outcome === expectedOutcome ? [] : [`the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`]),
     ...lossProblems(score, accepted),
-    ...(score.acknowledged === 0 ? ['no record was acknowledged: the ledger proves nothing'] : []),
+    ...(records === null ? ['no record was acknowledged: the ledger proves nothing'] : []),
   ]
   return {
     schema: 'kdr/drill/1',
@@ -116,6 +120,7 @@ export const reportOf = <Options>(
     lossAccepted: [...accepted.keys()],
     run: run.run,
     rtoSeconds: run.rtoSeconds,
+    result: records === null || problems.length > 0 ? 'FAIL' : claim('PASS', records),
     problems,
   }
 }

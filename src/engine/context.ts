@@ -1,6 +1,7 @@
 // The state of one process of a run: its world, its journal, and the changes that it knows of.
 import { createHash, type Hash } from 'node:crypto'
 import { KdrError } from '../errors.ts'
+import type { Evidence } from '../model/evidence.ts'
 import { type Known, known, unknown } from '../model/known.ts'
 import type { Aspect, Finding, Survey } from '../model/survey.ts'
 import { ALL_ASPECTS } from '../model/survey.ts'
@@ -80,6 +81,8 @@ export class Context {
   changed: boolean
   /** The time of the latest proof of the recovery. */
   recoveredAt: number | null = null
+  /** What that proof has examined; null: nothing. */
+  examined: Evidence | null = null
   /** Proofs of an earlier process, until they are repeated or lost: a run that is resumed a day later is not a day late. */
   readonly proved: Map<string, Instant>
   /** The last proof is done, so the RTO clock has stopped. */

@@ -1,5 +1,6 @@
 // How a run ended: what it proved, what was lost compared with the objectives, and whether there is something to resume.
 import { type Exit, KdrError } from '../errors.ts'
+import { claim, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import type { Context } from './context.ts'
@@ -14,6 +15,8 @@ interface End {
 }
 
 interface Ending extends End {
+  /** What the outcome `recovered` rests on; null for any other. */
+  readonly examined: Evidence | null
   readonly rtoSeconds: number | null
   readonly rpoRecords: number | null
   readonly rpoSeconds: number | null
@@ -34,6 +37,7 @@ export const endingOf = async (context: Context, body: () => Promise<void>): Pro
   return {
     ...end,
     exit,
+    examined: end.outcome === 'recovered' ? context.examined : null,
     rtoSeconds,
     rpoRecords: told(context.lost),
     rpoSeconds: window === null ? null : window / 1000,
@@ -73,20 +77,22 @@ const lossWords = (context: Context): string => {
 
 /** Every step has run or had nothing to do. */
 const proved = (context: Context): End => {
-  const { skipped, recoveredAt, leftOut } = context
+  const { skipped, recoveredAt, examined, leftOut } = context
   if (skipped.size > 0) {
     const words = [...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')
-    return { outcome: 'unverified', exit: 'failed', why: `recovered, unverified: skipped ${words}`, hint: null }
+    return { outcome: 'unverified', exit: 'failed', why: `the recovery is not verified: skipped ${words}`, hint: null }
   }
   if (recoveredAt === null) return { outcome: 'unverified', exit: 'failed', why: 'no step proved the recovery', hint: null }
+  if (examined === null) return { outcome: 'unverified', exit: 'failed', why: 'the verification found nothing to examine', hint: null }
   // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as missed, and there is nothing to resume.
   const unseen = unseenLoss(context)
   if (unseen !== null) return { outcome: 'unverified', exit: 'breached', why: `kdr cannot tell whether records were lost: ${unseen}`, hint: null }
   const verified = `recovered and verified${lossWords(context)}`
-  if (leftOut.length === 0) return { outcome: 'recovered', exit: 'ok', why: verified, hint: null }
+  const outcome = claim('recovered', examined)
+  if (leftOut.length === 0) return { outcome, exit: 'ok', why: verified, hint: null }
   const later = leftOut.flatMap(({ commands }) => commands.slice(0, 1))
   const why = `${verified}; left out: ${leftOut.map(({ sentence }) => sentence).join('; ')}`
-  return { outcome: 'recovered', exit: 'ok', why, hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}` }
+  return { outcome, exit: 'ok', why, hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}` }
 }
 
 const endingOfThrown = (context: Context, thrown: unknown): End => {

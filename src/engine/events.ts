@@ -1,10 +1,15 @@
 // The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report is derived from
 // them. `docs/json.md` documents what scripts may rely on.
 import type { PageCause } from '../model/escalation.ts'
+import type { Evidence, GoodNews, Plain } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/member.ts'
 import type { Effect, Preview } from './step.ts'
 
-export type Outcome = 'recovered' | 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
+export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
+/** How the engine ends a run. `recovered` rests on what its last verification examined. */
+export type Outcome = GoodNews<'recovered'> | BadOutcome
+/** Runs outside the engine recover nothing. Calls to people end as `delivered`, prunes as `finished`. `ended` says nothing about the result. */
+export type JournalOutcome = Outcome | GoodNews<'delivered'> | GoodNews<'finished'> | 'ended'
 export type Mode = 'interactive' | 'scripted' | 'dry-run' | 'drill'
 
 export interface Actor {
@@ -41,8 +46,22 @@ interface At {
   readonly key: string
 }
 
+interface PageAt {
+  readonly role: string
+  readonly by: string
+  readonly cause: PageCause
+  /** The key of the alert that the message opens, or the keys of those that it resolves. An older kdr writes neither. */
+  readonly alert?: string
+  readonly resolves?: readonly string[]
+}
+
 /** Entries that are written, fsynced and hash-chained before the event that they announce. */
-export type JournalEntry =
+export type JournalEntry = Entry<JournalOutcome>
+
+/** An entry as it is read back or shown: its outcome is only a word. */
+export type StoredEntry = Entry<Plain<JournalOutcome>>
+
+type Entry<Word> =
   | {
       readonly type: 'run.started'
       readonly schema: 'kdr/events/1'
@@ -103,19 +122,14 @@ export type JournalEntry =
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   | { readonly type: 'note'; readonly text: string }
   /** kdr calls people: written before the message leaves. */
-  | { readonly type: 'page.begun'; readonly role: string; readonly by: string; readonly cause: PageCause; readonly text: string }
+  | (PageAt & { readonly type: 'page.begun'; readonly text: string })
   /** `why` a message was not delivered; null: the service has accepted it. */
-  | {
-      readonly type: 'page.ended'
-      readonly role: string
-      readonly by: string
-      readonly cause: PageCause
-      readonly delivered: boolean
-      readonly why: string | null
-    }
+  | (PageAt & { readonly type: 'page.ended'; readonly delivered: boolean; readonly why: string | null })
   /** When a survey of the run shows other numbers than the line before. null: not seen, or the run has not looked at it. */
   | {
       readonly type: 'cluster.sampled'
+      /** How many partitions the next two numbers are about. An older kdr does not write it. */
+      readonly partitions?: number | null
       readonly underReplicated: number | null
       readonly leaderless: number | null
       /** Records that consumer groups have not read yet. */
@@ -134,7 +148,9 @@ export type JournalEntry =
   | {
       readonly type: 'run.finished'
       readonly run: string
-      readonly outcome: Outcome
+      readonly outcome: Word
+      /** What a good outcome rests on. An older kdr does not write it. */
+      readonly examined?: Pick<Evidence, 'what' | 'count'> | null
       readonly exitCode: number
       readonly rtoSeconds: number | null
       readonly rpoRecords: number | null
@@ -144,6 +160,8 @@ export type JournalEntry =
       readonly why: string
       readonly hint: string | null
     }
+  /** After the end of a drill's run: what the drill found with its own ledger. `problems` is empty if it passed. */
+  | { readonly type: 'drill.scored'; readonly acknowledged: number; readonly lost: number; readonly problems: readonly string[] }
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =
@@ -164,5 +182,5 @@ export type TransientEntry =
   | { readonly type: 'choice.previewed'; readonly choose: string; readonly title: string; readonly branch: string; readonly when: string }
 
 /** `at` is RFC 3339 UTC; `elapsedSeconds` counts from the start of the run. */
-export type RunEvent = (JournalEntry | TransientEntry) & { readonly at: string }
+export type RunEvent = (StoredEntry | TransientEntry) & { readonly at: string }
 export type EventSink = (event: RunEvent) => void

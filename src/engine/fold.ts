@@ -1,5 +1,6 @@
 // Rebuilds the state of a run from its journal: settled steps, intents that were never settled, and losses.
 import { EXIT_CODES } from '../errors.ts'
+import type { Alert } from '../model/escalation.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { decode } from './codec.ts'
 import type { Gate } from './events.ts'
@@ -42,8 +43,8 @@ export interface Folded {
   readonly rtoMarks: ReadonlySet<number>
   /** When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired again. */
   readonly proved: ReadonlyMap<string, Instant>
-  /** Roles that kdr has called. */
-  readonly called: ReadonlySet<string>
+  /** The alerts that the run may have opened, oldest first. */
+  readonly alerts: readonly Alert[]
   readonly finished: { readonly outcome: string; readonly exitCode: number } | null
 }
 
@@ -60,7 +61,6 @@ interface Draft {
   proved: Map<string, Instant>
   /** Proofs from before the last resume that kdr has not repeated yet. */
   unrepeated: Set<string>
-  called: Set<string>
   finished: Folded['finished']
 }
 
@@ -84,12 +84,22 @@ export const fold = (lines: readonly JournalLine[]): Folded | null => {
     rtoMarks: new Set(),
     proved: new Map(),
     unrepeated: new Set(),
-    called: new Set(),
     finished: null,
   }
   for (const line of lines) take(draft, line)
   const { run, scenario, identity, cluster, options, planDigest } = first
-  return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), ...draft }
+  return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), alerts: alertsIn(lines, run), ...draft }
+}
+
+/** A message counts from its first attempt: it may have arrived without an answer. An older kdr used one key for the whole run. */
+const alertsIn = (lines: readonly JournalLine[], run: string): readonly Alert[] => {
+  const alerts = new Map<string, Alert>()
+  for (const line of lines) {
+    if (line.type !== 'page.begun' || line.cause === 'over') continue
+    const key = line.alert ?? `kdr-${run}`
+    alerts.set(`${key} ${line.role}`, { key, role: line.role })
+  }
+  return [...alerts.values()]
 }
 
 /** The same as `loseProofs` of the run's context. */
@@ -146,9 +156,6 @@ const take = (draft: Draft, line: JournalLine): void => {
       return
     case 'rto.used':
       draft.rtoMarks.add(line.percent)
-      return
-    case 'page.begun':
-      draft.called.add(line.role)
       return
     case 'run.finished':
       draft.finished = { outcome: line.outcome, exitCode: line.exitCode }

@@ -2,16 +2,16 @@
 // code in one place.
 import { type Exit, KdrError, wordsOf } from '../errors.ts'
 import type { Context } from './context.ts'
-import type { Outcome } from './events.ts'
+import type { BadOutcome } from './events.ts'
 import type { Failure } from './interaction.ts'
 import { isAct, type Step } from './step.ts'
 
 export class Halt extends Error {
-  readonly outcome: Outcome
+  readonly outcome: BadOutcome
   readonly exit: Exit
   readonly hint: string | null
 
-  constructor(why: string, outcome: Outcome, exit: Exit, hint: string | null = null) {
+  constructor(why: string, outcome: BadOutcome, exit: Exit, hint: string | null = null) {
     super(why)
     this.outcome = outcome
     this.exit = exit

@@ -35,6 +35,7 @@ const actor = object({ user: text, host: text, pid: number })
 const preview = object({ sentence: text, changes: texts, commands: texts })
 const gate = object({ effect: text, ask: text, challenge: text, text: texts, flags: texts })
 const step = { step: text, key: text }
+const page = { role: text, by: text, cause: text, alert: maybe(text), resolves: maybe(texts) }
 
 const STARTED: Fields = {
   run: text,
@@ -59,6 +60,7 @@ const STARTED: Fields = {
 const FINISHED: Fields = {
   run: text,
   outcome: text,
+  examined: maybe(object({ what: text, count: number })),
   exitCode: number,
   rtoSeconds: orNull(number),
   rpoRecords: orNull(number),
@@ -86,11 +88,12 @@ const SHAPES: Readonly<Record<JournalEntry['type'], Fields>> = {
   'failure.answered': { ...step, choice: text, by: text },
   'evidence.kept': { file: text, sha256: text },
   note: { text },
-  'cluster.sampled': { underReplicated: orNull(number), leaderless: orNull(number), consumerLag: orNull(number) },
+  'cluster.sampled': { partitions: maybe(number), underReplicated: orNull(number), leaderless: orNull(number), consumerLag: orNull(number) },
   'rto.used': { percent: number, elapsedSeconds: number, rtoTargetSeconds: number, rpoSeconds: orNull(number), rpoTargetSeconds: orNull(number) },
-  'page.begun': { role: text, by: text, cause: text, text },
-  'page.ended': { role: text, by: text, cause: text, delivered: flag, why: orNull(text) },
+  'page.begun': { ...page, text },
+  'page.ended': { ...page, delivered: flag, why: orNull(text) },
   'run.finished': FINISHED,
+  'drill.scored': { acknowledged: number, lost: number, problems: texts },
 }
 
 const SHAPE_OF = new Map(Object.entries(SHAPES).map(([type, fields]) => [type, object(fields)]))

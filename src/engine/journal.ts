@@ -6,11 +6,11 @@ import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
 import { formatInstant } from '../units.ts'
 import { mapStrings } from './codec.ts'
-import type { EventSink, JournalEntry, RunEvent, TransientEntry } from './events.ts'
+import type { EventSink, JournalEntry, RunEvent, StoredEntry, TransientEntry } from './events.ts'
 import { isJournalLine } from './journal-shape.ts'
 import { REDACTED } from './redact.ts'
 
-export type JournalLine = JournalEntry & {
+export type JournalLine = StoredEntry & {
   readonly v: 1
   readonly seq: number
   /** SHA-256 of the previous line in hexadecimal; 64 zeros in the first line. */
@@ -39,6 +39,8 @@ const NAMES: ReadonlySet<string> = new Set([
   'member',
   'uid',
   'topic',
+  'alert',
+  'resolves',
 ])
 
 /** The same for a run's options. A URL may have a token, so URLs are not in this list: a resume takes them from the configuration. */

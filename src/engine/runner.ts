@@ -140,10 +140,10 @@ const drive = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, 
     tellLeftOpen(context)
   }).finally(unwatch)
   context.samples.last()
-  const { outcome, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
+  const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
   const loss = { rpoRecords, rpoSeconds, lossAccepted }
   const hint = ending.hint ?? (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellWord(folder.id)}` : null)
-  finish(journal, { type: 'run.finished', run: folder.id, outcome, exitCode: EXIT_CODES[exit].code, rtoSeconds, ...loss, why, hint })
+  finish(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, rtoSeconds, ...loss, why, hint })
   await pages.close()
   journal.close()
   return {

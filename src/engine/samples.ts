@@ -13,15 +13,16 @@ type Sample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 
 /** The shortest time between two lines, and its share of the run so far: a run of a whole day has at most about 450 lines. */
 const GAP = { least: seconds(1), share: 0.02 } as const
 
-const shortages = (partitions: Known<PartitionTable>): Pick<Sample, 'underReplicated' | 'leaderless'> => {
-  if (!partitions.known) return { underReplicated: null, leaderless: null }
+const shortages = (partitions: Known<PartitionTable>): Omit<Sample, 'consumerLag'> => {
+  // Brokers that have just started, or that hide their topics, answer with an empty table.
+  if (!partitions.known || partitions.value.size === 0) return { partitions: null, underReplicated: null, leaderless: null }
   let underReplicated = 0
   let leaderless = 0
   for (const { replicas, isr, leader } of partitions.value.rows()) {
     if (leader < 0) leaderless += 1
     if (replicas.some((id) => !isr.includes(id))) underReplicated += 1
   }
-  return { underReplicated, leaderless }
+  return { partitions: partitions.value.size, underReplicated, leaderless }
 }
 
 /** Records between the committed offsets and the log ends, where the run has read both; null: it has not. */
@@ -47,7 +48,7 @@ export interface Sampler {
 
 export const sampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void): Sampler => {
   let seen: Pick<Survey, 'partitions' | 'rights' | 'contents'> | null = null
-  let now: Sample = { underReplicated: null, leaderless: null, consumerLag: null }
+  let now: Sample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
   let kept = JSON.stringify(now)
   let next = Number.NEGATIVE_INFINITY
   const keep = (): void => {
@@ -65,7 +66,7 @@ export const sampler = (clock: Clock, startedAt: Millis, record: (entry: Journal
       // A survey that did not read a part has the same object as the one before.
       const counted = seen?.partitions === partitions ? now : shortages(partitions)
       const consumerLag = seen?.rights === rights && seen.contents === contents ? now.consumerLag : lagOf(rights, contents)
-      now = { underReplicated: counted.underReplicated, leaderless: counted.leaderless, consumerLag }
+      now = { ...counted, consumerLag }
       seen = { partitions, rights, contents }
       const at = clock.now()
       if (at < next) return

@@ -62,6 +62,7 @@ export const settle = async (context: Context, step: Step, key: string, target: 
   context.open.delete(key)
   if (step.proves !== 'recovery') return
   context.recoveredAt = context.proved.get(step.id) ?? clock.now()
+  context.examined = step.examined?.(result.survey, target) ?? null
   context.proved.delete(step.id)
   context.clockStopped = context.lastProof === null || step.id === context.lastProof
   judgeProof(context)

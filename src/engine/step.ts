@@ -1,5 +1,6 @@
 // The types of steps and runbooks. A step says what it is about, what it would do, and how to tell that it worked. Gates, journal, lock,
 // deadlines and resume belong to the engine. No step knows the mode of the run.
+import type { Evidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
 import type { Known } from '../model/known.ts'
 import type { RebuildQuestion } from '../model/rebuild.ts'
@@ -101,6 +102,8 @@ interface Common<T> {
   readonly takes?: (target: T) => Millis
   /** `recovery`: the RTO clock stops when the last such step is done. `stability`: reported after it. A dry run evaluates neither. */
   readonly proves?: 'recovery' | 'stability'
+  /** What the proof of a recovery has read and judged in the survey that ended it. null: nothing, so the run is not verified. */
+  readonly examined?: (now: Survey, target: T) => Evidence | null
   /** Lost acknowledged records for the RPO, as far as they are known once this step is done. */
   readonly loss?: (now: Survey, target: T) => Known<number>
   /** The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that reports one counts. */
@@ -217,7 +220,10 @@ export interface Runbook<Options> {
 /** The only place that removes the type of a step's target. */
 const erase = <T>(definition: Look<T> | Act<T>): Step => ({ ...definition, kind: 'step' }) as unknown as Step
 
-export const look = <T>(definition: Look<T>): Step => erase(definition)
+/** A step that proves a recovery must say what it has examined. */
+type Proving<T> = { readonly proves?: 'stability' } | ({ readonly proves: 'recovery' } & Required<Pick<Common<T>, 'examined'>>)
+
+export const look = <T>(definition: Look<T> & Proving<T>): Step => erase<T>(definition)
 export const act = <T>(definition: Act<T> & Whole<T>): Step => erase<T>(definition)
 
 /** A step read a decision that was not taken. This happens only in a dry run after a refusal. */

@@ -1,7 +1,10 @@
 // People who are called during an incident, step by step, and the message that they get.
 
-/** Why kdr calls: the time that is used, a question without an answer, an unknown outcome, the end of the run, or a person. */
-export type PageCause = 'time' | 'waiting' | 'unknown' | 'over' | 'asked' | 'test'
+/**
+ * Why kdr calls: the time that is used, a question without an answer, an unknown outcome, or a person. `over`: the run has ended with a verified
+ * recovery. `unresolved`: it has ended without one.
+ */
+export type PageCause = 'time' | 'waiting' | 'unknown' | 'over' | 'unresolved' | 'asked' | 'test'
 
 /** The message as JSON, for webhooks and commands; docs/json.md describes it. */
 export interface Page {
@@ -16,11 +19,26 @@ export interface Page {
   readonly title: string | null
   /** Percent of the time target that is used, if that is the cause. */
   readonly percent: number | null
+  /** The outcome of the run, if its end is the cause. */
+  readonly outcome: string | null
+  /** The key of the alert that this message opens; null: it resolves alerts. */
+  readonly alert: string | null
+  /** The keys of the alerts that this message resolves. */
+  readonly resolves: readonly string[]
   /** Where kdr runs, and for whom. */
   readonly by: string
   /** RFC 3339, UTC. */
   readonly at: string
 }
+
+/** What one call to one level has opened. */
+export interface Alert {
+  readonly key: string
+  readonly role: string
+}
+
+/** PagerDuty's `dedup_key` and Opsgenie's `alias`. `number` counts the calls of a run from 1. */
+export const alertKey = (run: string, number: number): string => `kdr-${run}-${number}`
 
 /** Percent of a recovery's time target. */
 export const LEVELS_AT = [50, 80, 100] as const

@@ -13,7 +13,7 @@ export interface Evidence {
   readonly [MEASURED]: true
 }
 
-type GoodWord = 'PASS' | 'healthy' | 'complete' | 'intact' | 'no impact' | 'nothing lost' | 'finished' | 'recovered'
+type GoodWord = 'PASS' | 'healthy' | 'complete' | 'intact' | 'no impact' | 'nothing lost' | 'finished' | 'recovered' | 'delivered'
 
 /** A reassuring word that rests on evidence. At run time and in JSON it is the plain word. */
 export type GoodNews<Word extends GoodWord> = Word & { readonly [MEASURED]: true }

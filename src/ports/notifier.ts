@@ -7,6 +7,11 @@ export interface Notifier {
   readonly levels: readonly Level[]
   /** A question that waits this long also calls people. */
   readonly patience: Millis
-  /** Resolves when the service has accepted the message. Throws `page-failed`, `bad-reference`. `level` and `channel` are places in the lists. */
+  /** Whether the service keeps an alert open until kdr resolves it. Such a service takes one key in each message. */
+  keepsAlerts(level: number, channel: number): boolean
+  /**
+   * One attempt. Resolves when the service has accepted the message. Throws `page-failed`, as a `TransientError` if a retry may help, and
+   * `bad-reference`. `level` and `channel` are places in the lists.
+   */
   send(level: number, channel: number, page: Page, signal: AbortSignal): Promise<void>
 }

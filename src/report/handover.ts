@@ -3,6 +3,7 @@ import type { JournalLine } from '../engine/journal.ts'
 import { isHarmless } from '../engine/step.ts'
 import { causeOf, detailOf } from './cause.ts'
 import { capital, duration, isA, type Of, secondsBetween, stepName, troubleOf } from './lines.ts'
+import { hasObjectives, hasSucceeded, hasVerified, kindOf, resultWords } from './result.ts'
 
 /** A look at the cluster right now. */
 export interface Now {
@@ -45,7 +46,12 @@ export interface Handover {
   readonly run: string
   readonly title: string | null
   readonly cluster: string | null
+  /** `finished`: the run has reached its end. One that was stopped, failed or refused is `unfinished`. */
   readonly state: 'working' | 'finished' | 'unfinished' | 'unreadable'
+  /** As in the list of runs; null: the run has no end that kdr can read. */
+  readonly outcome: string | null
+  /** For people: `stopped, can be resumed`. */
+  readonly result: string
   readonly at: string
   readonly startedAt: string | null
   readonly elapsedSeconds: number | null
@@ -62,7 +68,16 @@ export interface Handover {
 
 const isWorking = ({ run, lock }: HandoverRequest): boolean => lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
 
+const hasReachedEnd = (finished: Of<'run.finished'>): boolean => hasSucceeded(finished) || hasVerified(finished)
+
 const changes = ({ effect }: Of<'step.settled'> | Of<'step.intent'>): boolean => !isHarmless(effect)
+
+/** The step at which a run ended early. */
+const reachedWords = (lines: readonly JournalLine[], finished: Of<'run.finished'>): string => {
+  const last = lines.findLast(isA('gate.asked', 'step.intent', 'step.failed', 'step.settled'))
+  if (last === undefined || hasReachedEnd(finished)) return ''
+  return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${stepName(lines, last)}”`
+}
 
 /** The failure, the latest changes, and why the run ended. */
 const happenedIn = ({ lines, finished, unreadable }: HandoverRequest): readonly string[] => {
@@ -72,29 +87,32 @@ const happenedIn = ({ lines, finished, unreadable }: HandoverRequest): readonly 
   return [
     ...(unreadable === null ? [] : [`The journal is damaged: ${unreadable}`]),
     ...(cause === null ? [] : [cause]),
-    ...(lines.filter(isA('step.intent')).some(changes) ? [] : ['kdr has changed nothing']),
+    ...(unreadable !== null || lines.filter(isA('step.intent')).some(changes) ? [] : ['kdr has changed nothing']),
     ...done.slice(-2).map((line) => `${stepName(lines, line)}: ${detailOf(line)}`),
-    ...(finished !== null ? [`The run ended: ${finished.why}`] : failed === undefined ? [] : [`Failed: ${troubleOf(lines, failed)}`]),
+    ...(finished === null && failed !== undefined ? [`Failed: ${troubleOf(lines, failed)}`] : []),
+    ...(finished === null ? [] : [`The run ended${reachedWords(lines, finished)}: ${finished.why}`]),
   ]
 }
 
-/** An effect whose result no line tells. */
+const closesIntent = isA('step.settled', 'step.nothing', 'step.skipped')
+
+/** A change that was not seen to work. After an error or a timeout it may still be going on. */
 const openIntent = (lines: readonly JournalLine[]): Of<'step.intent'> | undefined =>
   lines.findLast(
     (line): line is Of<'step.intent'> =>
-      line.type === 'step.intent' && !lines.slice(line.seq + 1).some((later) => 'key' in later && later.key === line.key && later.type !== 'step.acted'),
+      line.type === 'step.intent' && changes(line) && !lines.slice(line.seq + 1).some((later) => closesIntent(later) && later.key === line.key),
   )
 
 const underWayIn = (request: HandoverRequest): string | null => {
   const { lines, finished, at } = request
-  if (finished !== null) return null
-  const last = lines.at(-1)
+  if (finished !== null && hasReachedEnd(finished)) return null
+  const last = lines.findLast(isA('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
   const ago = (since: string): string => `${duration(Math.round(secondsBetween(since, at)))} ago`
   if (last?.type === 'gate.asked') return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? stepName(lines, last)}`
   const open = openIntent(lines)
   if (open !== undefined) return `${capital(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
   const phase = lines.findLast(isA('phase.started'))
-  return phase === undefined ? null : `${phase.title}, since ${phase.at.slice(11, 16)} UTC`
+  return phase === undefined || finished !== null ? null : `${phase.title}, since ${phase.at.slice(11, 16)} UTC`
 }
 
 const nextOf = (request: HandoverRequest): string | null => {
@@ -106,7 +124,7 @@ const nextOf = (request: HandoverRequest): string | null => {
 }
 
 const forbidden = (request: HandoverRequest): readonly string[] => {
-  const open = request.finished === null ? openIntent(request.lines) : undefined
+  const open = request.finished === null || request.resumable !== null ? openIntent(request.lines) : undefined
   return [
     ...(isWorking(request) ? ['do not start another recovery of this cluster'] : []),
     ...(open === undefined || isWorking(request) ? [] : [`do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`]),
@@ -114,7 +132,23 @@ const forbidden = (request: HandoverRequest): readonly string[] => {
   ]
 }
 
+const stateOf = (request: HandoverRequest): Handover['state'] => {
+  if (request.unreadable !== null) return 'unreadable'
+  if (isWorking(request)) return 'working'
+  return request.finished !== null && hasReachedEnd(request.finished) ? 'finished' : 'unfinished'
+}
+
+const resultOf = ({ lines, finished, resumable }: HandoverRequest, state: Handover['state']): string => {
+  if (finished === null || state === 'working' || state === 'unreadable') return state
+  return `${resultWords(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
+}
+
+/** The RTO of a verified recovery; otherwise the time until the run ended, or until now. */
+const elapsedOf = ({ finished, at }: HandoverRequest, started: Of<'run.started'>): number =>
+  (hasVerified(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
+
 export const handoverOf = (request: HandoverRequest): Handover => {
+  const state = stateOf(request)
   const { run, at, lines, finished, unreadable, now, lock } = request
   const started = lines.find(isA('run.started'))
   const sample = lines.findLast(isA('cluster.sampled'))
@@ -129,11 +163,13 @@ export const handoverOf = (request: HandoverRequest): Handover => {
     run,
     title: started?.title ?? null,
     cluster: started?.cluster ?? null,
-    state: unreadable !== null ? 'unreadable' : isWorking(request) ? 'working' : finished === null ? 'unfinished' : 'finished',
+    state,
+    outcome: unreadable === null ? (finished?.outcome ?? null) : null,
+    result: resultOf(request, state),
     at,
     startedAt: started?.at ?? null,
-    elapsedSeconds: started === undefined ? null : (finished?.rtoSeconds ?? secondsBetween(started.at, finished?.at ?? at)),
-    rtoTargetSeconds: started?.rtoTargetSeconds ?? null,
+    elapsedSeconds: started === undefined ? null : elapsedOf(request, started),
+    rtoTargetSeconds: started !== undefined && hasObjectives(kindOf(started)) ? started.rtoTargetSeconds : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     now: [...seen, ...before],
     underWay: underWayIn(request),

@@ -3,6 +3,7 @@
 import type { JournalLine } from '../engine/journal.ts'
 import { guardName } from '../model/guards.ts'
 import { capital, duration, isA, secondsBetween, stepName, troubleOf } from './lines.ts'
+import { hasObjectives } from './result.ts'
 import type { Report } from './types.ts'
 
 type Draft = Omit<Report, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
@@ -60,7 +61,7 @@ const longest = ({ phases }: Draft): { readonly title: string; readonly seconds:
 
 const processActions = (draft: Draft): readonly string[] => {
   const { budget, loss } = draft
-  if (budget === null) return []
+  if (budget === null || !hasObjectives(draft.kind)) return []
   const most = longest(draft)
   const late = budget.usedSeconds > budget.targetSeconds
   return [
@@ -89,14 +90,14 @@ export const actionsOf = (lines: readonly JournalLine[], draft: Draft, next: str
   }
 }
 
-export const preventionOf = ({ earlier, scenario, platform }: Draft): Report['prevention'] => {
+export const preventionOf = ({ earlier, scenario, kind }: Draft): Report['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
-  const canDrill = scenario !== null && platform !== 'store' && scenario !== 'restore-backup'
   return {
     infrastructure: [],
     automation: [],
-    training: canDrill
-      ? [`Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`]
-      : [],
+    training:
+      kind === 'recovery'
+        ? [`Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`]
+        : [],
   }
 }

@@ -1,6 +1,7 @@
 // What the parts of a report share: who runs kdr at a line, names of steps, lengths of time as text.
+import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
-import { formatDuration, parseInstant } from '../units.ts'
+import { formatDuration, parseInstant, plural } from '../units.ts'
 
 export type Of<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
 
@@ -45,3 +46,24 @@ export const stepName = (lines: readonly JournalLine[], { step, key }: { readonl
 /** What went wrong, with the name of the step. Some reasons begin with it already. */
 export const troubleOf = (lines: readonly JournalLine[], line: Of<'step.failed'>): string =>
   /^[A-Z][^:;.]{3,100}: /.test(line.why) ? line.why : `${stepName(lines, line)}: ${line.why}`
+
+type PageEvent<T extends 'page.begun' | 'page.ended'> = Extract<RunEvent, { readonly type: T }>
+
+/** An older kdr wrote no keys, and resolved with every message about the end of a run. */
+export const isResolve = ({ cause, resolves }: PageEvent<'page.begun' | 'page.ended'>): boolean => resolves !== undefined || cause === 'over'
+
+/** What became of a message: `called On call, Slack`, `resolved 2 alerts of On call, PagerDuty`. */
+export const deliveryWords = (event: PageEvent<'page.ended'>): string => {
+  const { role, by, cause, delivered, resolves, why } = event
+  const whom = `${role}, ${by}`
+  const error = why ?? 'reason unknown'
+  if (!isResolve(event))
+    return delivered ? `called ${whom}${cause === 'unresolved' ? ': the run has ended without a verified recovery' : ''}` : `could not call ${whom}: ${error}`
+  const alerts = `${resolves === undefined ? 'the alert' : plural(resolves.length, 'alert')} of ${whom}`
+  return delivered ? `resolved ${alerts}` : `could not resolve ${alerts}: ${error}`
+}
+
+export const scoreWords = ({ acknowledged, lost, problems }: Of<'drill.scored'>): string =>
+  problems.length > 0
+    ? `The drill failed: ${problems.join('; ')}`
+    : `The drill passed: its ledger lost ${lost} of ${plural(acknowledged, 'acknowledged record')}`

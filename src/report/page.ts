@@ -2,6 +2,7 @@
 import type { Achieved } from '../judgement/health/achieved.ts'
 import { plural } from '../units.ts'
 import { duration, offset, secondsBetween } from './lines.ts'
+import { hasObjectives } from './result.ts'
 import { highest, peakOf, rowsOf } from './samples.ts'
 import type { Budget, Loss, Report } from './types.ts'
 
@@ -43,11 +44,16 @@ const figures = ({ runs, recovered, rtoSeconds }: Achieved, one: string): string
   return `${recovered === runs ? plural(runs, one) : `${recovered} of ${plural(runs, one)} recovered`}${times}`
 }
 
-const lossWords = ({ targetRecords, targetSeconds, records, seconds, accepted }: Loss): string => {
+const lostWords = ({ records, seconds }: Loss): string => {
+  const found = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${duration(seconds)}`] : [])]
+  if (found.length > 0) return found.join(', ')
+  return records === null && seconds === null ? 'not known' : 'none'
+}
+
+const lossWords = (loss: Loss): string => {
+  const { targetRecords, targetSeconds, accepted } = loss
   const target = targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${duration(targetSeconds)}`
-  const lost =
-    seconds !== null ? (seconds === 0 ? 'none' : `the records of ${duration(seconds)}`) : records === null ? 'not known' : records === 0 ? 'none' : `${records}`
-  return `${lost}; target: ${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
+  return `${lostWords(loss)}; target: ${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
 }
 
 const usedWords = ({ state }: Report, { usedSeconds, verified }: Budget): string => {
@@ -57,9 +63,11 @@ const usedWords = ({ state }: Report, { usedSeconds, verified }: Budget): string
 
 const factsOf = (report: Report): readonly Cells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt } = report
+  const cluster = ['Cluster', `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`]
+  if (startedAt !== null && !hasObjectives(report.kind)) return [cluster, ['Started', stampOf(startedAt)], ['Run', report.run]]
   return [
     ...(report.cause.text === null ? [] : [['What failed', report.cause.text]]),
-    ['Cluster', `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`],
+    cluster,
     ['First alert', detectedAt === null ? '' : stampOf(detectedAt)],
     ['Recovery started', startedAt === null ? 'not known' : stampOf(startedAt)],
     ['Recovery verified', resolvedAt === null ? 'no' : stampOf(resolvedAt)],

@@ -3,19 +3,42 @@ import { plural } from '../units.ts'
 import { offset } from './lines.ts'
 import type { Sample } from './types.ts'
 
-type Measure = 'underReplicated' | 'leaderless' | 'consumerLag'
+type Measure = 'partitions' | 'underReplicated' | 'leaderless' | 'consumerLag'
 
 /** The highest value of a number; null: it was never seen. */
 export const highest = (samples: readonly Sample[], measure: Measure): Sample | null =>
   samples.reduce<Sample | null>((most, sample) => (sample[measure] !== null && sample[measure] > (most?.[measure] ?? -1) ? sample : most), null)
 
+export const isBlind = ({ underReplicated }: Sample): boolean => underReplicated === null
+
+/** The first time in which the run saw no partition. In a total outage that is the outage. */
+const blindWords = (samples: readonly Sample[]): readonly string[] => {
+  const first = samples.findIndex(isBlind)
+  const from = samples[first]
+  if (from === undefined) return []
+  const until = samples.slice(first).find((sample) => !isBlind(sample))
+  const end = until === undefined ? 'its end' : `${offset(until.seconds)} after the start`
+  return [`The run saw no partition from ${first === 0 ? 'its start' : offset(from.seconds)} until ${end}: they may all have been offline.`]
+}
+
+const replicaWords = (samples: readonly Sample[], most: Sample): string => {
+  if (most.underReplicated === 0) {
+    const seen = highest(samples, 'partitions')?.partitions ?? null
+    if (seen === null) return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
+    return `Of the ${plural(seen, 'partition')} that the run saw${samples.some(isBlind) ? ' at other times' : ''}, none lacked replicas.`
+  }
+  const last = samples.at(-1)?.underReplicated ?? null
+  const ended = last === null ? 'At the end they could not be seen.' : `At the end ${last === 0 ? 'none' : `${last} still`} did.`
+  return `Up to ${plural(most.underReplicated ?? 0, 'partition')} lacked replicas, ${offset(most.seconds)} after the start. ${ended}`
+}
+
 const shortWords = (samples: readonly Sample[]): string => {
   const most = highest(samples, 'underReplicated')
   if (most === null) return 'The run could not see the partitions.'
-  const last = samples.at(-1)?.underReplicated ?? null
-  if (most.underReplicated === 0) return 'Every partition had all its replicas whenever the run could see them.'
-  const ended = last === null ? 'At the end they could not be seen.' : last === 0 ? 'At the end none did.' : `At the end ${last} still did.`
-  return `Up to ${plural(most.underReplicated ?? 0, 'partition')} lacked replicas, ${offset(most.seconds)} after the start. ${ended}`
+  const leaderless = highest(samples, 'leaderless')?.leaderless ?? 0
+  return [...blindWords(samples), replicaWords(samples, most), ...(leaderless === 0 ? [] : [`Up to ${plural(leaderless, 'partition')} had no leader.`])].join(
+    ' ',
+  )
 }
 
 const lagWords = (samples: readonly Sample[]): string => {

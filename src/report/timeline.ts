@@ -3,7 +3,7 @@ import type { JournalLine } from '../engine/journal.ts'
 import { isHarmless } from '../engine/step.ts'
 import { guardName } from '../model/guards.ts'
 import { detailOf, findingsOf } from './cause.ts'
-import { capital, duration, isA, type Of, secondsBetween, stepName, troubleOf, withTime } from './lines.ts'
+import { capital, deliveryWords, duration, isA, type Of, scoreWords, secondsBetween, stepName, troubleOf, withTime } from './lines.ts'
 import type { Moment } from './types.ts'
 
 /** A step that only looks is worth a line if it took this share of the run, and this many seconds. */
@@ -73,7 +73,9 @@ const wordsOf = (lines: readonly JournalLine[], findings: ReturnType<typeof find
     case 'guard.refused':
       return line.forced ? `The guard ${guardName(line.guard)} was overridden: ${line.because}` : null
     case 'page.ended':
-      return line.delivered ? `kdr called ${line.role} (${line.by})` : `kdr could not call ${line.role} (${line.by}): ${line.why ?? 'reason unknown'}`
+      return `kdr ${deliveryWords(line)}`
+    case 'drill.scored':
+      return scoreWords(line)
     case 'rto.used':
       return line.percent < 100 ? `${line.percent} % of the time target was used` : `The time target of ${duration(line.rtoTargetSeconds)} was missed`
     case 'note':

@@ -1,6 +1,7 @@
 // Where the time of a run went: its phases, the target, the questions to the operator, and the time in which kdr did not run.
 import type { JournalLine } from '../engine/journal.ts'
 import { isA, type Of, secondsBetween } from './lines.ts'
+import { hasVerified } from './result.ts'
 import type { Budget, PhaseTime, Sample } from './types.ts'
 
 /** A crash writes no end. A phase ends at the latest with the last line before kdr was started again. */
@@ -34,10 +35,10 @@ const LATE = 3
 
 export const samplesOf = (lines: readonly JournalLine[]): readonly Sample[] => {
   const start = lines[0]?.at ?? ''
-  const samples = lines.filter(isA('cluster.sampled')).map(({ at, underReplicated, leaderless, consumerLag }) => {
-    return { at, seconds: secondsBetween(start, at), underReplicated, leaderless, consumerLag }
+  const samples = lines.filter(isA('cluster.sampled')).map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => {
+    return { at, seconds: secondsBetween(start, at), partitions, underReplicated, leaderless, consumerLag }
   })
-  const blind = { at: start, seconds: 0, underReplicated: null, leaderless: null, consumerLag: null }
+  const blind = { at: start, seconds: 0, partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
   return (samples[0]?.seconds ?? 0) > LATE ? [blind, ...samples] : samples
 }
 
@@ -59,10 +60,10 @@ const interruptedOf = (lines: readonly JournalLine[]): number =>
 
 /** What counts towards the time target: until the recovery was verified, otherwise the time so far. */
 export const budgetOf = (lines: readonly JournalLine[], started: Of<'run.started'>, finished: Of<'run.finished'> | null): Budget => {
-  const rto = finished?.rtoSeconds ?? null
+  const rto = hasVerified(finished) ? (finished?.rtoSeconds ?? null) : null
   return {
     targetSeconds: started.rtoTargetSeconds,
-    usedSeconds: rto ?? secondsBetween(started.at, lines.at(-1)?.at ?? started.at),
+    usedSeconds: rto ?? secondsBetween(started.at, (finished ?? lines.at(-1) ?? started).at),
     verified: rto !== null,
     answersSeconds: answersOf(lines),
     interruptedSeconds: interruptedOf(lines),

@@ -1,5 +1,6 @@
 // The lessons-learned page of the runbook as data. Markdown, HTML and JSON show the same.
 import type { Achieved } from '../judgement/health/achieved.ts'
+import type { RunKind } from './result.ts'
 
 /** Something that happened during the run. `seconds` counts from the start of the run. */
 export interface Moment {
@@ -26,6 +27,8 @@ export interface PhaseTime {
 export interface Sample {
   readonly at: string
   readonly seconds: number
+  /** How many partitions the run saw; null: none, or an older kdr has not counted them. */
+  readonly partitions: number | null
   readonly underReplicated: number | null
   readonly leaderless: number | null
   readonly consumerLag: number | null
@@ -55,6 +58,7 @@ export interface Report {
   readonly run: string
   readonly title: string
   readonly scenario: string | null
+  readonly kind: RunKind | null
   readonly cluster: string | null
   readonly platform: string | null
   readonly mode: string | null
@@ -63,6 +67,8 @@ export interface Report {
   /** Why the run ended as it did. */
   readonly why: string | null
   readonly summary: string
+  /** What spoils a good outcome, such as lost records. */
+  readonly caveats: readonly string[]
   /** What the journal lacks, and what the page therefore cannot show. */
   readonly missing: readonly string[]
   /** As the operator gave it; null: not given. */

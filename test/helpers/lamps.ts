@@ -2,10 +2,11 @@
 // no Kafka, so neither does this.
 
 import { createSimulation, type Simulation } from '../../src/adapters/simulated/open.ts'
-import type { Gate, JournalEntry, RunEvent } from '../../src/engine/events.ts'
+import type { Gate, RunEvent, StoredEntry } from '../../src/engine/events.ts'
 import type { Answer, FailureChoice, RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { type Act, act, type Guard, look, type Part, type Runbook, type Step } from '../../src/engine/step.ts'
+import { examined } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { diagnose } from '../../src/scenarios/diagnose.ts'
@@ -84,6 +85,7 @@ export const verifyLight = (lamp: string): Step =>
     effect: 'read',
     aspects: ['groups'],
     proves: 'recovery',
+    examined: (now) => examined(now.groups.known ? now.groups.value.length : 0, 'lamp'),
     budget: { expected: 1000, deadline: 5000 },
     resolve: async () => ({ target: { lamp } }),
     preview: () => ({ sentence: `look at ${lamp}`, changes: [], commands: [] }),
@@ -186,5 +188,5 @@ const surveyOf = (here: Room, simulation: Simulation): Survey => {
   }
 }
 
-export const journalOf = ({ simulation }: Stage, run: string): readonly JournalEntry[] => readJournal(simulation.store.find(run)).lines
+export const journalOf = ({ simulation }: Stage, run: string): readonly StoredEntry[] => readJournal(simulation.store.find(run)).lines
 export const typesOf = (entries: readonly { readonly type: string }[]): readonly string[] => entries.map(({ type }) => type)

@@ -1,11 +1,12 @@
 // Journals of earlier runs, written as kdr writes them.
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import type { JournalEntry } from '../../src/engine/events.ts'
+import type { JournalEntry, Outcome, StoredEntry } from '../../src/engine/events.ts'
 import { Journal } from '../../src/engine/journal.ts'
+import { claim, examined } from '../../src/model/evidence.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 import type { RunStore } from '../../src/ports/run-store.ts'
 
-type Of<T extends JournalEntry['type']> = Extract<JournalEntry, { readonly type: T }>
+type Of<T extends StoredEntry['type']> = Extract<StoredEntry, { readonly type: T }>
 
 export const started = (run: string, more: Partial<Of<'run.started'>> = {}): Of<'run.started'> => ({
   type: 'run.started',
@@ -39,11 +40,17 @@ export const finished = (run: string, more: Partial<Of<'run.finished'>> = {}): O
   ...more,
 })
 
-/** Returns the run's folder. */
-export const keepRun = (store: RunStore, run: string, entries: readonly JournalEntry[], clock: Clock = systemClock()): string => {
+/** Returns the run's folder. The entries are given as a journal has them, so an outcome needs no evidence. */
+export const keepRun = (store: RunStore, run: string, entries: readonly StoredEntry[], clock: Clock = systemClock()): string => {
   const folder = store.create(run)
   const journal = new Journal(folder, { clock, redact: (text) => text, events: () => {}, check: () => {} })
-  for (const entry of entries) journal.record(entry)
+  for (const entry of entries) journal.record(entry as JournalEntry)
   journal.close()
   return folder.path
+}
+
+/** The outcome of a run whose verification has passed these checks. */
+export const recoveredBy = (...checks: readonly string[]): Outcome => {
+  const evidence = examined(checks.length, 'check')
+  return evidence === null ? 'unverified' : claim('recovered', evidence)
 }

@@ -1,10 +1,12 @@
 // kill -9 of kdr at the journal lines of any scenario, then resume: the same end, and no effect applied twice.
 // A file per scenario says which cases; this says how each is killed and what has to hold.
+
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import type { Outcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import type { Plain } from '../../src/model/evidence.ts'
 import { seconds } from '../../src/units.ts'
 import { compose, violations } from './stage.ts'
 
@@ -15,7 +17,7 @@ export interface KillCase {
   /** Scenario, options, approver and the other input of `compose`. */
   readonly given?: Parameters<typeof compose>[1]
   /** How the run ends if it is not killed, and so must every run that was killed and resumed; omitted: `recovered`. */
-  readonly outcome?: Outcome
+  readonly outcome?: Plain<Outcome>
   /** Everything that must be the same however often the run was killed: more or less than what always is. */
   readonly same?: (simulation: Simulation, always: ReturnType<typeof endOf>) => unknown
   /** Invariants that must hold after each; `violations` when left out: where loss is typed, only that loss may be left out of them. */

@@ -1,7 +1,8 @@
 // Sends one request to a service on the internet, through the proxy of the environment if there is one.
-import { request as plain } from 'node:http'
+import { type IncomingHttpHeaders, request as plain } from 'node:http'
 import { type RequestOptions, request as secure } from 'node:https'
-import { KdrError, wordsOf } from '../../errors.ts'
+import { KdrError, TransientError, wordsOf } from '../../errors.ts'
+import type { Millis } from '../../units.ts'
 import { proxyFor } from './proxy.ts'
 
 interface Sent {
@@ -29,10 +30,21 @@ const agentFor = async (url: URL, env: Way['env'], own: RequestOptions): Promise
   return { ...own, agent: url.protocol === 'https:' ? new HttpsProxyAgent({ proxy }) : new HttpProxyAgent({ proxy }) }
 }
 
-/** The text of an answer with 2xx. Errors name only the host: the rest of such a URL is often a secret. */
+const isTransient = (status: number): boolean => status === 408 || status === 429 || status >= 500
+
+/** `Retry-After` is a number of seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, if it sends that. */
+const retryAfterOf = ({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders): Millis | null => {
+  const length = /^\d+(\.\d+)?$/.test(value) ? Number(value) * 1000 : Date.parse(value) - (Date.parse(date) || Date.now())
+  return length > 0 ? length : null
+}
+
+/**
+ * The text of an answer with 2xx. Throws a `TransientError` for 408, 429, 5xx and network errors. Errors name only the host: the rest of such a URL is
+ * often a secret.
+ */
 export const post = async ({ url: at, headers, body, ca = null }: Sent, { env, signal, code }: Way): Promise<string> => {
   const url = new URL(at)
-  const failed = (why: string, cause?: unknown): KdrError => new KdrError(`${url.host} ${why}`, { code, cause })
+  const failed = (why: string, cause: unknown): KdrError => new TransientError(`${url.host} ${why}`, { code, cause })
   const options: RequestOptions = {
     method: 'POST',
     headers: { ...headers, 'content-length': Buffer.byteLength(body) },
@@ -50,8 +62,9 @@ export const post = async ({ url: at, headers, body, ca = null }: Sent, { env, s
         if (said.length > MOST) question.destroy(new Error('its answer is endless'))
       })
       response.on('end', () => {
-        if (statusCode >= 200 && statusCode < 300) resolve(said)
-        else reject(failed(`answered ${statusCode}${said.trim() === '' ? '' : `: ${said.trim().slice(0, 300)}`}`))
+        if (statusCode >= 200 && statusCode < 300) return resolve(said)
+        const message = `${url.host} answered ${statusCode}${said.trim() === '' ? '' : `: ${said.trim().slice(0, 300)}`}`
+        reject(isTransient(statusCode) ? new TransientError(message, { code, retryAfter: retryAfterOf(response.headers) }) : new KdrError(message, { code }))
       })
     })
     question.on('error', (cause) => reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${wordsOf(cause)}`, cause)))

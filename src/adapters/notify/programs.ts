@@ -1,10 +1,13 @@
 // Calls people through a program of this machine: sendmail, or a command of the operator's own that reads the message as JSON.
-import { KdrError } from '../../errors.ts'
+import { KdrError, TransientError } from '../../errors.ts'
 import type { Page } from '../../model/escalation.ts'
 import { subjectOf, textOf } from './services.ts'
 
 /** Where sendmail is if it is not in the PATH of a service. */
 const SYSTEM = ['/usr/sbin', '/usr/lib']
+
+/** The exit code with which a program asks for a retry (sysexits.h). */
+const EX_TEMPFAIL = 75
 
 const run = async (file: string, args: readonly string[], input: string, signal: AbortSignal): Promise<void> => {
   const { execa } = await import('execa')
@@ -14,7 +17,7 @@ const run = async (file: string, args: readonly string[], input: string, signal:
   signal.throwIfAborted()
   const why =
     code === 'ENOENT' ? 'there is no such program' : `it ended with ${exitCode ?? code}${stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`}`
-  throw new KdrError(`${file}: ${why}`, { code: 'page-failed' })
+  throw new (exitCode === EX_TEMPFAIL ? TransientError : KdrError)(`${file}: ${why}`, { code: 'page-failed' })
 }
 
 /** A header has one line; other letters than ASCII are encoded (RFC 2047). */

@@ -1,4 +1,4 @@
-// What each service wants to be told. The run's id keeps all messages of a run together, and the last one closes the alert.
+// What each service wants to be told. A message to a pager opens one alert, or resolves one.
 import type { Page } from '../../model/escalation.ts'
 
 export interface Message {
@@ -12,6 +12,7 @@ const HEADS: Readonly<Record<Page['cause'], string>> = {
   waiting: 'Kafka recovery waits',
   unknown: 'Kafka recovery: unknown outcome',
   over: 'Kafka recovery has ended',
+  unresolved: 'Kafka recovery is NOT verified',
   asked: 'Kafka incident',
   test: 'TEST, nothing is wrong',
 }
@@ -25,13 +26,17 @@ export const textOf = (page: Page): string =>
     ...(page.run === null ? [`Sent by ${page.by}.`] : []),
   ].join('\n')
 
-const severityOf = ({ cause, percent }: Page): 'info' | 'warning' | 'error' | 'critical' => {
+const severityOf = ({ cause, percent, outcome }: Page): 'info' | 'warning' | 'error' | 'critical' => {
   if (cause === 'test') return 'info'
-  if (cause === 'unknown' || cause === 'asked' || percent === 100) return 'critical'
-  return percent === 80 || cause === 'waiting' ? 'error' : 'warning'
+  if (cause === 'unknown' || cause === 'asked' || percent === 100 || outcome === 'failed') return 'critical'
+  return percent === 80 || cause === 'waiting' || cause === 'unresolved' ? 'error' : 'warning'
 }
 
-const keyOf = ({ run, cluster }: Page): string => `kdr-${run ?? cluster}`.slice(0, 255)
+const keyOf = ({ alert, resolves }: Page): string => {
+  const [key, ...more] = alert === null ? resolves : [alert]
+  if (key === undefined || more.length > 0) throw new RangeError('a message to a pager is about exactly one alert')
+  return key
+}
 
 /** Slack reads &, < and > as markup. */
 const slackText = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
@@ -45,7 +50,7 @@ export const forPagerDuty = (url: string, key: string, page: Page): Message => {
   return {
     url: `${url}/v2/enqueue`,
     headers: {},
-    json: page.cause === 'over' ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload },
+    json: page.alert === null ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload },
   }
 }
 
@@ -54,7 +59,7 @@ const PRIORITIES = { info: 'P5', warning: 'P3', error: 'P2', critical: 'P1' } as
 export const forOpsgenie = (url: string, key: string, page: Page): Message => {
   const alias = keyOf(page)
   const headers = { authorization: `GenieKey ${key}` }
-  if (page.cause === 'over')
+  if (page.alert === null)
     return { url: `${url}/v2/alerts/${encodeURIComponent(alias)}/close?identifierType=alias`, headers, json: { source: 'kdr', note: page.text } }
   const json = { message: subjectOf(page).slice(0, 130), alias, description: textOf(page), priority: PRIORITIES[severityOf(page)], source: 'kdr' }
   return { url: `${url}/v2/alerts`, headers, json }

@@ -4,7 +4,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import type { Instant, Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { type Checklist, headingOf, linesOf, titleBook } from './checklist.ts'
-import { afterAnswers, type Renderer } from './renderer.ts'
+import { afterAnswers, isBackground, type Renderer } from './renderer.ts'
 import { clip, type Style } from './text.ts'
 import { progressWords, shortClock } from './words.ts'
 
@@ -61,6 +61,7 @@ export const liveRenderer = (terminal: Terminal, { style, now, asks }: LiveOptio
   let target: number | null = null
   let waiting: Waiting | null = null
   let headed: string | null = null
+  let isAsked = false
   const line = new LiveLine(terminal, () => {
     if (waiting === null) return ''
     const clock = target === null ? '' : `${shortClock(now() - began, target)}  `
@@ -102,7 +103,8 @@ export const liveRenderer = (terminal: Terminal, { style, now, asks }: LiveOptio
     head(event)
     say(linesOf(list, event))
     wait(event)
-    if (waiting !== null && event.type !== 'gate.asked') line.draw()
+    if (!isBackground(event)) isAsked = event.type === 'gate.asked'
+    if (waiting !== null && !isAsked) line.draw()
   }
   const tell = (text: string): void => {
     say([`  ${text}`])

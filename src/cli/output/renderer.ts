@@ -18,6 +18,9 @@ export const fanOut =
     for (const sink of sinks) sink(event)
   }
 
+/** Events that also come while a question waits, and that do not answer it. */
+export const isBackground = ({ type }: RunEvent): boolean => type === 'page.begun' || type === 'page.ended' || type === 'note'
+
 /** Holds RTO warnings back until the operator has answered: they would be written into the text that the operator types. */
 export const afterAnswers = (asks: boolean, sink: EventSink): EventSink => {
   const held: RunEvent[] = []
@@ -27,6 +30,7 @@ export const afterAnswers = (asks: boolean, sink: EventSink): EventSink => {
       held.push(event)
       return
     }
+    if (isAsked && isBackground(event)) return sink(event)
     isAsked = asks && (event.type === 'gate.asked' || event.type === 'step.failed')
     for (const each of held.splice(0)) sink(each)
     sink(event)

@@ -1,14 +1,20 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
-import type { Gate, Outcome, RunEvent } from '../../engine/events.ts'
+import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
+import type { Plain } from '../../model/evidence.ts'
 import { shellWord } from '../../model/shell-word.ts'
 import type { Notifier } from '../../ports/notifier.ts'
+import { deliveryWords, isResolve } from '../../report/lines.ts'
+import { hasObjectives, hasSucceeded, hasVerified, kindOf, type RunKind } from '../../report/result.ts'
 import { VERIFY } from '../../scenarios/verify/id.ts'
 import { formatDuration, type Millis, plural } from '../../units.ts'
 
 type Of<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
-const OUTCOMES: Readonly<Record<Outcome, string>> = {
+const OUTCOMES: Readonly<Record<Plain<JournalOutcome>, string>> = {
   recovered: 'RECOVERED and verified',
+  delivered: 'DELIVERED',
+  finished: 'DONE',
+  ended: 'ENDED',
   unverified: 'NOT VERIFIED',
   declined: 'DECLINED, nothing changed',
   refused: 'REFUSED, nothing changed',
@@ -17,8 +23,11 @@ const OUTCOMES: Readonly<Record<Outcome, string>> = {
   unknown: 'UNKNOWN: check the cluster before you do anything else',
 }
 
+/** An older kdr wrote `recovered` for these runs, too. */
+const OTHER_SUCCESS: Partial<Readonly<Record<RunKind, string>>> = { verification: 'PASSED', call: 'DELIVERED', prune: 'DONE', job: 'ENDED' }
+
 /** The journal of a newer kdr may have outcomes that this version does not know. */
-const wordsOf = (outcome: Outcome): string => (Object.hasOwn(OUTCOMES, outcome) ? OUTCOMES[outcome] : outcome)
+const wordsOf = (outcome: Plain<JournalOutcome>): string => (Object.hasOwn(OUTCOMES, outcome) ? OUTCOMES[outcome] : outcome)
 
 export const duration = (seconds: number): string => formatDuration(seconds * 1000)
 
@@ -29,7 +38,7 @@ export const clockWords = (elapsed: Millis, targetSeconds: number): string =>
 /** `RTO 2 h 00 min of 4 h 00 min: 50 % used`, and the known loss at that time. */
 export const usedWords = ({ percent, elapsedSeconds, rtoTargetSeconds, rpoSeconds, rpoTargetSeconds }: Of<'rto.used'>): string => {
   const clock = `RTO ${duration(elapsedSeconds)} of ${duration(rtoTargetSeconds)}: ${percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'}`
-  return rpoSeconds === null ? clock : `${clock}; ${windowWords(rpoSeconds, rpoTargetSeconds)}`
+  return rpoSeconds === null || rpoSeconds === 0 ? clock : `${clock}; ${windowWords(rpoSeconds, rpoTargetSeconds, false)}`
 }
 
 /** Whom kdr would call during a recovery, for a dry run. */
@@ -38,17 +47,18 @@ export const callWords = ({ levels }: Pick<Notifier, 'levels'>, rtoTargetSeconds
     channels.length === 0 ? [] : [`After ${duration((rtoTargetSeconds * at) / 100)}, kdr would call ${role}: ${channels.join('; ')}.`],
   )
 
-/** `called DevOps engineer, Slack`, or why the message did not arrive. */
+/** `called DevOps engineer, Slack`, or why the message did not arrive. It says whether the message opens an alert or resolves some. */
 export const pageWords = (event: Of<'page.begun'> | Of<'page.ended'>): string => {
-  const whom = `${event.role}, ${event.by}`
-  if (event.type === 'page.begun') return `calls ${whom}: ${event.text}`
-  return event.delivered ? `called ${whom}` : `could not call ${whom}: ${event.why ?? 'reason unknown'}`
+  if (event.type === 'page.ended') return deliveryWords(event)
+  return `${isResolve(event) ? 'resolves the alerts of' : 'calls'} ${event.role}, ${event.by}: ${event.text}`
 }
 
 /** `9 partitions lack replicas, 2 have no leader`; null if the run has looked at none of it. */
-export const sampleWords = ({ underReplicated, leaderless, consumerLag }: Of<'cluster.sampled'>): string | null => {
+export const sampleWords = ({ partitions, underReplicated, leaderless, consumerLag }: Of<'cluster.sampled'>): string | null => {
   const words = [
-    ...(underReplicated === null ? [] : [`${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas`]),
+    ...(underReplicated === null
+      ? []
+      : [`${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas${partitions ? `, of ${partitions} seen` : ''}`]),
     ...(leaderless === null || leaderless === 0 ? [] : [`${leaderless} without a leader`]),
     ...(consumerLag === null ? [] : [`consumer groups are ${plural(consumerLag, 'record')} behind`]),
   ]
@@ -91,8 +101,9 @@ export const goOnWith = ({
   return scenario === VERIFY ? 'kdr verify' : `kdr runs resume ${shellWord(run)}`
 }
 
-const outcomeWords = (finished: Of<'run.finished'>, dryRun: boolean, ofStore: boolean): string => {
-  if (ofStore && finished.outcome === 'recovered') return 'DONE'
+const outcomeWords = (finished: Of<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
+  const other = hasSucceeded(finished) ? OTHER_SUCCESS[kind] : undefined
+  if (other !== undefined) return other
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun) return `DRY RUN: ${finished.outcome === 'unknown' ? 'kdr cannot see what it needs' : 'kdr would refuse this recovery'}`
   if (finished.exitCode === 130 || finished.exitCode === 143) return 'INTERRUPTED before anything changed'
@@ -101,33 +112,45 @@ const outcomeWords = (finished: Of<'run.finished'>, dryRun: boolean, ofStore: bo
   return finished.outcome === 'recovered' && finished.exitCode === 9 ? 'RECOVERED and verified, but a target was missed' : wordsOf(finished.outcome)
 }
 
-const windowWords = (lost: number, target: number | null): string =>
-  `RPO ${lost === 0 ? 'no record lost' : `the records of ${duration(lost)} are lost`}${target === null ? '' : `, of ${duration(target)}: ${lost <= target ? 'target met' : 'TARGET MISSED'}`}`
+/** `isMet`: the run has ended, and the engine has found the loss within the target. Before that, a loss can only miss it. */
+const windowWords = (lost: number, target: number | null, isMet: boolean): string => {
+  const loss = `RPO ${lost === 0 ? 'no record lost' : `the records of ${duration(lost)} are lost`}`
+  if (target === null) return loss
+  if (lost > target) return `${loss}, of ${duration(target)}: TARGET MISSED`
+  return `${loss}, of ${duration(target)}${isMet ? ': target met' : ''}`
+}
 
 const rtoWords = (finished: Of<'run.finished'>, started: Of<'run.started'> | null): readonly string[] => {
-  const lines: string[] = []
-  // A run that failed after its last check met no target.
-  if (finished.rtoSeconds !== null && (finished.outcome === 'recovered' || finished.outcome === 'unverified')) {
-    const target = started?.rtoTargetSeconds
-    const verdict = target === undefined ? '' : ` of ${duration(target)}: ${finished.rtoSeconds <= target ? 'target met' : 'TARGET MISSED'}`
-    const past = pastWords(started?.pastRunsSeconds ?? [])
-    lines.push(`RTO ${duration(finished.rtoSeconds)}${verdict}${past === null ? '' : ` (${past})`}`)
-  }
-  if (finished.rpoRecords !== null) lines.push(`Acknowledged records lost: ${finished.rpoRecords}`)
-  if (typeof finished.rpoSeconds === 'number') lines.push(windowWords(finished.rpoSeconds, started?.rpoTargetSeconds ?? null))
-  return lines
+  const { rtoSeconds } = finished
+  if (rtoSeconds === null || !hasVerified(finished)) return []
+  const target = started?.rtoTargetSeconds
+  const verdict = target === undefined ? '' : ` of ${duration(target)}: ${rtoSeconds <= target ? 'target met' : 'TARGET MISSED'}`
+  const past = pastWords(started?.pastRunsSeconds ?? [])
+  return [`RTO ${duration(rtoSeconds)}${verdict}${past === null ? '' : ` (${past})`}`]
+}
+
+/** A run that did not recover shows the losses that it has found, and never that there are none. */
+const lossWords = (finished: Of<'run.finished'>, started: Of<'run.started'> | null): readonly string[] => {
+  const { outcome, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
+  const isFinal = outcome === 'recovered'
+  const isShown = (loss: number | null): loss is number => loss !== null && (loss > 0 || isFinal)
+  const isMet = isFinal && (rpoSeconds === 0 || lossAccepted.length > 0)
+  return [
+    ...(isShown(rpoRecords) ? [`Acknowledged records lost: ${rpoRecords}`] : []),
+    ...(isShown(rpoSeconds) && (rpoSeconds > 0 || !rpoRecords) ? [windowWords(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet)] : []),
+  ]
 }
 
 /** The result of a run as lines for a person. */
 export const endingLines = (finished: Of<'run.finished'>, started: Of<'run.started'> | null): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
-  const isVerification = started?.scenario === VERIFY
-  const hasPassed = isVerification && finished.outcome === 'recovered'
-  const head = hasPassed ? 'PASSED' : outcomeWords(finished, dryRun, started?.platform === 'store')
-  const said = hasPassed || head.startsWith('INTERRUPTED') || head.toLowerCase().includes(finished.why.toLowerCase()) || finished.why.startsWith('dry run:')
+  const kind = started === null ? 'recovery' : kindOf(started)
+  const head = outcomeWords(finished, dryRun, kind)
+  const why = finished.why.replace(/^(declined: |stopped by the operator: |recovered and verified; )/, '')
+  const said = head === 'PASSED' || head.startsWith('INTERRUPTED') || head.toLowerCase().includes(why.toLowerCase()) || why.startsWith('dry run:')
   return [
-    said ? head : `${head}: ${finished.why.replace(/^(declined|stopped by the operator): /, '')}`,
-    ...(isVerification ? [] : rtoWords(finished, started)),
+    said ? head : `${head}: ${why}`,
+    ...(hasObjectives(kind) ? [...rtoWords(finished, started), ...lossWords(finished, started)] : []),
     ...(finished.hint === null ? [] : [`Next: ${finished.hint}`]),
     ...(dryRun || finished.run === '' ? [] : [`Record: kdr runs show ${shellWord(finished.run)}`]),
   ]

@@ -4,6 +4,7 @@ import { type JournalLine, type JournalReading, readJournal } from '../../engine
 import { usage, wordsOf } from '../../errors.ts'
 import type { PastRun } from '../../judgement/health/achieved.ts'
 import type { RunFolder, RunStore } from '../../ports/run-store.ts'
+import { drillFailureIn } from '../../report/result.ts'
 import { VERIFY } from '../../scenarios/verify/id.ts'
 import { goOnWith } from '../output/words.ts'
 
@@ -73,13 +74,15 @@ export const namedRun = (store: RunStore, text: string): string => {
 /** Newest first. */
 export const allRuns = (store: RunStore): readonly RunSummary[] => store.list().map((run) => summarise(store, run))
 
+/** The run ended with a verified recovery, and no drill has found otherwise. */
+export const hasRecovered = ({ state, finished, lines }: RunSummary): boolean =>
+  state === 'finished' && finished?.outcome === 'recovered' && drillFailureIn(lines) === null
+
 /** RTOs in seconds of earlier verified recoveries of this scenario on this target, newest first. */
 export const pastRuns = (store: RunStore, scenario: string, identity: string): readonly number[] =>
-  allRuns(store).flatMap(({ started, finished, state }) =>
-    state === 'finished' && started?.scenario === scenario && started.identity === identity && finished?.outcome === 'recovered' && finished.rtoSeconds !== null
-      ? [finished.rtoSeconds]
-      : [],
-  )
+  allRuns(store)
+    .filter(hasRecovered)
+    .flatMap(({ started, finished }) => (started?.scenario === scenario && started.identity === identity ? (finished?.rtoSeconds ?? []) : []))
 
 /**
  * Whether the run can be resumed: it has not finished, or it ended early after it had changed something. A run on a store cannot
@@ -102,14 +105,14 @@ export const latestUnfinished = (store: RunStore): RunSummary => {
 const TRIED: ReadonlySet<string> = new Set(['recovered', 'unverified', 'stopped', 'failed', 'unknown'])
 
 /** The figures of a run, to compare it with others; none if it does not count. A simulated run proves nothing about real clusters. */
-export const pastOf = ({ started, finished, state }: RunSummary): readonly PastRun[] =>
+export const pastOf = ({ started, finished, state, lines }: RunSummary): readonly PastRun[] =>
   state !== 'finished' || started === null || started.platform === 'simulated' || finished === null || !TRIED.has(finished.outcome)
     ? []
     : [
         {
           scenario: started.scenario,
           drill: started.mode === 'drill',
-          recovered: finished.outcome === 'recovered',
+          recovered: finished.outcome === 'recovered' && drillFailureIn(lines) === null,
           rtoSeconds: finished.rtoSeconds,
           rpoRecords: finished.rpoRecords,
           rpoSeconds: finished.rpoSeconds ?? null,

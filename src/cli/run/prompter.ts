@@ -57,7 +57,7 @@ const challenge = async (asker: Asker, gate: Gate, signal: AbortSignal): Promise
 const CHOICES = {
   retry: 'retry: check the cluster, then do the step again',
   look: 'look again: the cluster may have recovered meanwhile',
-  skip: 'skip the step, with a reason: the best result is then "recovered, unverified"',
+  skip: 'skip the step, with a reason: the run then ends as not verified',
   stop: 'stop here: kdr undoes nothing, and you can resume the run',
 } as const
 

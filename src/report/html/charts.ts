@@ -1,7 +1,8 @@
 // The pictures as inline SVG. Positions are in percent and text has its own size, so they are as easy to read on a phone as on paper.
 // Every picture has its numbers as text beside it.
 import { duration, offset } from '../lines.ts'
-import { highest } from '../samples.ts'
+import { hasObjectives } from '../result.ts'
+import { highest, isBlind } from '../samples.ts'
 import type { Report, Sample } from '../types.ts'
 import { html, type Markup, NOTHING } from './markup.ts'
 
@@ -42,8 +43,8 @@ const axis = ({ ticks, at, length }: Scale): Markup =>
     return html`<line x1="${at(tick)}" x2="${at(tick)}" y1="0" y2="4"/><text x="${at(tick)}" y="17" text-anchor="${anchor}">${offset(tick)}</text>`
   })}</svg>`
 
-export const budgetChart = ({ budget }: Report): Markup => {
-  if (budget === null) return NOTHING
+export const budgetChart = ({ budget, kind }: Report): Markup => {
+  if (budget === null || !hasObjectives(kind)) return NOTHING
   const { usedSeconds: used, targetSeconds: target } = budget
   const scale = scaleOf(Math.max(used, target))
   const [inside, over] = [spanOf(scale, 0, Math.min(used, target)), spanOf(scale, target, Math.max(used, target))]
@@ -102,7 +103,7 @@ ${measures.flatMap(([measure]) => steps(samples, measure, scale, most))}
 <figcaption>${keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)}</figcaption></figure>`
 }
 
-/** Without a picture of what was always fine, or never looked at: the text above says that. */
+/** Without a picture of what was always fine: the text above says that. A time in which no partition was seen is part of the outage. */
 export const partitionsChart = (report: Report): Markup => {
   const { samples } = report
   const scale = scaleOf(lengthOf(report))
@@ -110,5 +111,6 @@ export const partitionsChart = (report: Report): Markup => {
   const leaderless = most('leaderless') > 0 ? ([['leaderless', 'Partitions without a leader']] as const) : []
   const partitions: Chart = { title: 'Partitions that lack replicas', measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless] }
   const lag: Chart = { title: 'Consumer lag in records', measures: [['consumerLag', 'Records that consumer groups have not read']] }
-  return html`${most('underReplicated') + most('leaderless') > 0 ? chartOf(samples, scale, partitions) : NOTHING}${most('consumerLag') > 0 ? chartOf(samples, scale, lag) : NOTHING}`
+  const hasOutage = most('underReplicated') + most('leaderless') > 0 || samples.some(isBlind)
+  return html`${hasOutage ? chartOf(samples, scale, partitions) : NOTHING}${most('consumerLag') > 0 ? chartOf(samples, scale, lag) : NOTHING}`
 }

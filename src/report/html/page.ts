@@ -1,5 +1,6 @@
 // The page as one HTML file that loads nothing and runs nothing: its policy forbids both, whatever a journal says.
 import { type Block, blocksOf, stampOf, titleOf } from '../page.ts'
+import { hasSucceeded } from '../result.ts'
 import type { Report } from '../types.ts'
 import { budgetChart, partitionsChart, phasesChart } from './charts.ts'
 import { html, type Markup, NOTHING } from './markup.ts'
@@ -55,9 +56,12 @@ const blockOf = (block: Block, report: Report): Markup => {
   }
 }
 
-const moodOf = ({ outcome, budget }: Report): string => {
-  if (outcome === 'recovered') return budget !== null && budget.usedSeconds > budget.targetSeconds ? 'warn' : 'good'
-  return outcome === null || outcome === 'declined' || outcome === 'refused' ? 'warn' : 'bad'
+/** Green only without any caveat. */
+const moodOf = ({ outcome, caveats, kind, loss }: Report): string => {
+  if (outcome === null || outcome === 'declined' || outcome === 'refused') return 'warn'
+  if (!hasSucceeded({ outcome })) return 'bad'
+  const isLossUnknown = kind === 'recovery' && loss?.records === null && loss.seconds === null
+  return caveats.length > 0 || isLossUnknown || kind === 'job' ? 'warn' : 'good'
 }
 
 /** The whole document. */

@@ -3,6 +3,7 @@
 import { look, phase, type Runbook, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { type Graded, named, overall } from '../../judgement/health/graded.ts'
+import { examined } from '../../model/evidence.ts'
 import type { MetricsReader } from '../../ports/metrics.ts'
 import { canaryRoundTrip } from '../../steps/checks/canary.ts'
 import { sendLoad } from '../../steps/checks/load.ts'
@@ -79,6 +80,7 @@ const demandHealth = (checks: () => readonly Graded[]): Step =>
     why: 'A check that kdr could not do counts as unknown, never as passed.',
     effect: 'read',
     proves: 'recovery',
+    examined: () => examined(checks().filter(({ result }) => result === 'PASS').length, 'check'),
     aspects: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {

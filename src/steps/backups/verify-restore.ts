@@ -6,6 +6,7 @@ import { REPORT_STEP } from '../../backup/restore/options.ts'
 import { changesTo } from '../../backup/restore/topic-configs.ts'
 import { type Decision, decide, look, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
+import { examined } from '../../model/evidence.ts'
 import { partitionName } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -35,6 +36,7 @@ export const verifyRestore = (from: Restoring, over?: (now: Survey) => string | 
     why: 'Every topic must have its settings, and every partition must end after its last record.',
     effect: 'read',
     proves: 'recovery',
+    examined: (now, { topics }) => examined(topics - settingsUnseen(from, now).length, 'topic'),
     aspects: ['contents'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {

@@ -5,6 +5,7 @@ import { type Check, isOpen, type Thresholds } from '../../judgement/health/chec
 import { type FoundBefore, foundBefore, NOTHING_BEFORE } from '../../judgement/health/found-before.ts'
 import { checkHealth } from '../../judgement/health/health.ts'
 import { lossBound } from '../../judgement/health/loss-bound.ts'
+import { examined } from '../../model/evidence.ts'
 import { isKnownFalse, type Known, known, unknown } from '../../model/known.ts'
 import { type Aspect, brokerOf, type Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/project.ts'
@@ -90,6 +91,7 @@ export const verifyRecovery = (proof: Proof): Step => {
     }),
     expect: (now) => now,
     done: (now, { brokers }) => verified(now, brokers, checks(now)),
+    examined: (now) => examined(checks(now).filter(({ id, result }) => !BESIDES.has(id) && result === 'PASS').length, 'check'),
     loss: (now, target) => {
       if (lost !== undefined) return lost(now)
       const then = before()

@@ -1,30 +1,33 @@
 // People are called while a run goes on, and nothing waits for their phones.
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { TransientError } from '../../../src/errors.ts'
 import type { Page } from '../../../src/model/escalation.ts'
 import type { Notifier } from '../../../src/ports/notifier.ts'
-import { journalOf, type Room, room, type Stage, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { type Direction, journalOf, type Room, room, type Stage, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 interface Sent {
   readonly role: string
   readonly page: Page
 }
 
-type Answer = (signal: AbortSignal) => Promise<void>
+type Answer = (signal: AbortSignal, page: Page) => Promise<void>
 const accepted: Answer = async () => {}
 /** Never answers. */
 const hanging: Answer = (signal) => new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
-const down: Answer = () => Promise.reject(new Error('cannot be reached'))
+const down: Answer = () => Promise.reject(new Error('no such key'))
+const overloaded = (retryAfter: number | null = null) => new TransientError('answered 429', { code: 'page-failed', retryAfter })
 
-const phones = (answer: Answer): { readonly notifier: Notifier; readonly sent: Sent[] } => {
+const phones = (answer: Answer, keepsAlerts = false): { readonly notifier: Notifier; readonly sent: Sent[] } => {
   const sent: Sent[] = []
   const levels = ([50, 80, 100] as const).map((at) => ({ role: `level ${at}`, contacts: [], at, channels: ['phone'] }))
   const notifier: Notifier = {
     levels,
     patience: 2000,
+    keepsAlerts: () => keepsAlerts,
     send: (level, _, page, signal) => {
       sent.push({ role: levels[level]?.role ?? '', page })
-      return answer(signal)
+      return answer(signal, page)
     },
   }
   return { notifier, sent }
@@ -47,6 +50,9 @@ const warmsSlowly = (here: Room, at: () => Stage): void => {
 
 const called = (sent: readonly Sent[]) => sent.map(({ role, page }) => `${role}: ${page.cause}`)
 
+const opened = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.alert ?? [])
+const resolved = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.resolves)
+
 it('calls each level at its share of the time, and all of them at the end', async () => {
   const here = room('hall')
   const { notifier, sent } = phones(accepted)
@@ -62,8 +68,9 @@ it('calls each level at its share of the time, and all of them at the end', asyn
 })
 
 it.each([
-  ['does not answer', hanging, 'kdr has ended before an answer came'],
-  ['is down or answers 500', down, 'cannot be reached'],
+  ['does not answer', hanging, /^(no answer within 10 s|kdr has ended before)/],
+  ['refuses the message', down, /^no such key$/],
+  ['is overloaded', () => Promise.reject(overloaded()), /^answered 429/],
 ] as const)('delays a recovery by nothing if the service %s, and says so', async (_, answer, why) => {
   const quiet = room('hall')
   const alone: Stage = stage(quiet, slow(quiet))
@@ -77,7 +84,7 @@ it.each([
   expect(result).toMatchObject({ outcome: 'recovered', rtoSeconds: without.rtoSeconds })
   const ended = journalOf(at, result.run).filter(({ type }) => type === 'page.ended')
   expect(ended).toHaveLength(6)
-  for (const line of ended) expect(line).toMatchObject({ delivered: false, why })
+  for (const line of ended) expect(line).toMatchObject({ delivered: false, why: expect.stringMatching(why) })
 })
 
 it('calls the first level where a question waits, and nobody where it is answered in time', async () => {
@@ -127,4 +134,118 @@ it('tells those whom an earlier process called that the run has ended', async ()
   const { notifier, sent } = phones(accepted)
   await resumeRun({ ...again.deps, notifier }, run)
   expect(called(sent)).toContain('level 50: over')
+  expect(resolved(sent)).toContain(`kdr-${run}-1`)
+})
+
+/** A run whose first question waits until the first level is called. */
+const asking = (here: Room, answer: (at: Stage) => boolean, direction: Direction = {}): Stage => {
+  const at: Stage = stage(here, slow(here, 600_000), { ...direction, answer: () => at.simulation.clock.sleep(2500).then(() => answer(at)) })
+  return at
+}
+
+describe('an incident', () => {
+  const interrupted = (at: Stage): boolean => {
+    at.interrupt.abort()
+    return false
+  }
+  const staysWarm = (here: Room): void => {
+    here.acts.instead = (lamp) => here.lamps.set(lamp, 'warming')
+  }
+
+  it.each([
+    ['stopped', (here: Room) => asking(here, interrupted)],
+    ['declined', (here: Room) => asking(here, () => false)],
+    [
+      'failed',
+      (here: Room) => {
+        staysWarm(here)
+        return asking(here, () => true)
+      },
+    ],
+    [
+      'unverified',
+      (here: Room) => {
+        staysWarm(here)
+        const skip = { choice: 'skip', reason: 'too slow' } as const
+        return asking(here, () => true, { choices: [skip, skip] })
+      },
+    ],
+  ])('stays open if the run ends as %s, and the people learn that', async (outcome, staged) => {
+    const at = staged(room('hall'))
+    const { notifier, sent } = phones(accepted, true)
+    const result = await startRun({ ...at.deps, notifier })
+    expect(result.outcome).toBe(outcome)
+    expect(called(sent)).toEqual(['level 50: waiting', 'level 50: unresolved'])
+    expect(resolved(sent)).toEqual([])
+    expect(sent[1]?.page).toMatchObject({ outcome, text: expect.stringContaining('without a verified recovery') })
+    expect(journalOf(at, result.run)).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('the incident stays open') }))
+  })
+
+  it('stays open if the verification has examined nothing', async () => {
+    const here = room('hall')
+    const at = asking(here, () => true)
+    const scenario = scenarioOf(switchOn(here, 'hall'), { ...verifyLight('hall'), examined: () => null })
+    const { notifier, sent } = phones(accepted, true)
+    expect(await startRun({ ...at.deps, scenario, notifier })).toMatchObject({ outcome: 'unverified', exit: 'failed' })
+    expect(resolved(sent)).toEqual([])
+  })
+
+  it('has a key for each call, and a resumed run resolves each one by itself', async () => {
+    const here = room('hall')
+    const { notifier, sent } = phones(accepted, true)
+    const first = asking(here, interrupted)
+    const { run } = await startRun({ ...first.deps, notifier })
+    const again = asking(here, () => true, { simulation: first.simulation })
+    await resumeRun({ ...again.deps, notifier }, run)
+    expect(opened(sent)).toEqual([1, 2, 3].map((number) => `kdr-${run}-${number}`))
+    expect(sent.slice(3).map(({ page }) => page.resolves)).toEqual(opened(sent).map((key) => [key]))
+  })
+
+  it('goes to the first level that kdr can call', async () => {
+    const { notifier, sent } = phones(accepted)
+    const levels = notifier.levels.map((level) => (level.at === 50 ? { ...level, channels: [] } : level))
+    await startRun({ ...asking(room('hall'), () => true).deps, notifier: { ...notifier, levels } })
+    expect(called(sent)).toEqual(['level 80: waiting', 'level 80: over'])
+  })
+})
+
+describe('a message that the service does not take', () => {
+  /** The times of the attempts to open the alert, in seconds after the first one. */
+  const attemptsOf = async (errors: readonly Error[], answerAfter: number) => {
+    const here = room('hall')
+    const at: Stage = stage(here, slow(here, 6_000_000), { answer: () => at.simulation.clock.sleep(answerAfter).then(() => true) })
+    const times: number[] = []
+    const { notifier, sent } = phones(async (_, { alert }) => {
+      const error = alert === null ? undefined : errors[times.push(at.simulation.clock.now()) - 1]
+      if (error !== undefined) throw error
+    }, true)
+    const { run } = await startRun({ ...at.deps, notifier })
+    const ended = journalOf(at, run).flatMap((line) => (line.type === 'page.ended' ? [line.why] : []))
+    return { seconds: times.map((time) => (time - (times[0] ?? 0)) / 1000), ended, sent }
+  }
+
+  it('is sent again with backoff and with the same key', async () => {
+    const { seconds, ended, sent } = await attemptsOf(Array(7).fill(overloaded()), 200_000)
+    expect(seconds).toEqual([0, 1, 3, 7, 15, 31, 61, 91])
+    expect(new Set(opened(sent)).size).toBe(1)
+    expect(ended).toEqual([null, null])
+  })
+
+  it('waits as long as Retry-After says, also after the end of the run, and is resolved only after that', async () => {
+    const { seconds, ended, sent } = await attemptsOf([overloaded(9000)], 2500)
+    expect(seconds).toEqual([0, 9])
+    expect(called(sent)).toEqual(['level 50: waiting', 'level 50: waiting', 'level 50: over'])
+    expect(ended).toEqual([null, null])
+  })
+
+  it('is sent at once when the run ends during a long pause', async () => {
+    const { seconds, ended } = await attemptsOf(Array(6).fill(overloaded()), 37_000)
+    expect(seconds.at(-1)).toBeCloseTo(35, 0)
+    expect(ended).toEqual([null, null])
+  })
+
+  it('is given up after 15 min, with the last error', async () => {
+    const { ended } = await attemptsOf(Array(100).fill(overloaded()), 1_000_000)
+    expect(ended).toEqual(['answered 429 (34 attempts)', null])
+  })
 })

@@ -28,9 +28,9 @@ describe('a run', () => {
     const { entries, after } = sampling()
     for (const survey of [healthy(), healthy(), dead(healthy(), 2), dead(healthy(), 2), healthy()]) after(seconds(5), survey)
     expect(entries).toEqual([
-      { type: 'cluster.sampled', underReplicated: 0, leaderless: 0, consumerLag: null },
-      { type: 'cluster.sampled', underReplicated: 9, leaderless: 0, consumerLag: null },
-      { type: 'cluster.sampled', underReplicated: 0, leaderless: 0, consumerLag: null },
+      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 0, leaderless: 0, consumerLag: null },
+      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 9, leaderless: 0, consumerLag: null },
+      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 0, leaderless: 0, consumerLag: null },
     ])
   })
 

@@ -5,16 +5,17 @@ import type { PrunePlan } from '../../../backup/prune/plan.ts'
 import { type Pruned, type RemovalRecord, removalsOf } from '../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../backup/prune/rules.ts'
 import { encode } from '../../../engine/codec.ts'
-import type { Gate, Outcome } from '../../../engine/events.ts'
+import type { Gate, JournalOutcome } from '../../../engine/events.ts'
 import { Journal } from '../../../engine/journal.ts'
 import { EXIT_CODES, type Exit, KdrError, wordsOf } from '../../../errors.ts'
+import { claim, examined } from '../../../model/evidence.ts'
+import { PRUNE } from '../../../report/result.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { planAnew } from '../../output/words.ts'
 import { asksOperator } from '../../run/grants.ts'
 import type { Keeping } from '../../wiring/open-world.ts'
 
-const PRUNE = 'prune-backups'
 const GATE = { step: 'prune', key: 'prune' } as const
 
 /** The digest of all deletions of a plan, to tell whether a second plan is the same. */
@@ -35,8 +36,8 @@ export interface PruneRun {
   failed(thrown: unknown): unknown
 }
 
-const OUTCOMES: Partial<Readonly<Record<Exit, Outcome>>> = {
-  ok: 'recovered',
+const OUTCOMES: Partial<Readonly<Record<Exit, JournalOutcome>>> = {
+  ok: 'ended',
   declined: 'declined',
   refused: 'refused',
   approvalMissing: 'declined',
@@ -110,7 +111,9 @@ export const beginPruneRun = (invocation: Invocation, { store, clock, actor }: K
   let since = clock.monotonic()
   const progress: Progress = { of: removalsOf(plan).length, gone: 0, open: null }
   const finish = (exit: Exit, why: string): void => {
-    const ending = { outcome: OUTCOMES[exit] ?? 'failed', exitCode: EXIT_CODES[exit].code, rtoSeconds: null, rpoRecords: null, why, hint: null }
+    const deleted = exit === 'ok' ? examined(progress.gone, 'deletion') : null
+    const outcome = deleted === null ? (OUTCOMES[exit] ?? 'failed') : claim('finished', deleted)
+    const ending = { outcome, examined: deleted, exitCode: EXIT_CODES[exit].code, rtoSeconds: null, rpoRecords: null, why, hint: null }
     journal.record({ type: 'run.finished', run: id, ...ending })
     journal.close()
   }

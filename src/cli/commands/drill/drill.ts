@@ -85,7 +85,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
  */
 const leaveTrace = async (invocation: Invocation, { world }: DrillGround, report: DrillReport, at: Instant): Promise<void> => {
   const { terminal, interruption } = invocation
-  if (world.kind !== 'config' || report.problems.length > 0 || report.outcome !== 'recovered') return
+  if (world.kind !== 'config' || report.result === 'FAIL' || report.outcome !== 'recovered') return
   try {
     const chosen = chooseStore(invocation)
     const [{ leaveDrill }, store] = await Promise.all([import('../../../drill/traces.ts'), openStore(chosen, { create: false })])
@@ -179,7 +179,7 @@ const depsOf = async (
   }
 }
 
-const exitOf = ({ problems, outcome }: DrillReport): Exit => {
-  if (problems.length === 0) return 'ok'
+const exitOf = ({ result, outcome }: DrillReport): Exit => {
+  if (result === 'PASS') return 'ok'
   return outcome === 'unknown' ? 'unknown' : 'failed'
 }

@@ -2,6 +2,7 @@
 import type { DrillReport } from '../../../drill/report.ts'
 import { EVERY_PARTITION } from '../../../engine/loss.ts'
 import { shellWord } from '../../../model/shell-word.ts'
+import { plural } from '../../../units.ts'
 import { type Style, table, wrap } from '../../output/text.ts'
 import { duration } from '../../output/words.ts'
 
@@ -17,8 +18,8 @@ interface Look {
 
 export const drillLines = (report: DrillReport, { kept, style, columns }: Look): readonly string[] => {
   const { ledger, diagnosis, problems } = report
-  const passed = problems.length === 0
-  const head = passed ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
+  const unread = Object.keys(ledger.unread).length
+  const head = report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
   const rows = [
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
     [
@@ -29,9 +30,12 @@ export const drillLines = (report: DrillReport, { kept, style, columns }: Look):
     ],
     [
       'Recovery',
-      `${report.outcome}${report.expectedOutcome === 'recovered' ? '' : `, as expected of ${report.fault}`}${report.rtoSeconds === null ? '' : `, RTO ${duration(report.rtoSeconds)}`}`,
+      `${report.outcome}${report.outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''}${report.rtoSeconds === null || report.outcome !== 'recovered' ? '' : `, RTO ${duration(report.rtoSeconds)}`}`,
     ],
-    ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated`],
+    [
+      'Ledger',
+      `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`}`,
+    ],
     [
       'Assessed',
       report.assessment.lost === null

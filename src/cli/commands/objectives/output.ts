@@ -50,10 +50,13 @@ const lossOf = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): Shown =>
     ? { target: countWords(rpoTargetRecords ?? 0), figures: ({ rpoRecords }) => figures(rpoRecords, countWords) }
     : { target: duration(rpoTargetSeconds), figures: ({ rpoSeconds }) => figures(rpoSeconds, duration) }
 
+const UNCOUNTED = ['', 'Only verified recoveries have figures. The other runs may have taken longer or', 'lost more: kdr runs list shows them.']
+
 export const objectiveLines = (rows: readonly ObjectiveRow[]): readonly string[] => [
   'Recovery time (RTO)',
   ...section(rows, timeOf),
   '',
   'Records lost (RPO), as a number or as the time in which they were written',
   ...section(rows, lossOf),
+  ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs) ? UNCOUNTED : []),
 ]

@@ -12,7 +12,7 @@ import { diagnose } from '../../../scenarios/diagnose.ts'
 import { FOR_PEOPLE } from '../../../scenarios/index.ts'
 import { type Instant, instantFrom, parseInstant } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { summarise } from '../../run/past-runs.ts'
+import { hasRecovered, summarise } from '../../run/past-runs.ts'
 import { chooseStore } from '../../wiring/choose-store.ts'
 import { namedBy } from '../../wiring/cluster-flags.ts'
 import { openStore } from '../../wiring/open-store.ts'
@@ -77,8 +77,9 @@ export const drillsOf = async (invocation: Invocation): Promise<Pick<Facts, 'dri
     const wanted = FOR_PEOPLE.filter(({ id }) => !last.has(id))
     if (wanted.length === 0) break
     if (!wanted.some(({ id }) => run.includes(`-${id}-`))) continue
-    const { started, finished } = summarise(store, run)
-    if (started?.mode === 'drill' && started.platform !== 'simulated' && finished?.outcome === 'recovered')
+    const summary = summarise(store, run)
+    const { started, finished } = summary
+    if (started?.mode === 'drill' && started.platform !== 'simulated' && finished !== null && hasRecovered(summary))
       last.set(started.scenario, parseInstant(finished.at))
   }
   for (const { scenario, at } of told.known ? told.value : []) last.set(scenario, Math.max(at, last.get(scenario) ?? 0))

@@ -66,7 +66,7 @@ const lockWords = ({ lock, lockUnknown, now }: Handover): string => {
 }
 
 /** The rows of each part: with the heading, a terminal of 24 rows has room for all of them and for the prompt. */
-const ROWS = { happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
+const ROWS = { heading: 2, happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
 
 /** The longest texts are cut first, so that each one keeps at least a line. */
 const fitted = (texts: readonly string[], rows: number, width: number): readonly string[] => {
@@ -83,9 +83,13 @@ const linesOf = (handover: Handover, columns: number, bold: (text: string) => st
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
     fitted(texts, rows, columns - 11).map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const { elapsedSeconds: used, rtoTargetSeconds: target, startedAt } = handover
-  const time = used === null || target === null ? '' : `, ${duration(Math.round(used))} of ${duration(target)}${used > target ? ': target missed' : ''}`
+  const time =
+    used === null || target === null
+      ? ''
+      : `, ${duration(Math.round(used))} of ${duration(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
+  const heading = `${handover.title ?? handover.run} on ${handover.cluster ?? 'an unknown cluster'}: ${handover.result}${time}`
   return [
-    clip(bold(`${handover.title ?? handover.run} on ${handover.cluster ?? 'an unknown cluster'}: ${handover.state}${time}`), columns),
+    ...fitted([heading], ROWS.heading, columns).map((line) => bold(line)),
     clip(`Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`, columns),
     ...part('Happened', handover.happened, ROWS.happened),
     ...part('Now', handover.now, ROWS.now),

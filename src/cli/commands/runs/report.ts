@@ -8,19 +8,24 @@ import type { RunStore } from '../../../ports/run-store.ts'
 import { htmlOf } from '../../../report/html/page.ts'
 import { markdownOf } from '../../../report/markdown.ts'
 import { reportOf } from '../../../report/report.ts'
+import { hasObjectives, kindOf } from '../../../report/result.ts'
 import type { Report } from '../../../report/types.ts'
 import { type Invocation, optionNumber, optionText } from '../../invocation.ts'
 import { goOnWith } from '../../output/words.ts'
 import { allRuns, namedRun, pastOf, type RunSummary, resumable, summarise, whyUnreadable } from '../../run/past-runs.ts'
 import { openKeeping } from '../../wiring/open-world.ts'
 
-/** The run that was named; otherwise the latest one that is no copy. Throws `run-not-found`. */
+/** The run that was named; otherwise the latest recovery or restore, not the verification or the call after it; otherwise the latest run. No copy. Throws `run-not-found`. */
 export const chosenRun = (store: RunStore, named: string | undefined): RunSummary => {
   if (named !== undefined) return summarise(store, namedRun(store, named))
+  let other: RunSummary | null = null
   for (const run of store.list()) {
     const summary = summarise(store, run)
-    if (summary.copyOf === null) return summary
+    if (summary.copyOf !== null) continue
+    if (summary.started === null || hasObjectives(kindOf(summary.started))) return summary
+    other ??= summary
   }
+  if (other !== null) return other
   throw usage('there are no runs yet', 'kdr drill single-broker makes one, on a disposable cluster', 'run-not-found')
 }
 
@@ -28,13 +33,13 @@ export const chosenRun = (store: RunStore, named: string | undefined): RunSummar
 export const nextOf = (summary: RunSummary): string | null => {
   const { started, finished, run } = summary
   if (resumable(summary)) return `Finish the recovery: kdr runs resume ${shellWord(run)}`
-  if (started?.platform === 'store' && finished?.exitCode !== 0) return goOnWith(started)
+  if (started?.platform === 'store' && kindOf(started) !== 'call' && finished?.exitCode !== 0) return goOnWith(started)
   return finished?.hint ?? null
 }
 
 /** Runs and drills of the same scenario that ended before this one began. */
 const earlierThan = (store: RunStore, { run, started }: RunSummary) => {
-  if (started === null) return null
+  if (started === null || !hasObjectives(kindOf(started))) return null
   const past = allRuns(store)
     .filter((other) => other.run !== run && other.finished !== null && other.finished.at <= started.at)
     .flatMap(pastOf)

@@ -4,7 +4,9 @@ import type { JournalLine } from '../../../engine/journal.ts'
 import { type Exit, usage } from '../../../errors.ts'
 import { guardName } from '../../../model/guards.ts'
 import type { Clock } from '../../../ports/clock.ts'
-import { formatDuration } from '../../../units.ts'
+import { type Of, scoreWords } from '../../../report/lines.ts'
+import { drillFailureIn, hasSucceeded, outcomeWord } from '../../../report/result.ts'
+import { formatDuration, plural } from '../../../units.ts'
 import { type Invocation, optionFlag } from '../../invocation.ts'
 import { type Style, some, styleFor, wrap } from '../../output/text.ts'
 import { duration, endingLines, gateWords, goOnWith, pageWords, sampleWords, usedWords } from '../../output/words.ts'
@@ -13,8 +15,20 @@ import type { Terminal } from '../../terminal.ts'
 import { openKeeping } from '../../wiring/open-world.ts'
 import { rowOf } from './list.ts'
 
+const endWords = (lines: readonly JournalLine[], line: Of<'run.finished'>): string => {
+  const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
+  return `${hasSucceeded(line) ? 'finished' : 'ended'}: ${outcomeWord(lines, line)}, exit ${line.exitCode}${evidence}`
+}
+
+/** Nothing if the journal is damaged: its last good line may be the one that was changed. */
+const resultLines = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
+  if (finished === null || broken !== null) return []
+  const failure = drillFailureIn(lines)
+  return ['', ...(failure === null ? [] : [`${scoreWords(failure)}. The run itself said:`]), ...endingLines(finished, started)]
+}
+
 /** A journal line as text; null if the lines around it already say the same. */
-const words = (line: JournalLine): string | null => {
+const words = (lines: readonly JournalLine[], line: JournalLine): string | null => {
   switch (line.type) {
     case 'run.started':
       return `${line.title} started on ${line.cluster} by ${line.actor.user}@${line.actor.host} (${line.mode})`
@@ -58,7 +72,9 @@ const words = (line: JournalLine): string | null => {
     case 'rto.used':
       return usedWords(line)
     case 'run.finished':
-      return `finished: ${line.outcome}, exit ${line.exitCode}`
+      return endWords(lines, line)
+    case 'drill.scored':
+      return scoreWords(line)
     default:
       // A type that only a newer kdr has.
       return String((line as JournalLine).type)
@@ -68,7 +84,7 @@ const words = (line: JournalLine): string | null => {
 const timeline = (terminal: Terminal, lines: readonly JournalLine[], from = 0): void => {
   const start = Date.parse(lines[0]?.at ?? '')
   for (const line of lines.slice(from)) {
-    const text = words(line)
+    const text = words(lines, line)
     if (text === null) continue
     const stamp = `${line.at.slice(11, 19)} +${formatDuration(Date.parse(line.at) - start).padStart(11)}  `
     terminal.out(...wrap(text, terminal.columns, stamp, ' '.repeat(stamp.length)))
@@ -82,7 +98,7 @@ const show = (terminal: Terminal, style: Style, summary: RunSummary, following: 
   timeline(terminal, summary.lines)
   if (torn) terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
-  if (finished !== null) for (const line of ['', ...endingLines(finished, started)]) terminal.out(line)
+  if (finished !== null) for (const line of resultLines(summary)) terminal.out(line)
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following) terminal.out(`Unfinished: ${goOnWith(started)}`)
 }
@@ -117,7 +133,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
   else show(terminal, await styleFor(terminal), summary, following)
   if (following && summary.state === 'unfinished') {
     const ended = await follow(() => summarise(store, chosen), summary, invocation, clock)
-    if (ended.finished !== null && terminal.format === 'text') for (const line of ['', ...endingLines(ended.finished, ended.started)]) terminal.out(line)
+    if (terminal.format === 'text') for (const line of resultLines(ended)) terminal.out(line)
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'

@@ -1,6 +1,6 @@
 // Records a Job as a run: its name and the command that follows it are on disk before kdr creates it. So a killed kdr leaves no Job that only a lost
 // terminal has named.
-import type { Outcome } from '../../../engine/events.ts'
+import type { JournalOutcome } from '../../../engine/events.ts'
 import { Journal } from '../../../engine/journal.ts'
 import { EXIT_CODES, type Exit, KdrError } from '../../../errors.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
@@ -33,7 +33,7 @@ export interface JobRecord {
   end(exit: Exit, why: string, gone: boolean): void
 }
 
-const OUTCOMES: Partial<Readonly<Record<Exit, Outcome>>> = { ok: 'recovered', interrupted: 'stopped', terminated: 'stopped', unknown: 'unknown' }
+const OUTCOMES: Partial<Readonly<Record<Exit, JournalOutcome>>> = { ok: 'ended', interrupted: 'stopped', terminated: 'stopped', unknown: 'unknown' }
 
 /** Throws `run-store-unwritable`, `journal-failed`: then there must be no Job. */
 export const recordJob = ({ terminal, interruption }: Invocation, { store, clock, actor }: Keeping, about: About): JobRecord => {

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
 import { type Channel, openNotifier } from '../../../../src/adapters/notify/open-notifier.ts'
+import { TransientError } from '../../../../src/errors.ts'
 import type { Page } from '../../../../src/model/escalation.ts'
 import { closedAddress } from '../../../helpers/closed.ts'
 
@@ -18,12 +19,14 @@ interface Heard {
 
 const heard: Heard[] = []
 let status = 202
+let headers: Record<string, string> = {}
+let accepted = ''
 const server = createServer((request, response) => {
   const chunks: Buffer[] = []
   request.on('data', (chunk: Buffer) => chunks.push(chunk))
   request.on('end', () => {
     heard.push({ path: request.url ?? '', headers: request.headers, json: JSON.parse(Buffer.concat(chunks).toString('utf8')) })
-    response.writeHead(status).end(status === 202 ? '' : 'no such key')
+    response.writeHead(status, headers).end(status === 202 ? accepted : 'no such key')
   })
 })
 let url = ''
@@ -42,6 +45,8 @@ afterAll(() => {
 beforeEach(() => {
   heard.length = 0
   status = 202
+  headers = {}
+  accepted = ''
 })
 
 const page: Page = {
@@ -52,9 +57,14 @@ const page: Page = {
   run: '20261224-031500-single-broker-abc123',
   title: 'Single broker failure',
   percent: 80,
+  outcome: null,
+  alert: 'kdr-abc123-2',
+  resolves: [],
   by: 'ada@laptop',
   at: '2026-12-24T03:15:00.000Z',
 }
+
+const resolving: Page = { ...page, cause: 'over', outcome: 'recovered', alert: null, resolves: ['kdr-abc123-2'] }
 
 const send = (channel: Channel, sent = page, limit = 5000) =>
   openNotifier({ patience: 1000, levels: [{ role: 'one', contacts: [], at: 50, channels: [channel] }] }, {}).send(0, 0, sent, AbortSignal.timeout(limit))
@@ -64,23 +74,23 @@ it('sends Slack text, with its own markup escaped', async () => {
   expect(heard).toMatchObject([{ path: '/services/T0/B0/secret', json: { text: expect.stringContaining('on &lt;prod&gt; &amp; more has used 80 %') } }])
 })
 
-it('opens one PagerDuty incident for a run, and resolves it at the end', async () => {
+it('opens a PagerDuty alert by the key of the call, and resolves it', async () => {
   await send({ kind: 'pagerduty', url, key: () => 'R0UTE' })
-  await send({ kind: 'pagerduty', url, key: () => 'R0UTE' }, { ...page, cause: 'over' })
+  await send({ kind: 'pagerduty', url, key: () => 'R0UTE' }, resolving)
   expect(heard).toMatchObject([
     {
       path: '/v2/enqueue',
-      json: { routing_key: 'R0UTE', event_action: 'trigger', dedup_key: `kdr-${page.run}`, payload: { source: 'prod', severity: 'error' } },
+      json: { routing_key: 'R0UTE', event_action: 'trigger', dedup_key: page.alert, payload: { source: 'prod', severity: 'error' } },
     },
-    { path: '/v2/enqueue', json: { event_action: 'resolve', dedup_key: `kdr-${page.run}` } },
+    { path: '/v2/enqueue', json: { event_action: 'resolve', dedup_key: page.alert } },
   ])
 })
 
 it('opens and closes an Opsgenie alert', async () => {
   await send({ kind: 'opsgenie', url, key: () => 'G3NIE' })
-  await send({ kind: 'opsgenie', url, key: () => 'G3NIE' }, { ...page, cause: 'over' })
-  expect(heard[0]).toMatchObject({ path: '/v2/alerts', headers: { authorization: 'GenieKey G3NIE' }, json: { alias: `kdr-${page.run}`, priority: 'P2' } })
-  expect(heard[1]?.path).toBe(`/v2/alerts/kdr-${page.run}/close?identifierType=alias`)
+  await send({ kind: 'opsgenie', url, key: () => 'G3NIE' }, resolving)
+  expect(heard[0]).toMatchObject({ path: '/v2/alerts', headers: { authorization: 'GenieKey G3NIE' }, json: { alias: page.alert, priority: 'P2' } })
+  expect(heard[1]?.path).toBe(`/v2/alerts/${page.alert}/close?identifierType=alias`)
 })
 
 it('gives a webhook the documented JSON', async () => {
@@ -97,6 +107,44 @@ it('says why a message did not arrive, without the secret part of the address', 
   await expect(send({ kind: 'webhook', url: () => `http://${closed}/secret` })).rejects.toThrow(/^127\.0\.0\.1:\d+ cannot be reached: .*ECONNREFUSED/)
 })
 
+const errorOf = (channel: Channel): Promise<unknown> => send(channel).catch((thrown: unknown) => thrown)
+
+it.each([
+  [400, false],
+  [401, false],
+  [302, false],
+  [408, true],
+  [429, true],
+  [500, true],
+  [503, true],
+])('takes the answer %i for transient: %s', async (answer, isTransient) => {
+  status = answer
+  const error = await errorOf({ kind: 'pagerduty', url, key: () => 'R0UTE' })
+  expect(String(error)).toContain(`answered ${answer}`)
+  expect(error instanceof TransientError).toBe(isTransient)
+})
+
+it('takes a closed port for transient', async () => {
+  const closed = await closedAddress()
+  expect(await errorOf({ kind: 'webhook', url: () => `http://${closed}/` })).toBeInstanceOf(TransientError)
+})
+
+it.each([
+  [{ 'retry-after': '7' }, 7000],
+  [{ 'retry-after': 'Thu, 24 Dec 2026 03:15:30 GMT', date: 'Thu, 24 Dec 2026 03:15:00 GMT' }, 30_000],
+  [{ 'retry-after': 'soon' }, null],
+  [{}, null],
+])('reads Retry-After from %j', async (given, retryAfter) => {
+  status = 429
+  headers = given
+  expect(await errorOf({ kind: 'slack', url: () => url })).toMatchObject({ retryAfter })
+})
+
+it('does not take a web page for the answer of a pager', async () => {
+  accepted = '<!DOCTYPE html><title>Log in to the proxy</title>'
+  await expect(send({ kind: 'pagerduty', url, key: () => 'R0UTE' })).rejects.toThrow('answered with a web page')
+})
+
 const program = (name: string, text: string): string => {
   const file = path.join(folder, name)
   writeFileSync(file, `#!/bin/sh\n${text}\n`)
@@ -109,6 +157,11 @@ it('gives a command the JSON on its standard input, and reports its last words',
   expect(JSON.parse(readFileSync(path.join(folder, 'got.json'), 'utf8'))).toEqual(page)
   await expect(send({ kind: 'command', command: [program('refuses', 'echo "no carrier" >&2; exit 3')] })).rejects.toThrow('it ended with 3: no carrier')
   await expect(send({ kind: 'command', command: [path.join(folder, 'none')] })).rejects.toThrow('there is no such program')
+})
+
+it('retries a command only if it asks for that', async () => {
+  expect(await errorOf({ kind: 'command', command: [program('busy', 'exit 75')] })).toBeInstanceOf(TransientError)
+  expect(await errorOf({ kind: 'command', command: [program('wrong', 'exit 1')] })).not.toBeInstanceOf(TransientError)
 })
 
 it('sends mail through sendmail, with one subject line whatever the cluster is called', async () => {

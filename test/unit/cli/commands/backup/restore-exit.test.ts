@@ -4,10 +4,11 @@ import type { RestoreReport } from '../../../../../src/backup/restore/options.ts
 import { ended } from '../../../../../src/cli/commands/backup/restore-run.ts'
 import type { RunResult } from '../../../../../src/engine/interaction.ts'
 import type { Exit } from '../../../../../src/errors.ts'
+import { recoveredBy } from '../../../../helpers/runs.ts'
 
 const result = (exit: Exit): RunResult => ({
   run: 'r',
-  outcome: 'recovered',
+  outcome: recoveredBy('log end offsets'),
   exit,
   why: '',
   hint: null,

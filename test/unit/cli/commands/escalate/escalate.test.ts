@@ -12,7 +12,9 @@ const server = createServer(async (request, response) => {
   const chunks: Buffer[] = []
   for await (const chunk of request) chunks.push(chunk as Buffer)
   heard.push({ url: request.url, body: Buffer.concat(chunks).toString('utf8') })
-  response.writeHead(request.url === '/broken' ? 500 : 204).end()
+  const isFirst = heard.filter(({ url }) => url === request.url).length === 1
+  if (request.url === '/v2/enqueue' && isFirst) response.writeHead(429, { 'retry-after': '1' }).end()
+  else response.writeHead(request.url === '/broken' ? 404 : 204).end()
 })
 let kdr: Kdr
 
@@ -25,6 +27,8 @@ beforeAll(async () => {
     { role: 'Boss', contacts: ['+49 30 1234567'] },
   ]
   writeFileSync(path.join(kdr.home, 'kdr.yaml'), JSON.stringify({ escalation: { levels } }))
+  const pagers = ['On call', 'Boss'].map((role) => ({ role, contacts: ['a@example.com'], notify: [{ pagerduty: { env: 'PAGER' }, url }] }))
+  writeFileSync(path.join(kdr.home, 'pagers.yaml'), JSON.stringify({ escalation: { levels: pagers } }))
 })
 afterAll(() => {
   server.close()
@@ -48,6 +52,25 @@ it('sends one message marked as a test, says which did not arrive, and keeps bot
   expect(code).toBe(1)
   expect(heard.map(({ url }) => url).sort()).toEqual(['/broken', '/works'])
   for (const { body } of heard) expect(JSON.parse(body)).toMatchObject({ schema: 'kdr/page/1', cause: 'test' })
-  expect(out).toMatch(/: delivered$[\s\S]*NOT delivered: .*500/m)
+  expect(out).toMatch(/: delivered$[\s\S]*NOT delivered: .*404/m)
   expect((await kdr(['runs', 'show'])).out).toMatch(/1 of 2 messages delivered/)
 })
+
+it('gives each test, call and level a key of its own, retries a 429, and resolves only the tests', async () => {
+  heard.length = 0
+  const escalate = (...args: readonly string[]) => kdr(['escalate', '--config', 'pagers.yaml', ...args], { PAGER: 'R0UTE' })
+  expect(await escalate('--test', '--role', 'all')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('Boss, PagerDuty: delivered, and its alert is resolved'),
+  })
+  for (const text of ['Please join', 'Please join now']) expect((await escalate(text)).code).toBe(0)
+  const actions = new Map<string, string[]>()
+  for (const { body } of heard.slice(1)) {
+    const { dedup_key: key, event_action: action } = JSON.parse(body)
+    actions.set(key, [...(actions.get(key) ?? []), action])
+  }
+  expect([...actions.values()]).toEqual([['trigger', 'resolve'], ['trigger', 'resolve'], ['trigger'], ['trigger']])
+  const { out } = await kdr(['runs', 'list'])
+  expect(out).toMatch(/escalate .* test delivered$/m)
+  expect(out + (await kdr(['runs', 'list', '--output', 'json'])).out).not.toContain('recovered')
+}, 60_000)

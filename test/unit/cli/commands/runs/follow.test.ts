@@ -6,6 +6,7 @@ import { systemClock } from '../../../../../src/adapters/system/clock.ts'
 import { fileRunStore } from '../../../../../src/adapters/system/run-store.ts'
 import { Journal } from '../../../../../src/engine/journal.ts'
 import { kdrIn } from '../../../../helpers/kdr.ts'
+import { recoveredBy } from '../../../../helpers/runs.ts'
 
 const kdr = kdrIn()
 afterEach(() => kdr.remove())
@@ -33,7 +34,7 @@ it('a run is named by the end of its id, and followed until it ends', async () =
   await new Promise((resolve) => setTimeout(resolve, 1500))
   journal.record({ type: 'note', text: 'written while somebody watches' })
   const loss = { rtoSeconds: 60, rpoRecords: 0, rpoSeconds: null, lossAccepted: [] }
-  journal.record({ type: 'run.finished', run, outcome: 'recovered', exitCode: 0, ...loss, why: 'verified', hint: null })
+  journal.record({ type: 'run.finished', run, outcome: recoveredBy('brokers'), exitCode: 0, ...loss, why: 'verified', hint: null })
   journal.close()
   const { code, out } = await followed
   expect(code).toBe(0)

@@ -1,0 +1,121 @@
+// What each command says that a run has achieved: no reassuring word for a run that stopped, lost records, or was no recovery.
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
+import type { StoredEntry } from '../../../src/engine/events.ts'
+import { peakOf } from '../../../src/report/samples.ts'
+import type { Sample } from '../../../src/report/types.ts'
+import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
+import { finished, keepRun, started } from '../../helpers/runs.ts'
+
+const preview = { sentence: 'start kafka2', changes: [], commands: [] }
+const intent: StoredEntry = { type: 'step.intent', step: 'start-broker', key: 'start-broker', effect: 'restart', target: {}, preview }
+const inStore = { platform: 'store', rtoTargetSeconds: 0 } as const
+const untimed = { rtoSeconds: null, rpoRecords: null }
+const inTime = { scenario: 'complete-loss', rpoTargetRecords: null, rpoTargetSeconds: 3600 }
+
+/** Oldest first. Tests, prunes and Jobs are as an older kdr wrote them, with the outcome `recovered`. */
+const RUNS: Readonly<Record<string, (run: string) => readonly StoredEntry[]>> = {
+  '000001': (run) => [started(run), finished(run)],
+  '000002': (run) => [
+    started(run, { mode: 'drill' }),
+    finished(run),
+    { type: 'drill.scored', acknowledged: 90, lost: 4, problems: ['4 of 90 acknowledged records were lost'] },
+  ],
+  '000003': (run) => [started(run, inTime), intent, finished(run, { outcome: 'stopped', exitCode: 6, rpoSeconds: 30, why: 'stopped by SIGINT part-way' })],
+  '000004': (run) => [started(run, inTime), finished(run, { rpoRecords: null, rpoSeconds: 30, lossAccepted: ['all'] })],
+  '000005': (run) => [started(run, { scenario: 'verify' }), finished(run)],
+  '000006': (run) => [
+    started(run, { scenario: 'escalate', ...inStore }),
+    { type: 'page.begun', role: 'On call', by: 'Slack', cause: 'test', text: 'a test' },
+    finished(run, untimed),
+  ],
+  '000007': (run) => [started(run, { scenario: 'prune-backups', ...inStore }), finished(run, untimed)],
+  '000008': (run) => [started(run, { scenario: 'run-in-pods', ...inStore }), finished(run, untimed)],
+}
+
+let kdr: Kdr
+beforeAll(() => {
+  kdr = kdrIn()
+  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  for (const [id, entries] of Object.entries(RUNS)) keepRun(store, `20261224-${id}-run-${id}`, entries(`20261224-${id}-run-${id}`))
+})
+afterAll(() => kdr.remove())
+
+const out = async (...args: readonly string[]): Promise<string> => (await kdr(args, { COLUMNS: '200' })).out
+
+it('lists each run as what it is', async () => {
+  const rows = (await out('runs', 'list')).trimEnd().split('\n').slice(1)
+  expect(rows.map((row) => row.split(/ {2,}/).slice(-2))).toEqual([
+    ['-', 'Job ended'],
+    ['-', 'pruned'],
+    ['-', 'test delivered'],
+    ['-', 'passed'],
+    ['12 s', 'recovered, the records of 30 s lost'],
+    ['-', 'stopped, can be resumed'],
+    ['12 s', 'recovered, the drill failed'],
+    ['12 s', 'recovered'],
+  ])
+})
+
+describe('a run that was stopped after a verification', () => {
+  it('is handed over as stopped, with its step and the change that may be going on', async () => {
+    const screen = await out('runs', 'handover', '000003')
+    expect(screen).toMatch(/^A broker is down on lab: stopped, can be resumed/)
+    expect(screen).toContain('The run ended at “Start broker”')
+    expect(screen).toMatch(/^Under way +Start kafka2: begun/m)
+    expect(JSON.parse(await out('runs', 'handover', '000003', '--output', 'json'))).toMatchObject({ state: 'unfinished', outcome: 'stopped' })
+  })
+
+  it('has met no target, and does not say that nothing is lost', async () => {
+    const timeline = await out('runs', 'show', '000003')
+    expect(timeline).toContain('RPO the records of 30 s are lost, of 1 h\n')
+    expect(timeline).not.toMatch(/target met|finished|lost: 0/)
+    expect(JSON.parse(await out('runs', 'report', '000003', '--output', 'json'))).toMatchObject({
+      summary: 'Stopped before the end.',
+      resolvedAt: null,
+      budget: { verified: false },
+      loss: { records: null, seconds: 30 },
+    })
+  })
+})
+
+it.each([
+  ['000001', 'good', 'Recovered and verified, in 12 s of 10 min.'],
+  ['000002', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the drill failed.'],
+  ['000004', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the records of 30 s lost.'],
+  ['000005', 'good', 'Passed.'],
+  ['000006', 'good', 'Test delivered.'],
+])('heads the page of run %s as %s', async (run, mood, summary) => {
+  await out('runs', 'report', run, '--html', 'page.html')
+  expect(readFileSync(path.join(kdr.home, 'page.html'), 'utf8')).toContain(`<p class="outcome ${mood}">${summary}</p>`)
+})
+
+it('reports on the latest recovery, not on the runs after it', async () => {
+  expect(JSON.parse(await out('runs', 'report', '--output', 'json')).run).toMatch(/000004$/)
+})
+
+it('takes no figures from a drill that failed', async () => {
+  const { scenarios } = JSON.parse(await out('objectives', '--output', 'json'))
+  expect(scenarios).toContainEqual(
+    expect.objectContaining({ scenario: 'single-broker', drills: expect.objectContaining({ runs: 1, recovered: 0, rpoRecords: null }) }),
+  )
+})
+
+describe('the sentence about partitions', () => {
+  const sample = (seconds: number, partitions: number | null, leaderless = 0): Sample => {
+    const counts = partitions === null ? { underReplicated: null, leaderless: null } : { underReplicated: 0, leaderless }
+    return { at: '', seconds, partitions, ...counts, consumerLag: null }
+  }
+
+  it('names the time in which the run saw none', () => {
+    expect(peakOf([sample(0, null), sample(80, 24)])).toContain(
+      'The run saw no partition from its start until 1 min 20 s after the start: they may all have been offline. Of the 24 partitions that the run saw at other times, none lacked replicas.',
+    )
+  })
+
+  it('names partitions that have every replica in their ISR but no leader', () => {
+    expect(peakOf([sample(0, 24, 3)])).toContain('Up to 3 partitions had no leader.')
+  })
+})

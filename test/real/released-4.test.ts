@@ -56,7 +56,7 @@ let lab: Ready
 let released: Released
 let seen: readonly Row[]
 beforeAll(async () => {
-  released = unpackReleased()
+  released = unpackReleased('246e94d')
   lab = await bringUp(CLUSTER, '4')
   const store = path.join(released.folder, 'backups')
   const ran = await lab.here.kdr(['backup', 'restore', 'latest', 'all', '--cluster', CLUSTER, '--store', store, '--non-interactive', '--allow', 'change'])

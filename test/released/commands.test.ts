@@ -1,8 +1,11 @@
-// Every command and flag that 246e94d had is still taken, and its exit codes mean what they meant.
+// Every command and flag that 246e94d and 7d68559 had is still taken, and the exit codes mean what they meant.
 import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Command } from 'commander'
 import { expect, it } from 'vitest'
 import { buildTree } from '../../src/cli/tree.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
+import { unpackReleased } from './released.ts'
 
 interface Released {
   readonly command: string
@@ -26,15 +29,23 @@ const VALUES: Readonly<Record<string, string>> = {
   '--gone': '3,4',
   '--to-time': '2026-11-23T03:15:00Z',
   '--rate': '10MB',
+  '--timeout': '30s',
+  '--shard-timeout': '10m',
+  '--detected': '2026-11-23T03:15:00Z',
+  '--shard': '2/8',
 }
 const ARGUMENTS: Readonly<Record<string, string>> = { '<what>': 'all', '<fault>': 'kill-broker', '<shell>': 'bash', '<scenario>': 'single-broker' }
 
 /** What `kdr` was understood to be told; null: nothing was run. */
 const told = async (args: readonly string[]): Promise<{ readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null> => {
   let seen: { readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null = null
-  const program = buildTree('1', async (_, command) => {
-    seen = { command: command.name(), options: command.optsWithGlobals() }
-  })
+  const program = buildTree(
+    '1',
+    async (_, command) => {
+      seen = { command: command.name(), options: command.optsWithGlobals() }
+    },
+    args,
+  )
   const quiet = (at: typeof program): void => {
     at.exitOverride().configureOutput({ writeOut: () => {}, writeErr: () => {} })
     for (const each of at.commands) quiet(each)
@@ -57,6 +68,55 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
     const value = flag.includes('<') ? [VALUES[long] ?? '1'] : []
     const name = long.replace(/^--(no-)?/, '').replaceAll(/-(\w)/g, (_, letter: string) => letter.toUpperCase())
     expect((await told([...before, long, ...value]))?.options, `${command} ${flag}`).toHaveProperty(name)
+  }
+})
+
+const samples = unpackReleased('7d68559')
+/** By command: its flags, long and short, without their values. */
+const flagsAt7d68559: Readonly<Record<string, readonly string[]>> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
+samples.remove()
+
+const SHORT: Readonly<Record<string, string>> = {
+  '-V': '--version',
+  '-h': '--help',
+  '-o': '--output',
+  '-q': '--quiet',
+  '-v': '--verbose',
+  '-n': '--dry-run',
+  '-f': '--follow',
+}
+/** These print and end, so no command runs. */
+const PRINTS: Readonly<Record<string, string>> = { '--help': 'commander.helpDisplayed', '--version': 'commander.version' }
+
+/** The command itself, then those above it. */
+const lineageOf = (words: readonly string[]): readonly Command[] => {
+  const lineage = [buildTree('1', async () => {})]
+  for (const word of words) lineage.unshift(...(lineage[0]?.commands.filter((each) => each.name() === word) ?? []))
+  return lineage
+}
+
+it.each(Object.entries(flagsAt7d68559))('kdr %s, with each flag of 7d68559', async (name, flags) => {
+  const words = name.split(' ').filter((word) => word !== '')
+  const lineage = lineageOf(words)
+  expect(lineage).toHaveLength(words.length + 1)
+  // A group has no action, so its flags are typed before one of its commands.
+  const [group] = lineage
+  const below = group?.commands[0]
+  const wanted = (below ?? group)?.registeredArguments.filter(({ required }) => required).map((each) => ARGUMENTS[`<${each.name()}>`] ?? 'name') ?? []
+  const typedWith = (...flag: readonly string[]) => (below === undefined ? [...words, ...wanted, ...flag] : [...words, ...flag, below.name(), ...wanted])
+  for (const flag of flags) {
+    const long = SHORT[flag] ?? flag
+    const prints = PRINTS[long]
+    if (prints !== undefined) {
+      await expect(told([...words, flag]), flag).rejects.toMatchObject({ code: prints, exitCode: 0 })
+      continue
+    }
+    const option = lineage.flatMap(({ options }) => options).find((each) => each.long === long)
+    const value = option?.required === true ? [option.argChoices?.[0] ?? VALUES[long] ?? '1'] : []
+    const [without, given] = [await told(typedWith()), await told(typedWith(flag, ...value))]
+    expect(given?.options, flag).toHaveProperty(option?.attributeName() ?? long)
+    // A flag that repeats the default changes nothing.
+    if (value.length === 0) expect(given?.options, flag).not.toEqual(without?.options)
   }
 })
 

@@ -6,8 +6,11 @@ import { fileRunStore } from '../../src/adapters/system/run-store.ts'
 import { parseManifest } from '../../src/backup/format/schema-manifest.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { type Kdr, kdrIn } from '../helpers/kdr.ts'
-import { RECOVERED, type Released, UNFINISHED, unpackReleased } from './released.ts'
+import { type Released, UNFINISHED, unpackReleased } from './released.ts'
 
+/** Failed at its verification, was resumed, and recovered. */
+const RECOVERED = '20261218-151130-single-broker-e63796'
+const KILLED = UNFINISHED['246e94d'].run
 const PASSPHRASE = { REL_PASSPHRASE: 'correct-horse' }
 const FULL = 'full_backup_20261218_151121'
 const INCREMENT = 'incremental_backup_20261218_151124'
@@ -17,7 +20,7 @@ let kdr: Kdr
 let released: Released
 beforeAll(() => {
   kdr = kdrIn()
-  released = unpackReleased()
+  released = unpackReleased('246e94d')
   cpSync(join(released.folder, 'runs'), join(kdr.home, 'state', 'kdr', 'runs'), { recursive: true })
 })
 afterAll(() => {
@@ -90,7 +93,7 @@ describe('runs', () => {
   it('lists them as they ended', async () => {
     expect(await json(['runs', 'list'])).toMatchObject({
       runs: [
-        { run: UNFINISHED, state: 'unfinished', resumable: true },
+        { run: KILLED, state: 'unfinished', resumable: true },
         { run: RECOVERED, state: 'finished', outcome: 'recovered', exitCode: 0, rtoSeconds: 327.52, rpoRecords: 0, resumable: false },
       ],
     })
@@ -98,7 +101,7 @@ describe('runs', () => {
 
   it.each([
     [RECOVERED, 51],
-    [UNFINISHED, 16],
+    [KILLED, 16],
   ])('shows all of %s, and its hash chain holds', async (run, lines) => {
     const { out, code } = await kdr(['runs', 'show', run])
     expect(code).toBe(0)

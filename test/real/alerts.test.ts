@@ -155,16 +155,30 @@ const CASES: readonly Case[] = [
   },
 ]
 
+const VARIANTS = ['inside', 'outside', 'folder'].flatMap((cluster) => ['kdr', 'jmx', 'kafka-exporter', 'strimzi'].map((source) => [source, cluster] as const))
+
 describe.skipIf(noTool)('the alert rules', () => {
-  it.each(['inside', 'outside', 'folder'].flatMap((cluster) => ['kdr', 'jmx', 'kafka-exporter', 'strimzi'].map((source) => [source, cluster] as const)))(
-    'for %s, of the cluster %s, are valid',
-    async (source, cluster) => {
-      const rules = await rulesFor(cluster, source)
-      const { status, said } = promtool('check', 'rules', 'kdr.rules.yml')
-      expect(status, said).toBe(0)
-      expect(said).toContain(`${rules.length} rules found`)
-    },
-  )
+  it.each(VARIANTS)('for %s, of the cluster %s, are valid', async (source, cluster) => {
+    const rules = await rulesFor(cluster, source)
+    const { status, said } = promtool('check', 'rules', 'kdr.rules.yml')
+    expect(status, said).toBe(0)
+    expect(said).toContain(`${rules.length} rules found`)
+  })
+
+  it.each(VARIANTS)('for %s, of the cluster %s, fire if no backup ever succeeded', async (source, cluster) => {
+    const rules = await rulesFor(cluster, source)
+    const summaries = { KafkaBackupOld: 'No complete backup of Kafka is known', KafkaBackupUnverified: 'No backup of Kafka is known to be intact' }
+    const expected = Object.entries(summaries).map(([alertname, summary]) => {
+      const rule = rules.find(({ alert }) => alert === alertname)
+      return { eval_time: '15m', alertname, exp_alerts: [{ exp_labels: rule?.labels, exp_annotations: { ...rule?.annotations, summary } }] }
+    })
+    // Another cluster has backups, which must not count.
+    const others = ['kube_cronjob_status_last_successful_time{namespace="other",cronjob="kdr-backup"}', 'kdr_backup_timestamp_seconds{cluster="other"}']
+    const tests = [{ interval: '1m', input_series: others.map((series) => ({ series, values: '0+60x20' })), alert_rule_test: expected }]
+    writeFileSync(join(kdr.home, 'test.yml'), stringify({ rule_files: ['kdr.rules.yml'], evaluation_interval: '1m', tests }))
+    const { status, said } = promtool('test', 'rules', 'test.yml')
+    expect(status, said).toBe(0)
+  })
 
   it.each(CASES)('$alert fires and goes quiet by $source', async ({ alert, source, cluster = 'outside', series, fires, quiet, labels = {}, summary }) => {
     const rule = (await rulesFor(cluster, source)).find((each) => each.alert === alert)

@@ -69,19 +69,29 @@ const figuresOf = ({ source, cluster, namespace }: Scope): Figures => {
 
 const seconds = (length: number): number => Math.round(length / 1000)
 
+const ageOf = (timestamp: string): string => `time() - max(${timestamp})`
+
+/**
+ * kube-state-metrics has no time until a CronJob first succeeds, and kdr has none while it cannot see the store. `max` inside `absent` gives
+ * both halves the same labels, so a series that comes and goes does not restart `for`.
+ */
+const olderThan = (timestamp: string, limit: number): string => `${ageOf(timestamp)} > ${seconds(limit)} or absent(max(${timestamp}))`
+
+/** `absent` has the value 1. kdr's own time for "never" is 0, which gives an age of decades. */
+const neverOr = (never: string, aged: string): string => `{{ if or (eq $value 1.0) (gt $value 1e9) }}${never}{{ else }}${aged}{{ end }}`
+
 /** On Kubernetes, the kubelet reports volumes, and kube-state-metrics the jobs of kdr readiness install. */
 const storageOf = ({ source, cluster, namespace, limits: { diskUsed, backup, verified }, seesBackups }: Scope): readonly Signal[] => {
   const own = labels({ cluster })
   const there = labels({ namespace })
   const outside = source === 'kdr' || namespace === null
-  const job = (...names: readonly string[]) =>
-    `time() - max(kube_cronjob_status_last_successful_time{namespace=${quoted(namespace ?? '')},cronjob=~"${names.join('|')}"})`
+  const job = (...names: readonly string[]) => `kube_cronjob_status_last_successful_time{namespace=${quoted(namespace ?? '')},cronjob=~"${names.join('|')}"}`
   const disk = outside
     ? `max by (broker, path) (kdr_disk_used_ratio${own})`
     : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${there} / kubelet_volume_stats_capacity_bytes${there})`
-  const [age, checked] =
+  const [backedUp, checked] =
     outside && seesBackups
-      ? [`time() - max(kdr_backup_timestamp_seconds${own})`, `time() - max(kdr_backup_verified_timestamp_seconds${own})`]
+      ? [`kdr_backup_timestamp_seconds${own}`, `kdr_backup_verified_timestamp_seconds${own}`]
       : [job('kdr-backup', 'kdr-backup-full'), job('kdr-verify')]
   return [
     {
@@ -96,20 +106,20 @@ const storageOf = ({ source, cluster, namespace, limits: { diskUsed, backup, ver
     {
       name: 'KafkaBackupOld',
       severity: 'critical',
-      alert: `${age} > ${seconds(backup)}`,
+      alert: olderThan(backedUp, backup),
       for: '10m',
-      summary: 'The last complete backup of Kafka is {{ $value | humanizeDuration }} old',
+      summary: neverOr('No complete backup of Kafka is known', 'The last complete backup of Kafka is {{ $value | humanizeDuration }} old'),
       next: 'kdr backup create --incremental',
-      panel: { title: 'Age of the last backup', figure: age, legend: 'backup', unit: 's' },
+      panel: { title: 'Age of the last backup', figure: ageOf(backedUp), legend: 'backup', unit: 's' },
     },
     {
       name: 'KafkaBackupUnverified',
       severity: 'warning',
-      alert: `${checked} > ${seconds(verified)}`,
+      alert: olderThan(checked, verified),
       for: '10m',
-      summary: 'No backup of Kafka was found intact for {{ $value | humanizeDuration }}',
+      summary: neverOr('No backup of Kafka is known to be intact', 'No backup of Kafka was found intact for {{ $value | humanizeDuration }}'),
       next: 'kdr backup verify latest',
-      panel: { title: 'Time since a backup was verified', figure: checked, legend: 'verified', unit: 's' },
+      panel: { title: 'Time since a backup was verified', figure: ageOf(checked), legend: 'verified', unit: 's' },
     },
   ]
 }

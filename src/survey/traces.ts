@@ -24,7 +24,7 @@ interface Pair extends TopicPartition {
 }
 
 /** With the same leader epoch, a log that is not shorter has lost nothing. */
-const isUnbroken = ({ was, now }: Pair): boolean =>
+export const isUnbroken = ({ was, now }: Pick<Pair, 'was' | 'now'>): boolean =>
   was.leaderEpoch !== null && was.leaderEpoch === now.leaderEpoch && (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
 
 const pairsOf = (was: SavedSurvey, now: SavedSurvey): readonly Pair[] => {
@@ -51,7 +51,10 @@ const byEpoch = async (kafka: KafkaReader, pairs: readonly Pair[], signal: Abort
         )
   const found = new Map(answers.map((answer): [string, EpochAnswer] => [partitionName(answer), answer]))
   return pairs.map((pair) => {
-    const end = found.get(partitionName(pair))?.endOffset
+    const { endOffset: end, epoch = null } = found.get(partitionName(pair)) ?? {}
+    // A lower epoch ended at or before the earlier log end. If it reaches further in this log, its last records are other ones.
+    if (end?.known === true && epoch !== null && epoch < (pair.was.leaderEpoch ?? 0) && end.value > (pair.was.highWatermark ?? 0n))
+      return { end: null, until: null, why: `the log has no record of leader epoch ${pair.was.leaderEpoch}, and more records of epoch ${epoch} than it had` }
     if (end?.known === true) return { end: end.value, until: null, why: null }
     return { end: null, until: null, why: end?.why ?? 'the leader epoch could not be read' }
   })

@@ -7,6 +7,7 @@ import { bringUp, createTopics, type Ran, type Ready, takeDown, until } from './
 
 interface Assessed {
   readonly against: { readonly kind: string; readonly name: string }
+  readonly alsoAgainst: readonly { readonly name: string }[]
   readonly window: { readonly seconds: number } | null
   readonly records: { readonly lost: number | null; readonly sure: boolean }
   readonly partitions: readonly { readonly topic: string; readonly partition: number; readonly state: string; readonly lost: number | null }[]
@@ -92,6 +93,19 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const alone = await assess(7, '--against', backup)
     expect(alone).toMatchObject({ against: { kind: 'backup' }, records: { lost: null, sure: false } })
     expect(alone.window?.seconds).toBeGreaterThan(0)
+  })
+
+  it('sees a second loss, of records that are younger than the survey before the first one', async () => {
+    const second = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
+    await write(ORDERS, 1, 3)
+    const latest = await done('assess', '--save')
+    await lab.truth.kafka.deleteTopics([ORDERS], soon())
+    await until('the topic is gone', async () => !(await lab.truth.rows()).some(({ topic }) => topic === ORDERS))
+    const restored = await kdr('backup', 'restore', second, 'all', '--non-interactive', '--allow', 'change')
+    expect([0, 20], restored.out + restored.err).toContain(restored.code)
+    const found = await assess(24)
+    expect([found.against, ...found.alsoAgainst].map(({ name }) => name).sort()).toEqual([survey, latest])
+    expect(lostIn(found)['orders-1']).toBe('recreated 3')
   })
 
   it('sees what an unclean election cut off, although the log is longer again', async () => {

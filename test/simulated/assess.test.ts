@@ -4,7 +4,7 @@ import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { surveyOfBackup } from '../../src/backup/surveys/from-backup.ts'
 import { parseSavedSurvey } from '../../src/backup/surveys/parse.ts'
-import { latestRecovery, restoredBy } from '../../src/cli/commands/assess/past.ts'
+import { latestRecovery, recoveriesOf, restoredBy } from '../../src/cli/commands/assess/past.ts'
 import { allRuns } from '../../src/cli/run/past-runs.ts'
 import { baselineOf } from '../../src/cli/run/saved-survey.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -92,8 +92,8 @@ describe('kdr assess', () => {
     const kept = events.findIndex((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))
     expect(kept).toBeGreaterThan(0)
     expect(kept).toBeLessThan(events.findIndex(({ type }) => type === 'step.intent'))
-    expect(latestRecovery(allRuns(cluster.store), 'simulated', cluster.clock.now())).toMatchObject({ run })
-    expect(latestRecovery(allRuns(cluster.store), 'other', cluster.clock.now())).toBeNull()
+    expect(latestRecovery(recoveriesOf(allRuns(cluster.store), 'simulated'), cluster.clock.now())).toMatchObject([{ run, verified: true, lost: 0 }])
+    expect(latestRecovery(recoveriesOf(allRuns(cluster.store), 'other'), cluster.clock.now())).toEqual([])
   })
 
   it('saves what its own reader takes', async () => {

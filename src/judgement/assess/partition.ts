@@ -1,6 +1,8 @@
 // Judges what happened to the earlier records of one partition. Offsets can be subtracted only within one log, and a recreated topic
 // has another log. There the report of the restore counts, or else the timestamps of the records.
+import { claim, examined } from '../../model/evidence.ts'
 import { isRecreated } from '../../model/saved-survey.ts'
+import { isUnbroken } from '../../survey/traces.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
 import type { Case, Finding, JudgedPartition, PartitionState, Span } from './types.ts'
 
@@ -13,6 +15,8 @@ const endOf = ({ lastStable, highWatermark }: Then): bigint => (lastStable !== n
 
 /** The number of earlier offsets from `from` on. */
 const countFrom = (was: Then, from: bigint): number => Number(later(endOf(was) - later(from, was.logStart ?? 0n), 0n))
+
+const offsetsOf = ({ logStart, highWatermark }: Then): number => Number(later((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
 
 const isCompacted = ({ was, now }: Pick<Case, 'was' | 'now'>): boolean => (was.topic.cleanupPolicy ?? now?.topic.cleanupPolicy ?? '').includes('compact')
 
@@ -52,7 +56,10 @@ const judgeMissing = (it: Case): Finding => {
   return finding('missing', `the topic does not exist; it had ${lostWords(it, lost)}`, { lost, sure: lost === 0 || isExact(it) })
 }
 
-const judgeRestored = (it: Case, restored: NonNullable<Case['restored']>): Finding => {
+const judgeRestored = (it: Case, now: NonNullable<Case['now']>, restored: NonNullable<Case['restored']>): Finding => {
+  // The report says what kdr wrote, not what is there.
+  if ((now.highWatermark ?? 0n) < restored.end)
+    return unknown('recreated', `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`)
   const after = countFrom(it.was, restored.through)
   const lost = after + restored.lacking
   const from = Math.max(restored.until ?? 0, restored.backedUpAt)
@@ -70,7 +77,7 @@ const judgeRestored = (it: Case, restored: NonNullable<Case['restored']>): Findi
   return lost === 0 ? unknown('recreated', because, { span, cut }) : finding('recreated', because, { lost, sure: false, span, cut })
 }
 
-/** Without a report of a restore, records that are as old as the earlier ones count as the same records. */
+/** Without a report of a restore, timestamps give an estimate of a loss. They never show that the records are the same. */
 const judgeRecreated = (it: Case, now: NonNullable<Case['now']>): Finding => {
   const { was, trace, against } = it
   if (trace?.end == null || now.logStart === null)
@@ -78,34 +85,52 @@ const judgeRecreated = (it: Case, now: NonNullable<Case['now']>): Finding => {
   const kept = Number(later(trace.end - now.logStart, 0n))
   const had = countFrom(was, now.logStart)
   const cut = trace.end
-  if (kept === 0) {
+  if (kept === 0 || countFrom(was, 0n) === 0) {
     const lost = countFrom(was, 0n)
     return finding('recreated', `the topic was recreated and has lost ${lostWords(it, lost)}`, { lost, sure: lost === 0 || isExact(it), cut })
   }
-  const reaches = trace.until !== null && was.lastTimestamp !== null && trace.until >= was.lastTimestamp
-  const lost = isCompacted(it) ? (reaches ? 0 : null) : Math.max(0, had - kept)
+  const lost = isCompacted(it) ? 0 : had - kept
   const because = `the topic was recreated; by their timestamps, it has ${plural(kept, 'record')} from before`
-  if (lost === null || (lost === 0 && against.kind === 'backup')) return unknown('recreated', because, { ...sinceBackup(it, it.lookedAt), cut })
-  return finding('recreated', because, { lost, sure: false, span: lost === 0 ? null : spanOf(trace.until, it), cut })
+  if (lost > 0) return finding('recreated', because, { lost, sure: false, span: spanOf(trace.until, it), cut })
+  return unknown('recreated', `${because}; without the report of a restore, kdr cannot tell whether they are the same records`, {
+    ...(against.kind === 'backup' ? sinceBackup(it, it.lookedAt) : {}),
+    cut,
+  })
+}
+
+/** For a log that has every earlier offset, or has removed some by its own policy. */
+const judgeWhole = (it: Case, now: NonNullable<Case['now']>): Finding => {
+  const { was } = it
+  if (isCompacted(it)) return finding('compacted', 'the log has every offset; compaction may have removed older values of a key')
+  if (now.logStart !== null && was.logStart !== null && now.logStart > was.logStart)
+    return finding('expired', `retention or kafka-delete-records removed offsets ${was.logStart} to ${now.logStart - 1n}`)
+  const bounds = [was.logStart, was.highWatermark, now.logStart, now.highWatermark]
+  const compared = bounds.includes(null) ? null : examined(bounds.length, 'log start and end offset')
+  if (compared === null) return unknown('not-comparable', 'the log start offset could not be read')
+  return finding(claim('intact', compared), offsetsOf(was) === 0 ? 'the partition had no records' : 'the log has every offset')
+}
+
+/** Where the earlier log ends in the current one, or why that is not known. */
+const earlierEnd = ({ was, trace }: Case, now: NonNullable<Case['now']>): bigint | string => {
+  const high = was.highWatermark ?? 0n
+  // An empty partition has lost nothing, whichever brokers led it since.
+  if (countFrom(was, 0n) === 0) return high
+  if (was.topic.id === null || now.topic.id === null) return 'without topic ids, kdr cannot tell whether the topic was recreated'
+  if (trace === null && isUnbroken({ was, now })) return high
+  return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
 }
 
 const judgeSame = (it: Case, now: NonNullable<Case['now']>): Finding => {
   const { was, trace, against } = it
   const high = was.highWatermark ?? 0n
-  // An empty partition has lost nothing, whichever brokers led it since.
-  const end = trace === null || countFrom(was, 0n) === 0 ? high : trace.end
-  if (end === null) return unknown('not-comparable', `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`)
+  const end = earlierEnd(it, now)
+  if (typeof end === 'string') return unknown('not-comparable', end)
   if (end < high) {
     const lost = countFrom(was, end)
     const because = `the log ended at ${high}, but a later leader had records only up to ${end}`
     return finding('truncated', because, { lost, sure: lost === 0 || isExact(it), span: lost === 0 ? null : spanOf(trace?.until ?? null, it), cut: end })
   }
-  const gone = now.logStart !== null && was.logStart !== null && now.logStart > was.logStart ? now.logStart : null
-  const whole = isCompacted(it)
-    ? finding('compacted', 'the log has every offset; compaction may have removed older values of a key')
-    : gone === null
-      ? finding('intact', 'the log has every offset')
-      : finding('expired', `retention or kafka-delete-records removed offsets ${was.logStart} to ${gone - 1n}`)
+  const whole = judgeWhole(it, now)
   // Nothing shows which of the records written since the backup a later leader lacked.
   if (against.kind !== 'backup' || trace === null) return whole
   return {
@@ -117,28 +142,26 @@ const judgeSame = (it: Case, now: NonNullable<Case['now']>): Finding => {
   }
 }
 
-/** Two clusters have different logs. kdr can compare only how many records they have, and up to which time. */
-const judgeOther = (it: Case, now: NonNullable<Case['now']>): Finding => {
-  const [had, has] = [countFrom(it.was, 0n), countFrom(now, 0n)]
-  const because = `${plural(has, 'offset')} here, ${had} in ${it.against.name}`
-  const behind = it.was.lastTimestamp !== null && (now.lastTimestamp ?? -1) < it.was.lastTimestamp
-  if (isCompacted(it))
-    return behind
-      ? unknown('not-comparable', `the topic is compacted, and its latest record is older than in ${it.against.name}`)
-      : finding('compacted', because, { sure: false })
-  if (has >= had) return behind ? unknown('not-comparable', `${because}, but the latest record here is older`) : finding('intact', because, { sure: false })
-  return finding('truncated', because, { lost: had - has, sure: false, span: spanOf(now.lastTimestamp, it) })
+/** A mirror has other offsets, may have other topic names, and may have a record twice. Equal numbers prove nothing, and neither do different ones. */
+const judgeMirrored = ({ was, now, against }: Case): Finding => {
+  const here = now === null ? 'no topic of this name' : plural(offsetsOf(now), 'offset')
+  return unknown('not-comparable', `${here} here, ${offsetsOf(was)} in ${against.name}; the offsets of two clusters cannot be compared`)
 }
 
 const find = (it: Case): Finding => {
   const { was, now, against, restored } = it
   if (was.highWatermark === null)
     return unknown('not-comparable', `the partition could not be read when ${against.name} was ${against.kind === 'backup' ? 'made' : 'saved'}`)
+  if (it.mirrored && restored === null) return judgeMirrored(it)
   if (now === null) return judgeMissing(it)
   if (now.highWatermark === null) return unknown('offline', 'the partition has no leader that answers')
-  if (against.kind === 'cluster') return judgeOther(it, now)
   if (!isRecreated(was, now)) return judgeSame(it, now)
-  return restored === null ? judgeRecreated(it, now) : judgeRestored(it, restored)
+  return restored === null ? judgeRecreated(it, now) : judgeRestored(it, now, restored)
 }
 
-export const judgePartition = (it: Case): JudgedPartition => ({ topic: it.was.topic.name, partition: it.was.partition, ...find(it) })
+export const judgePartition = (it: Case): JudgedPartition => ({
+  topic: it.was.topic.name,
+  partition: it.was.partition,
+  offsets: offsetsOf(it.was),
+  ...find(it),
+})

@@ -1,4 +1,5 @@
 // The input of an assessment: the earlier state, the current state, and the reports of restores in between.
+import type { GoodNews } from '../../model/evidence.ts'
 import type { SavedPartition, SavedSurvey } from '../../model/saved-survey.ts'
 import type { Trace } from '../../survey/traces.ts'
 import type { Instant } from '../../units.ts'
@@ -36,7 +37,7 @@ export interface Restored {
  * `missing`: the topic does not exist. `recreated`: it is a new topic with the same name. `expired`: retention or kafka-delete-records
  * removed the oldest records, which is no loss. `compacted`: complete, except for older values of the same keys.
  */
-export type PartitionState = 'intact' | 'truncated' | 'recreated' | 'missing' | 'expired' | 'compacted' | 'offline' | 'not-comparable'
+export type PartitionState = GoodNews<'intact'> | 'truncated' | 'recreated' | 'missing' | 'expired' | 'compacted' | 'offline' | 'not-comparable'
 
 /** The longest period in which the lost records can have been written. */
 export interface Span {
@@ -48,6 +49,8 @@ export interface JudgedPartition {
   readonly topic: string
   readonly partition: number
   readonly state: PartitionState
+  /** How many offsets the partition had; 0 also if that is not known. */
+  readonly offsets: number
   /** null: not known. */
   readonly lost: number | null
   /** `lost` is exact, neither a bound nor an estimate. */
@@ -67,9 +70,11 @@ export interface Case {
   readonly now: SavedPartition | null
   /** This principal may not see all topics, so a topic that is not visible may exist. */
   readonly hidden: boolean
+  /** The baseline is of another cluster, which this one may mirror. */
+  readonly mirrored: boolean
   readonly lookedAt: Instant
   readonly trace: Trace | null
   readonly restored: Restored | null
 }
 
-export type Finding = Omit<JudgedPartition, 'topic' | 'partition'>
+export type Finding = Omit<JudgedPartition, 'topic' | 'partition' | 'offsets'>

@@ -4,7 +4,7 @@ import { existsSync, statSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import type { Against } from '../../../judgement/assess/types.ts'
 import type { SavedSurvey } from '../../../model/saved-survey.ts'
-import { parseInstant } from '../../../units.ts'
+import { type Instant, parseInstant } from '../../../units.ts'
 import { type Invocation, optionText } from '../../invocation.ts'
 import { surveyOf } from '../../run/saved-survey.ts'
 import { backupNamed, chooseStore } from '../../wiring/choose-store.ts'
@@ -49,10 +49,16 @@ const named = async (invocation: Invocation, given: string, { now }: Question): 
 
 const MOMENT = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
 
+/** What `--against` says: nothing but `latest`, a time, or the name of a baseline. */
+export const requestOf = (invocation: Invocation): { readonly name: string | null; readonly time: Instant | null } => {
+  const given = optionText(invocation, 'against') ?? 'latest'
+  return { name: given === 'latest' ? null : given, time: MOMENT.test(given) ? parseInstant(given) : null }
+}
+
 const chosenFor = async (invocation: Invocation, question: Question): Promise<Chosen> => {
-  const given = optionText(invocation, 'against')
-  if (given === undefined || given === 'latest') return lastBefore(invocation, question, limitOf(question))
-  if (MOMENT.test(given)) return lastBefore(invocation, question, { before: parseInstant(given), because: `the last one before ${given}`, lost: [] })
+  const { name: given, time } = requestOf(invocation)
+  if (given === null) return lastBefore(invocation, question, limitOf(question))
+  if (time !== null) return lastBefore(invocation, question, { before: time, because: `the last one before ${given}`, lost: [] })
   if (given.startsWith(OTHER)) return otherCluster(invocation, given.slice(OTHER.length))
   return { ...(await named(invocation, given, question)), because: null }
 }

@@ -21,7 +21,7 @@ export interface Chosen extends Against {
 
 export interface Question {
   readonly now: SavedSurvey
-  readonly recovery: Recovery | null
+  readonly recovery: Pick<Recovery, 'run' | 'path' | 'began'> | null
   readonly restored: readonly Restored[]
 }
 

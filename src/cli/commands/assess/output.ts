@@ -1,7 +1,8 @@
 // Prints the losses as text, JSON and CSV.
-import type { Assessment } from '../../../judgement/assess/assess.ts'
+import type { Assessment, Baseline } from '../../../judgement/assess/assess.ts'
 import type { JudgedGroup } from '../../../judgement/assess/groups.ts'
 import type { JudgedPartition, PartitionState } from '../../../judgement/assess/types.ts'
+import { describeEvidence } from '../../../model/evidence.ts'
 import { partitionName } from '../../../model/partitions.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
 import { formatInstant, type Instant, plural } from '../../../units.ts'
@@ -10,16 +11,32 @@ import { countWords } from '../../output/transfer.ts'
 import { duration } from '../../output/words.ts'
 import { factLines } from '../backup/output.ts'
 
+const baselineJson = ({ kind, name, takenAt }: Baseline) => ({ kind, name, takenAt: formatInstant(takenAt) })
+
+/** What the verdict does not cover, apart from single partitions. */
+const uncheckedIn = ({ doubts, groupsUnchecked, examined, partitions, against }: Assessment): readonly string[] => [
+  ...(examined === null && partitions.every(({ lost }) => lost !== null) ? [`${against.name} has no records, so there is nothing to compare`] : []),
+  ...doubts,
+  ...(groupsUnchecked === null ? [] : [groupsUnchecked]),
+]
+
 /** docs/json.md describes this document. */
-export const assessmentJson = ({ cluster, against, window, records, partitions, groups }: Assessment): unknown => ({
-  schema: 'kdr/assessment/1',
-  cluster,
-  against: { kind: against.kind, name: against.name, takenAt: formatInstant(against.takenAt) },
-  window: window === null ? null : { from: formatInstant(window.from), to: formatInstant(window.to), seconds: (window.to - window.from) / 1000 },
-  records,
-  partitions: partitions.map(({ topic, partition, state, lost, because }) => ({ topic, partition, state, lost, because })),
-  groups: groups?.map(({ group, topic, partition, offset, state }) => ({ group, topic, partition, offset: offset.toString(), state })) ?? null,
-})
+export const assessmentJson = (assessment: Assessment): unknown => {
+  const { cluster, verdict, examined, against, alsoAgainst, window, records, partitions, groups } = assessment
+  return {
+    schema: 'kdr/assessment/1',
+    cluster,
+    verdict,
+    examined,
+    unchecked: uncheckedIn(assessment),
+    against: baselineJson(against),
+    alsoAgainst: alsoAgainst.map(baselineJson),
+    window: window === null ? null : { from: formatInstant(window.from), to: formatInstant(window.to), seconds: (window.to - window.from) / 1000 },
+    records,
+    partitions: partitions.map(({ topic, partition, state, lost, because }) => ({ topic, partition, state, lost, because })),
+    groups: groups?.map(({ group, topic, partition, offset, state }) => ({ group, topic, partition, offset: offset.toString(), state })) ?? null,
+  }
+}
 
 const cell = (value: string | number | null): string => {
   const text = value === null ? '' : String(value)
@@ -49,8 +66,7 @@ const ranges = (numbers: readonly number[]): string => {
   return parts.join(',')
 }
 
-const WELL: ReadonlySet<PartitionState> = new Set(['intact', 'expired', 'compacted'])
-const isWell = ({ state, lost, sure }: JudgedPartition): boolean => lost === 0 && (sure || WELL.has(state))
+const isWell = ({ lost, sure }: JudgedPartition): boolean => lost === 0 && sure
 
 interface Row {
   readonly topic: string
@@ -70,7 +86,7 @@ const rowsOf = (partitions: readonly JudgedPartition[]): readonly Row[] => {
   const lostIn = (row: readonly JudgedPartition[]): number => row.reduce((sum, { lost }) => sum + (lost ?? 0.5), 0)
   return [...rows.values()]
     .sort((a, b) => lostIn(b) - lostIn(a))
-    .map((all) => ({ topic: all[0]?.topic ?? '', state: all[0]?.state ?? 'intact', partitions: all }))
+    .map((all) => ({ topic: all[0]?.topic ?? '', state: all[0]?.state ?? 'not-comparable', partitions: all }))
 }
 
 const MOST_ROWS = 20
@@ -105,9 +121,7 @@ const GROUP_WORDS: Readonly<Record<JudgedGroup['state'], string>> = {
 }
 
 const groupLines = (groups: Assessment['groups'], commands: PlatformCommands, columns: number): readonly string[] => {
-  if (groups === null) return ['', 'kdr could not see the consumer groups.']
-  const [first] = groups
-  if (first === undefined) return []
+  if (groups === null || groups.length === 0) return []
   const left = groups.length - MOST_ROWS
   const repaired = groups.find(({ next }) => next !== null)
   const args = [
@@ -131,15 +145,21 @@ const groupLines = (groups: Assessment['groups'], commands: PlatformCommands, co
   ]
 }
 
-const headOf = ({ records: { lost, sure } }: Assessment, style: Style): string => {
+const headOf = ({ verdict, examined, groups, against, records: { lost, sure } }: Assessment, style: Style): string => {
   if (lost === null) return style.yellow(`${style.warn} kdr cannot tell whether records were lost`)
-  if (lost === 0) return style.green(`${style.ok} Nothing was lost`)
+  if (verdict === 'unknown' || examined === null) return style.yellow(`${style.warn} No record was lost, but the consumer groups are not checked`)
+  if (lost === 0 && groups !== null && groups.length > 0)
+    return style.yellow(`${style.warn} No record was lost, but see ${plural(groups.length, 'offset')} of consumer groups below`)
+  if (lost === 0) return style.green(`${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${timeWords(against.takenAt)}`)
   return style.red(`${style.bad} ${plural(lost, 'record').replace(/^\d+/, countWords(lost))} lost${sure ? '' : ' (an estimate)'}`)
 }
 
 const countStates = (partitions: readonly JudgedPartition[]): string => {
-  const counts = new Map<PartitionState, number>()
-  for (const { state } of partitions) counts.set(state, (counts.get(state) ?? 0) + 1)
+  const counts = new Map<string, number>()
+  for (const { state, offsets, lost } of partitions) {
+    const word = offsets === 0 && lost === 0 ? 'without records' : state
+    counts.set(word, (counts.get(word) ?? 0) + 1)
+  }
   return [...counts]
     .sort(([, a], [, b]) => b - a)
     .map(([state, count]) => `${countWords(count)} ${state}`)
@@ -155,15 +175,18 @@ export interface Shown {
 }
 
 export const assessmentLines = (assessment: Assessment, { because, commands, style, columns }: Shown): readonly string[] => {
-  const { cluster, against, window, partitions, groups } = assessment
+  const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
+  const since = changed > 0 && records.lost === 0 ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`] : []
   const facts: (readonly [string, string])[] = [
     ['cluster', cluster],
     ['against', `${against.kind} ${against.name}${because === null ? '' : ` (${because})`}`],
+    ...alsoAgainst.map(({ kind, name }) => ['and against', `${kind} ${name}`] as const),
     ['as of', `${timeWords(against.takenAt)}; later records are not counted`],
     ...(window === null
       ? []
       : [['written', `${timeWords(window.from)} to ${timeWords(window.to)} (${duration((window.to - window.from) / 1000)}), at the most`] as const]),
     ['partitions', partitions.length === 0 ? 'none' : countStates(partitions)],
+    ...[...uncheckedIn(assessment), ...since].map((text) => ['not checked', text] as const),
   ]
   const blind = against.kind === 'backup' && assessment.records.lost === null
   return [

@@ -1,5 +1,8 @@
-// Reads from this machine's journals when the last recovery of a cluster began, and which topics were restored.
+// Reads from this machine's journals which runs have recovered a cluster, and which topics were restored.
+import { EXIT_CODES } from '../../../errors.ts'
+import type { PastRecovery } from '../../../judgement/assess/baselines.ts'
 import type { Restored } from '../../../judgement/assess/types.ts'
+import { hasVerified } from '../../../report/result.ts'
 import { restoredIn } from '../../../steps/checks/losses.ts'
 import { hours, type Instant } from '../../../units.ts'
 import type { RunSummary } from '../../run/past-runs.ts'
@@ -16,20 +19,34 @@ const RECENT = hours(48)
 export const restoredBy = (runs: readonly RunSummary[]): readonly Restored[] =>
   [...runs].reverse().flatMap(({ started, state, lines }) => (started === null || state === 'unreadable' ? [] : restoredIn(lines, Date.parse(started.at))))
 
-export interface Recovery {
-  readonly run: string
+export interface Recovery extends PastRecovery {
   readonly path: string
-  readonly began: Instant
 }
 
-/** The first run of this cluster's latest recovery; null if there is none in the last 2 days. `runs` has the newest first. */
-export const latestRecovery = (runs: readonly RunSummary[], cluster: string, now: Instant): Recovery | null => {
-  let first: Recovery | null = null
-  for (const { run, path, started, folded } of runs) {
-    if (started?.cluster !== cluster || started.platform === 'store' || folded?.changed !== true) continue
-    const began = Date.parse(started.at)
-    if (first === null ? now - began > RECENT : first.began - began > ONE_RECOVERY) break
-    first = { run, path, began }
+const recoveryOf = ({ run, path, finished, folded, lines }: RunSummary, began: Instant): Recovery => {
+  const lost = finished?.rpoRecords ?? null
+  const isUncounted = lost === null && (finished?.exitCode === EXIT_CODES.breached.code || (folded?.lossAccepted.size ?? 0) > 0)
+  const backups = restoredIn(lines, began).map(({ backedUpAt }) => backedUpAt)
+  return {
+    run,
+    path,
+    began,
+    verified: hasVerified(finished),
+    lost,
+    mayHaveLost: isUncounted || (folded?.lossSeconds ?? 0) > 0,
+    backedUpAt: backups.reduce<Instant | null>((newest, at) => Math.max(newest ?? at, at), null),
   }
-  return first
+}
+
+/** The runs that have changed this cluster, oldest first. `runs` has the newest first. */
+export const recoveriesOf = (runs: readonly RunSummary[], cluster: string): readonly Recovery[] =>
+  [...runs].reverse().flatMap((summary) => {
+    const { started, folded } = summary
+    return started?.cluster === cluster && started.platform !== 'store' && folded?.changed === true ? [recoveryOf(summary, Date.parse(started.at))] : []
+  })
+
+/** The runs of the latest recovery, oldest first; none if there is none in the last 2 days. */
+export const latestRecovery = (all: readonly Recovery[], now: Instant): readonly Recovery[] => {
+  if (now - (all.at(-1)?.began ?? 0) > RECENT) return []
+  return all.slice(all.findLastIndex(({ began }, at) => began - (all[at - 1]?.began ?? 0) > ONE_RECOVERY))
 }

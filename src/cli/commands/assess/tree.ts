@@ -7,7 +7,7 @@ export const assess = (command: Command, plan: PlanCommand): void => {
     command
       .option(
         '--against <baseline>',
-        'a time, the name of a saved survey or backup, a file, or cluster:NAME (default: latest, the newest from before the latest recovery)',
+        'a time, the name of a saved survey or backup, a file, or cluster:NAME (default: latest, the newest from before each run of the latest recovery)',
       )
       .option('--save [file]', 'save a survey for a later comparison: to this file, or beside the backups')
       .option('--store <where>', 'a folder, or s3://bucket/prefix (else backup.store of the configuration)')
@@ -19,7 +19,7 @@ export const assess = (command: Command, plan: PlanCommand): void => {
           'kdr assess --cluster prod',
           'kdr assess --against 2026-11-23T02:59:00Z   # the newest from before then',
           'kdr assess --against full_backup_20261123_031500',
-          'kdr assess --against cluster:standby --output csv > lost.csv',
+          'kdr assess --output csv > lost.csv',
         ),
       ),
     () => import('./assess.ts'),

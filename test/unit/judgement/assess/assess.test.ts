@@ -1,6 +1,7 @@
 // What counts as a loss, and what only looks like one.
 import { describe, expect, it } from 'vitest'
 import { assess } from '../../../../src/judgement/assess/assess.ts'
+import { combine, doubtsAbout, type PastRecovery } from '../../../../src/judgement/assess/baselines.ts'
 import type { Against, Restored } from '../../../../src/judgement/assess/types.ts'
 import type { SavedGroup, SavedSurvey } from '../../../../src/model/saved-survey.ts'
 import type { Trace } from '../../../../src/survey/traces.ts'
@@ -182,10 +183,104 @@ it('a backup says nothing about later records once the leader has changed', () =
   })
 })
 
-it('another cluster is compared by how much it has, and up to when', () => {
-  expect(judged({}, { id: 'x', start: 900n, end: 1000n }, { kind: 'cluster' })).toMatchObject({ state: 'intact', records: { lost: 0, sure: false } })
-  expect(judged({}, { id: 'x', end: 93n, last: THEN - 9000 }, { kind: 'cluster' })).toMatchObject({ lost: 7, window: { from: THEN - 9000, to: THEN - 1000 } })
-  expect(judged({}, { id: 'x', end: 200n, last: THEN - 9000 }, { kind: 'cluster' })).toMatchObject({ records: { lost: null } })
+describe('a cluster that may be a mirror is never compared by offsets', () => {
+  const other = { clusterId: 'c2', cluster: 'standby' }
+
+  it.each([
+    ['as many offsets', { id: 'x' }],
+    ['more, because it has taken new records', { id: 'x', end: 200n }],
+    ['fewer', { id: 'x', end: 93n }],
+    ['the topic under another name', null],
+  ])('with %s', (_, now) => {
+    for (const kind of ['cluster', 'survey'] as const)
+      expect(judged({}, now, { kind, after: other, trace: { end: 100n } })).toMatchObject({
+        state: 'not-comparable',
+        verdict: 'unknown',
+        records: { lost: null },
+      })
+  })
+
+  it('also under the same name, if it has topics of MirrorMaker', () => {
+    const now = survey(NOW, { 'a.orders': {}, 'a.checkpoints.internal': {} }, { clusterId: 'c2' })
+    const { verdict } = assess({ against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) }, now, traces: new Map(), restored: [] })
+    expect(verdict).toBe('unknown')
+  })
+
+  it('but a topic that kdr has restored there is counted by the report', () => {
+    expect(judged({}, { id: 'new-id' }, { kind: 'cluster', after: other, restored: {} })).toMatchObject({ state: 'recreated', lost: 10, verdict: 'lost' })
+  })
+})
+
+describe('nothing lost', () => {
+  it('rests on the partitions that had records', () => {
+    expect(judged({}, {})).toMatchObject({ verdict: 'nothing lost', examined: { what: 'partition', count: 1 } })
+  })
+
+  it.each([
+    ['no partition had a record', { end: 0n }, {}, {}],
+    ['the topic has no id', { id: null }, {}, {}],
+    ['the leader has changed, and the end of the old epoch was not read', {}, { end: 500n, epoch: 5 }, {}],
+    ['a recreated topic has as many old records, which may be other ones', {}, { id: 'new-id' }, { trace: { end: 100n, until: THEN - 1000 } }],
+    ['a recreated compacted topic has a record that is late enough', { policy: 'compact' }, { id: 'new-id' }, { trace: { end: 1n, until: THEN } }],
+    ['the log is shorter than its restore has left it', {}, { id: 'new-id', end: 40n }, { restored: { through: 100n, end: 100n } }],
+  ] as const)('is not said if %s', (_, then, now, given) => {
+    expect(judged(then, now, given)).toMatchObject({ verdict: 'unknown', records: { lost: null, sure: false } })
+  })
+
+  it('is not said of a survey without topics', () => {
+    const found = assess({
+      against: { kind: 'survey', name: 'a', survey: survey(THEN, {}) },
+      now: survey(NOW, { orders: {} }),
+      traces: new Map(),
+      restored: [],
+    })
+    expect(found).toMatchObject({ verdict: 'unknown', examined: null, records: { lost: null } })
+  })
+
+  it.each(['before', 'after'] as const)('is not said if the groups could not be read %s', (when) => {
+    expect(judged({}, {}, { [when]: { groups: null } })).toMatchObject({ verdict: 'unknown', records: { lost: 0 } })
+  })
+})
+
+describe('several baselines', () => {
+  const now = survey(NOW, { orders: { end: 500n, epoch: 9 } })
+  const against = (name: string, takenAt: number, end: bigint, kept: bigint) =>
+    assess({
+      against: { kind: 'survey', name, survey: survey(takenAt, { orders: { end } }) },
+      now,
+      traces: new Map([['orders-0', { end: kept, until: null, why: null }]]),
+      restored: [],
+    })
+  const old = against('old', THEN, 100n, 100n)
+
+  it('show a loss that only the newer one can see', () => {
+    expect(combine(old, [against('new', THEN + 60_000, 203n, 200n)], [])).toMatchObject({ against: { name: 'new' }, records: { lost: 3, sure: true } })
+  })
+
+  it('add up losses at different offsets, and count the same one once', () => {
+    const first = against('old', THEN, 100n, 90n)
+    expect(combine(first, [against('new', THEN + 60_000, 203n, 200n)], []).records).toEqual({ lost: 13, sure: false })
+    expect(combine(first, [against('new', THEN + 60_000, 120n, 90n)], []).records.lost).toBe(30)
+  })
+
+  const run = (name: string, minute: number, more: Partial<PastRecovery> = {}): PastRecovery => ({
+    ...{ run: name, began: THEN + minute * 60_000, verified: true, lost: 0, mayHaveLost: false, backedUpAt: null },
+    ...more,
+  })
+  const losing = { lost: null, mayHaveLost: true }
+
+  it.each([
+    ['it is fresh', [run('r', 2, losing)], null],
+    ['a second run has finished what a first one began', [run('q', 2, { verified: false }), run('r', 90, losing)], null],
+    ['it is much older than the run', [run('r', 60)], 'is 1 h older than run r'],
+    ['the cluster has served after an earlier recovery', [run('q', 2), run('r', 5, losing)], 'from before the earlier run q'],
+    ['the run has restored a newer backup', [run('r', 5, { ...losing, backedUpAt: THEN + 1000 })], 'older than the backup'],
+    ['the run has counted a loss', [run('r', 1, { lost: 4 })], 'the loss of 4 records'],
+  ])('a baseline without a loss, if %s', (_, runs, doubt) => {
+    const doubts = runs.slice(-1).flatMap((last) => doubtsAbout(old, last, runs))
+    expect(doubts).toEqual(doubt === null ? [] : [expect.stringContaining(doubt)])
+    expect(combine(old, [], doubts).verdict).toBe(doubt === null ? 'nothing lost' : 'unknown')
+  })
 })
 
 it('leaves out what Kafka and kdr keep for themselves', () => {

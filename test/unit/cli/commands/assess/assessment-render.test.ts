@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { assessmentCsv, assessmentJson, assessmentLines } from '../../../../../src/cli/commands/assess/output.ts'
 import { objectiveLines } from '../../../../../src/cli/commands/objectives/output.ts'
 import { styleFor, widthOf } from '../../../../../src/cli/output/text.ts'
-import type { Assessment } from '../../../../../src/judgement/assess/assess.ts'
+import { type Assessment, conclude } from '../../../../../src/judgement/assess/assess.ts'
 import type { JudgedPartition } from '../../../../../src/judgement/assess/types.ts'
 import type { PlatformCommands } from '../../../../../src/ports/platform.ts'
 
@@ -11,7 +11,8 @@ const AT = Date.UTC(2026, 10, 23, 3)
 const partition = (number: number, more: Partial<JudgedPartition> = {}): JudgedPartition => ({
   topic: 'a-team-with-a-long-name.orders.by-region',
   partition: number,
-  state: 'intact',
+  state: 'expired',
+  offsets: 2000,
   lost: 0,
   sure: true,
   because: 'the log has every offset',
@@ -19,15 +20,22 @@ const partition = (number: number, more: Partial<JudgedPartition> = {}): JudgedP
   cut: null,
   ...more,
 })
-const truncated = { state: 'truncated', lost: 1000, because: 'its log ended at "62", and a later leader had it only up to 50' } as const
-const assessment: Assessment = {
+const truncated = {
+  state: 'truncated',
+  lost: 1000,
+  span: { from: AT - 90_000, to: AT },
+  because: 'its log ended at "62", and a later leader had it only up to 50',
+} as const
+const assessment: Assessment = conclude({
   cluster: 'prod',
   against: { kind: 'survey', name: 'survey_20261123_030000123_prod', takenAt: AT },
-  window: { from: AT - 90_000, to: AT },
-  records: { lost: 3000, sure: true },
+  alsoAgainst: [],
+  changed: 3,
+  groupsUnchecked: null,
+  doubts: [],
   partitions: [partition(0, truncated), partition(1, truncated), partition(2), partition(3, truncated)],
   groups: [{ group: 'billing', topic: 'orders', partition: 1, offset: 70n, state: 'beyond-end', next: 50n }],
-}
+})
 const commands = { kafka: (tool: string, args: readonly string[]) => [tool, ...args].join(' ') } as PlatformCommands
 
 describe('an assessment', () => {
@@ -50,11 +58,11 @@ describe('an assessment', () => {
   })
 
   it('is valid CSV, with quoted text and empty cells for unknown values', () => {
-    const rows = assessmentCsv({ ...assessment, partitions: [partition(0, truncated), partition(1, { lost: null, because: 'no leader' })] })
+    const rows = assessmentCsv({ ...assessment, partitions: [partition(0, truncated), partition(1, { state: 'offline', lost: null, because: 'no leader' })] })
     expect(rows).toEqual([
       'topic,partition,state,lost,because',
       'a-team-with-a-long-name.orders.by-region,0,truncated,1000,"its log ended at ""62"", and a later leader had it only up to 50"',
-      'a-team-with-a-long-name.orders.by-region,1,intact,,no leader',
+      'a-team-with-a-long-name.orders.by-region,1,offline,,no leader',
     ])
   })
 })

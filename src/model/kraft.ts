@@ -30,8 +30,12 @@ export interface QuorumView {
   /** Counts elections; omitted if no leader answered. */
   readonly epoch?: number
   readonly voters: Known<readonly Voter[]>
-  /** Replicas of the metadata log without a vote, including brokers; omitted if the leader does not list them. */
+  /** Replicas of the metadata log without a vote, including brokers; omitted if no leader answered. */
   readonly observers?: readonly Voter[]
+  /** What proves that this leader lacks metadata that serving brokers have. */
+  readonly forgot?: string
+  /** These brokers serve, no broker follows the leader, and kdr could not read its log. */
+  readonly detached?: readonly number[]
   /** Configured voter ids, for when no leader answers. */
   readonly expectedVoters: Known<readonly number[]>
 }
@@ -48,3 +52,7 @@ export const takesPart = ({ leaderId }: Pick<QuorumView, 'leaderId'>, { id, last
   if (lastFetchAgo !== null) return lastFetchAgo <= VOTER_SILENCE
   return neverFetched === true ? false : null
 }
+
+/** Whether the leader has lately answered a fetch of this node. It refuses a node of a later epoch, and one whose log differs from its own. */
+export const follows = (view: QuorumView, id: number): boolean =>
+  [...(view.voters.known ? view.voters.value : []), ...(view.observers ?? [])].some((replica) => replica.id === id && takesPart(view, replica) === true)

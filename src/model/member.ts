@@ -45,6 +45,8 @@ export interface Volume {
   readonly backing: Backing | null
   /** Set for the directory of the controller's log: whether the log is there. Omitted: the log belongs elsewhere, or the platform does not say. */
   readonly metadata?: boolean
+  /** The name of any one partition's folder on it; omitted if kdr saw none. */
+  readonly partitionFolder?: string
 }
 
 /** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */

@@ -186,3 +186,6 @@ export const minIsrOf = (table: PartitionTable, { topic, replicas }: Pick<Partit
 
 /** `orders-3`, as in Kafka's own tools and log directories. */
 export const partitionName = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
+
+/** kdr's probes create and delete such topics all the time. */
+export const isProbeTopic = (name: string): boolean => name.startsWith('__kdr_')

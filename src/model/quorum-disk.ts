@@ -1,7 +1,9 @@
 // Decides by file names whether a node's data directories have data: a server that starts on an empty disk also writes files, and none of them
 // is data. An empty or missing directory proves a loss only if it is a separate disk.
+
 import { type Known, known, unknown } from './known.ts'
 import type { Role } from './member.ts'
+import { isProbeTopic } from './partitions.ts'
 
 /** Contents of ZooKeeper's `version-2`. `begun`: the files of a server that started empty (db.autocreate, ZOOKEEPER-3644). */
 export type ZooKeeperContent = 'data' | 'begun' | 'nothing'
@@ -64,6 +66,8 @@ export interface DiskState {
   readonly state: State
   /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */
   readonly metadata?: boolean
+  /** The name of any one partition's folder in it. */
+  readonly partitionFolder?: string
 }
 
 /** mkfs creates this folder only in the root of a file system. */
@@ -91,6 +95,14 @@ const ofBroker = (dir: KafkaDir, by: string): State => {
   return dir.names.some((name) => name !== IDENTITY && isData(name)) ? known('intact', by) : bare(dir, 'data', by)
 }
 
+/** `orders-3`, or `orders-3.0f5c…-stray` once a broker has found no such partition in the metadata (LocalLog.StrayDirPattern). */
+const PARTITION_FOLDER = /^\S+-\d+(?:\.\w+-stray)?$/
+
+const brokerDisk = (dir: KafkaDir, by: string): DiskState => {
+  const partitionFolder = dir.names?.find((name) => PARTITION_FOLDER.test(name) && name !== METADATA_LOG && !isProbeTopic(name))
+  return { state: ofBroker(dir, by), ...(partitionFolder === undefined ? {} : { partitionFolder }) }
+}
+
 /** The state of the directory for the controller's log. */
 const ofController = (dir: KafkaDir, by: string): State => {
   if (!dir.names?.includes(IDENTITY)) return unmarked(dir, IDENTITY, by)
@@ -108,10 +120,10 @@ export const kafkaDisks = (
   by: string,
 ): readonly DiskState[] => {
   const home = dirs.find(({ path }) => path === metadataDir) ?? dirs[0]
-  if (!roles.includes('controller') || home === undefined) return dirs.map((dir) => ({ state: ofBroker(dir, by) }))
+  if (!roles.includes('controller') || home === undefined) return dirs.map((dir) => brokerDisk(dir, by))
   const log = ofController(home, by)
   const metadata = log.known ? { metadata: log.value === 'intact' } : {}
-  if (roles.includes('broker')) return dirs.map((dir) => ({ state: ofBroker(dir, by), ...(dir === home ? metadata : {}) }))
+  if (roles.includes('broker')) return dirs.map((dir) => ({ ...brokerDisk(dir, by), ...(dir === home ? metadata : {}) }))
   const beside = log.known && log.value === 'gone' ? known('blank' as const, log.by) : log
   return dirs.map((dir) => (dir === home ? { state: log, ...metadata } : { state: dir.names?.includes(IDENTITY) ? beside : unmarked(dir, IDENTITY, by) }))
 }

@@ -24,6 +24,8 @@ export interface ZooKeeperView {
   readonly chroot?: string
   /** null: there is a quorum but no /cluster/id, so the metadata is empty. */
   readonly clusterId: Known<string | null>
+  /** What proves that the tree has the id of this cluster, but not the topics that its brokers serve. */
+  readonly forgot?: string
   readonly brokerIds: Known<readonly number[]>
   readonly controller: Known<number | null>
   /** The migration znode shows a running ZooKeeper-to-KRaft migration: kdr does not change such clusters. */

@@ -91,8 +91,8 @@ export interface QuorumState {
   readonly leaderEpoch: number
   readonly highWatermark: bigint
   readonly voters: readonly Voter[]
-  /** Replicas of the metadata log without a vote; omitted if the answer does not name their disks (before 3.9). */
-  readonly observers?: readonly Voter[]
+  /** Replicas of the metadata log without a vote, such as brokers. */
+  readonly observers: readonly Voter[]
 }
 
 /** The cluster as KRaft's controllers have it in their own log. */
@@ -154,6 +154,8 @@ export interface KafkaReader {
    * their own listener even if no broker is up. Throws if no leader answers.
    */
   quorum(controllers: readonly string[] | null, signal: AbortSignal): Promise<QuorumState | null>
+  /** KRaft: the offset of the last record of the metadata log that this broker has applied; null: it does not say. Throws if it does not answer. */
+  metadataOffset(endpoint: string, signal: AbortSignal): Promise<bigint | null>
   /**
    * Partitions, ISRs and settings from the log of these controllers (`host:port`), even if no broker is up. A setting is the value that the controllers
    * use (KIP-919, Kafka 3.7 and later), otherwise the recorded one; unknown if only a file could have it. Throws `no-quorum-leader`,

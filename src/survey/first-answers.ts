@@ -1,6 +1,7 @@
 // What a survey asks first: the platform, Metadata, and the quorum. These answers decide what kdr asks next, and what it may trust.
+
 import type { Known } from '../model/known.ts'
-import { isKnownFalse, known, unknown } from '../model/known.ts'
+import { isKnownFalse, isKnownTrue, known, unknown } from '../model/known.ts'
 import type { QuorumView } from '../model/kraft.ts'
 import type { Member, TargetIdentity } from '../model/member.ts'
 import type { LogDir, Survey } from '../model/survey.ts'
@@ -11,6 +12,7 @@ import { readConnect } from './connect.ts'
 import { readKraft } from './kraft.ts'
 import { type Looking, NOT_ASKED, notAsked, type Wave } from './looking.ts'
 import type { Sightings } from './match-brokers.ts'
+import { compareZooKeeper } from './quorum-memory.ts'
 import { reading } from './reading.ts'
 import { readZooKeeper, zooKeeperAddresses, zooKeeperView } from './zookeeper.ts'
 import type { ZooKeeperReading } from './zookeeper-tree.ts'
@@ -47,9 +49,14 @@ const readCoordination = async (
     const before = look.base?.clusterId.known === true ? look.base.clusterId.value : null
     const clusterId = metadata.then((seen) => (seen.known ? seen.value.clusterId : null) ?? before)
     const read = await readZooKeeper(look, zk, named, look.left('first'), { members: await members, clusterId })
-    return { coordination: known(zooKeeperView(read, named, await members), 'ZooKeeper'), zookeeper: read }
+    const view = zooKeeperView(read, named, await members)
+    const served = isKnownTrue(view.quorum) ? await metadata : null
+    return {
+      coordination: known(served?.known === true ? await compareZooKeeper(look, zk, view, read.topics, served.value) : view, 'ZooKeeper'),
+      zookeeper: read,
+    }
   }
-  return { coordination: await readKraft(look, members), zookeeper: null }
+  return { coordination: await readKraft(look, members, metadata), zookeeper: null }
 }
 
 const readTarget = async (look: Looking): Promise<TargetIdentity> => {

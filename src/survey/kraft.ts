@@ -1,14 +1,15 @@
 // The controller quorum of KRaft. The answer to DescribeQuorum counts as long as a majority of the voters is there. A missing answer proves
 // nothing by itself: the platform must confirm it.
 import type { Known } from '../model/known.ts'
-import { known, mapKnown, unknown } from '../model/known.ts'
+import { isKnownTrue, known, mapKnown, unknown } from '../model/known.ts'
 import { type QuorumView, takesPart, type Voter } from '../model/kraft.ts'
 import { isLeftover, type Member } from '../model/member.ts'
 import type { Survey } from '../model/survey.ts'
 import { configuredVotes } from '../model/votes.ts'
-import type { KafkaReader, QuorumState, RecordedView } from '../ports/kafka.ts'
+import type { KafkaReader, MetadataView, QuorumState, RecordedView } from '../ports/kafka.ts'
 import { type Millis, seconds } from '../units.ts'
-import type { Looking } from './looking.ts'
+import type { Looking, Wave } from './looking.ts'
+import { compareControllers } from './quorum-memory.ts'
 import { reading, type Stage } from './reading.ts'
 
 const stateOf = (members: Known<readonly Member[]>) => {
@@ -54,14 +55,12 @@ const quorumOf = (state: Known<QuorumState>, members: Known<readonly Member[]>):
 export const quorumView = (state: Known<QuorumState>, members: Known<readonly Member[]>): QuorumView => {
   const { controllers } = stateOf(members)
   const ids = controllers.flatMap((member) => (member.id.known ? [member.id.value] : []))
-  const observers = state.known ? state.value.observers : undefined
   return {
     kind: 'kraft',
     quorum: quorumOf(state, members),
     leaderId: mapKnown(state, ({ leaderId }) => (leaderId < 0 ? null : leaderId)),
-    ...(state.known ? { epoch: state.value.leaderEpoch } : {}),
+    ...(state.known ? { epoch: state.value.leaderEpoch, observers: state.value.observers } : {}),
     voters: mapKnown(state, ({ voters }) => voters),
-    ...(observers === undefined ? {} : { observers }),
     expectedVoters:
       controllers.length > 0 && ids.length === controllers.length
         ? known(ids, members.by)
@@ -106,6 +105,8 @@ const settled = async (look: Looking, members: Known<readonly Member[]>, first: 
   return seen
 }
 
+const BY = 'DescribeQuorum, platform'
+
 type Ask = () => Promise<Known<QuorumState | null>>
 
 /** Volume claims that an old scale-down left behind are ignored at first. They count only if no leader answers in the end. */
@@ -122,10 +123,14 @@ const unlessLost = async (look: Looking, members: Known<readonly Member[]>, aski
 }
 
 /** Any broker forwards the request to the leader. If none knows the quorum, kdr asks the controllers on their own listeners. */
-export const readKraft = async (look: Looking, listing: Promise<Known<readonly Member[]>>): Promise<Known<QuorumView>> => {
+export const readKraft = async (
+  look: Looking,
+  listing: Promise<Known<readonly Member[]>>,
+  metadata: Promise<Known<MetadataView>>,
+): Promise<Known<QuorumView>> => {
   const { kafka } = look.ports
-  const asked = (controllers: readonly string[] | null): ReturnType<Ask> =>
-    reading(look, look.left('first'), `DescribeQuorum${controllers === null ? '' : ' of the controllers'}`, (signal) => kafka.quorum(controllers, signal))
+  const asked = (controllers: readonly string[] | null, wave: Wave = 'first'): ReturnType<Ask> =>
+    reading(look, look.left(wave), `DescribeQuorum${controllers === null ? '' : ' of the controllers'}`, (signal) => kafka.quorum(controllers, signal))
   const asking = asked(null)
   asking.catch(() => undefined)
   const members = await listing
@@ -136,5 +141,14 @@ export const readKraft = async (look: Looking, listing: Promise<Known<readonly M
   if (state.known && state.value === null) return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
   const first = state.known && state.value !== null ? known(state.value, state.by) : (state as Known<never>)
   const quorum = await settled(look, members, first, () => asked(told.known ? null : addresses))
-  return known(quorumView(quorum, members), 'DescribeQuorum, platform')
+  const view = quorumView(quorum, members)
+  const served = isKnownTrue(view.quorum) ? await metadata : null
+  if (served?.known !== true) return known(view, BY)
+  const again = async () => {
+    const next = await asked(told.known ? null : addresses, 'second')
+    if (!next.known || next.value === null) return null
+    return quorumView(known(next.value.leaderEpoch === view.epoch ? withSilent(next.value) : next.value, next.by), members)
+  }
+  const log = () => readRecorded(look, kafka, members, look.left('second'))
+  return known(await compareControllers(look, view, { members, metadata: served.value, again, log }), BY)
 }

@@ -122,11 +122,12 @@ const zooKeeperView = (): ZooKeeperView => ({
   migrating: seen(false),
 })
 
-const quorumView = (voters: readonly number[]): QuorumView => ({
+const quorumView = (voters: readonly number[], brokers: readonly number[]): QuorumView => ({
   kind: 'kraft',
   quorum: seen(true),
   leaderId: seen(voters[0] ?? null),
   voters: seen(voters.map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 }))),
+  observers: brokers.filter((id) => !voters.includes(id)).map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 })),
   expectedVoters: seen(voters),
 })
 
@@ -147,7 +148,7 @@ export const healthy = (kind: Kind = 'zookeeper', brokers = 3): Survey => ({
   clusterId: seen(CLUSTER_ID),
   members: seen(membersOf(kind, brokers)),
   brokers: seen(range(brokers).map((id) => broker(id))),
-  coordination: seen(kind === 'zookeeper' ? zooKeeperView() : quorumView(kind === 'combined' ? range(brokers) : [101, 102, 103])),
+  coordination: seen(kind === 'zookeeper' ? zooKeeperView() : quorumView(kind === 'combined' ? range(brokers) : [101, 102, 103], range(brokers))),
   partitions: table([topic('orders'), topic('__consumer_offsets')], [...spread('orders', 6, brokers), ...spread('__consumer_offsets', 3, brokers)]),
   reassigning: seen([]),
   groups: seen([]),

@@ -3,11 +3,11 @@ import { KdrError, wordsOf } from '../../errors.ts'
 import type { Voter } from '../../model/kraft.ts'
 import type { QuorumState, Reassigning } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
-import type { Cluster } from './cluster.ts'
+import { type Cluster, PULSE } from './cluster.ts'
 import { answersWithin } from './deadline.ts'
 import { failOn } from './error-codes.ts'
 import { endpointOf } from './freshest.ts'
-import { DescribeQuorum, ListPartitionReassignments, type QuorumAnswer, type ReplicaState } from './messages/controller.ts'
+import { DescribeQuorum, ListPartitionReassignments, MetadataOffset, type QuorumAnswer, type ReplicaState } from './messages/controller.ts'
 import { askQuorum, diskOf } from './voters.ts'
 
 /** In ms: how long the first answer waits for a better one. */
@@ -63,8 +63,11 @@ export const readQuorum = async (cluster: Cluster, controllers: readonly string[
   const best = seen.reduce<QuorumAnswer | null>((newest, next) => (newest === null || next.leaderEpoch > newest.leaderEpoch ? next : newest), null)
   if (best === null) return null
   const { leaderId, leaderEpoch, highWatermark, observers } = best
-  return { leaderId, leaderEpoch, highWatermark, voters: votersOf(best), ...(observers === undefined ? {} : { observers: votersOf(best, observers) }) }
+  return { leaderId, leaderEpoch, highWatermark, voters: votersOf(best), observers: votersOf(best, observers) }
 }
+
+export const readMetadataOffset = (cluster: Cluster, endpoint: string, signal: AbortSignal): Promise<bigint | null> =>
+  cluster.ask(endpoint, PULSE, MetadataOffset, null, signal)
 
 /** Asks all brokers: in ZooKeeper mode only the controller knows, in KRaft any broker forwards. Throws `no-controller`. */
 export const readReassigning = async (cluster: Cluster, timeout: Millis, signal: AbortSignal): Promise<readonly Reassigning[]> => {

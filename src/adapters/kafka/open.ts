@@ -11,7 +11,7 @@ import { alterConfigs, alterTopics, electLeaders, reassign } from './changes.ts'
 import { Cluster } from './cluster.ts'
 import { commitOffsets } from './commit-offsets.ts'
 import { readBrokerSettings, readConfigs } from './configs.ts'
-import { readQuorum, readReassigning } from './controller-queries.ts'
+import { readMetadataOffset, readQuorum, readReassigning } from './controller-queries.ts'
 import { deleteRecords } from './delete-records.ts'
 import { readGroupNames, readGroupOffsets } from './group-offsets.ts'
 import { readMetadata } from './metadata.ts'
@@ -55,6 +55,7 @@ export const openKafka = (settings: KafkaSettings): KafkaReader & KafkaProbe & K
     glance: (topics, signal) => readGlance(cluster, topics, signal),
     logDirs: (brokers, signal) => readLogDirs(cluster, brokers, signal),
     quorum: (controllers, signal) => readQuorum(cluster, controllers, signal),
+    metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),
     onRecord: (controllers, signal) => log.view(controllers, signal),
     offsets: (question, partitions, signal) => readOffsets(cluster, question, partitions, signal),
     endOfEpoch: (partitions, signal) => readEndOfEpoch(cluster, partitions, signal),

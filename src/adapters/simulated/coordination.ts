@@ -79,7 +79,7 @@ const nodeAt = (cluster: Cluster, path: string): Node | null => {
   if (path === '/zookeeper') return { children: ['config', 'quota'] }
   if (path === '/zookeeper/config') return ensembleConfig(cluster)
   if (path === chroot || path.startsWith(`${chroot}/`)) return lookUp(cluster, path.slice(chroot.length) || '/')
-  if (path === '/') return { children: [...(cluster.ensemble.emptied ? [] : [chroot.slice(1)]), 'zookeeper'] }
+  if (path === '/') return { children: [...(cluster.ensemble.emptied && !cluster.ensemble.keepsId ? [] : [chroot.slice(1)]), 'zookeeper'] }
   return null
 }
 

@@ -34,6 +34,11 @@ export interface Disasters {
   unmount(member: string): void
   /** Every node dies, and every mounted disk is emptied. Applications run on. */
   loseEverything(): void
+  /**
+   * Every node of the quorum dies, and starts again on an empty disk with the old cluster id. Brokers serve on from memory. Not for combined nodes.
+   * kdr cannot repair this: to stop or start a broker is harm from now on.
+   */
+  forgetQuorum(): void
   /** The node dies, and its volume claim is deleted. Its volume is kept, as with reclaim policy Retain. */
   release(member: string): void
   /** Gives the volume back to its claim, so that the node may start. */
@@ -117,6 +122,18 @@ export const createDisasters = (cluster: Cluster): Disasters => ({
   },
   loseEverything: () => {
     loseEverything(cluster)
+  },
+  forgetQuorum: () => {
+    const { ensemble } = cluster
+    if (ensemble.members.some(({ combined }) => combined))
+      throw new KdrError(`the quorum of ${cluster.name} has combined nodes`, { code: 'not-on-this-platform', exit: 'usage' })
+    for (const member of ensemble.members) {
+      kill(cluster, member)
+      cluster.note('fault', 0, 'wipe', member.name)
+      Object.assign(member, { disk: 'blank', formatted: true })
+    }
+    ensemble.keepsId = true
+    for (const member of ensemble.members) startMember(cluster, member)
   },
   release: (name) => {
     const member = find(cluster, name)

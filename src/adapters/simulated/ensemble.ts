@@ -7,7 +7,7 @@ import type { Random } from './random.ts'
 import { type SimMember, takesPart } from './state.ts'
 
 /** How long a follower needs for its first fetch from a new leader. */
-const FIRST_FETCH: Millis = 500
+export const FIRST_FETCH: Millis = 500
 
 /** When a node began to follow the present leader, in virtual time; `until` is set once it no longer does. */
 interface Following {
@@ -23,6 +23,11 @@ export class Ensemble {
   epoch = 1
   /** A node with an empty disk leads, and its followers lost their data (ZooKeeper's db.autocreate, apache/kafka#12597). */
   emptied = false
+  /** Its nodes were given the old cluster id on their empty disks: only its content shows that it is new. */
+  keepsId = false
+  /** In virtual time: when the present leader was elected, and when the quorum lost its data. */
+  electedAt = Number.NEGATIVE_INFINITY
+  emptiedAt = 0
   readonly #time: VirtualTime
   readonly #random: Random
   readonly #elects: boolean
@@ -61,6 +66,7 @@ export class Ensemble {
 
   #recall(): void {
     this.emptied = false
+    this.keepsId = false
     this.#forgot.clear()
   }
 
@@ -122,10 +128,12 @@ export class Ensemble {
       if (best === null) return
       this.leader = best
       this.epoch += 1
+      this.electedAt = this.#time.now()
       const leader = this.voters.find(({ id }) => id === best)
       // The new leader's data replaces the empty history of the others.
       if (leader !== undefined && this.remembers(leader)) this.#recall()
       if (leader?.disk === 'blank') {
+        if (!this.emptied) this.emptiedAt = this.#time.now()
         this.emptied = !this.#anew
         leader.disk = 'intact'
       }

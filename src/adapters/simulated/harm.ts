@@ -14,6 +14,8 @@ const shortWithout = (cluster: Cluster, { id }: SimMember): readonly string[] =>
 /** What the cluster loses when this node is stopped now; empty: nothing. */
 export const harmOfStop = (cluster: Cluster, member: SimMember): readonly string[] => {
   const { ensemble } = cluster
+  if (ensemble.serving && ensemble.keepsId && member.role === 'broker' && isUp(member))
+    return [`${member.name} was stopped, and cannot start again: the quorum has forgotten the cluster`]
   if (!ensemble.serving || ensemble.emptied) return []
   const voters = ensemble.voters.filter(takesPart)
   const majority = Math.floor(ensemble.voters.length / 2) + 1
@@ -23,5 +25,7 @@ export const harmOfStop = (cluster: Cluster, member: SimMember): readonly string
 }
 
 /** What a start of this node destroys now: a node that joins a quorum without its old data loses its own, too. */
-export const harmOfStart = ({ ensemble }: Cluster, member: SimMember): readonly string[] =>
-  ensemble.serving && ensemble.remembers(member) ? [`${member.name} was started, and lost its data to a quorum that had lost its own`] : []
+export const harmOfStart = ({ ensemble }: Cluster, member: SimMember): readonly string[] => {
+  const hasData = ensemble.remembers(member) || (ensemble.keepsId && member.role === 'broker' && member.disk === 'intact')
+  return ensemble.serving && hasData ? [`${member.name} was started, and lost its data to a quorum that had lost its own`] : []
+}

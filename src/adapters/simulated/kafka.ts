@@ -7,7 +7,7 @@ import type { Call } from './call.ts'
 import type { Cluster } from './cluster.ts'
 import { answerEpoch, answerOffset, anyBroker, fetchFrom, fromLeader, outwait, PATIENCE, unreachable, until } from './kafka-logs.ts'
 import { dataOf, secondOf } from './lifecycle.ts'
-import { askControllers, glance, metadata, onRecord, quorum } from './metadata.ts'
+import { askControllers, glance, metadata, metadataOffset, onRecord, quorum } from './metadata.ts'
 import { describeGroup } from './registry-group.ts'
 
 const SIZE = { total: 64 * 1024 ** 3, usable: 48 * 1024 ** 3 }
@@ -95,6 +95,12 @@ export const createKafkaReader = (cluster: Cluster, call: Call): KafkaReader => 
       if (controllers === null) await anyBroker(cluster, signal)
       else askControllers(cluster, controllers)
       return quorum(cluster)
+    }),
+  metadataOffset: (endpoint, signal) =>
+    call('kafka.metadataOffset', signal, async () => {
+      const { answer, detail } = await pingOne(cluster, endpoint, signal)
+      if (answer !== 'ready') throw new KdrError(detail, { code: answer === 'silent' ? 'broker-silent' : 'broker-refused' })
+      return cluster.mode === 'kraft' ? metadataOffset(cluster) : null
     }),
   onRecord: (controllers, signal) => call('kafka.onRecord', signal, async () => onRecord(cluster, controllers)),
   offsets: (question, partitions, signal) =>

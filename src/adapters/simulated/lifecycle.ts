@@ -110,7 +110,7 @@ const register = (cluster: Cluster, member: SimMember, waited: number): void => 
   const { serving } = cluster.ensemble
   const zookeeper = cluster.mode === 'zookeeper'
   // In ZooKeeper mode, NODEEXISTS is fatal. In KRaft, a broker repeats its registration until the old session is fenced.
-  if (serving && cluster.ensemble.emptied) exit(cluster, member, 1, inconsistentClusterId(cluster.clusterId))
+  if (serving && cluster.ensemble.emptied) exit(cluster, member, 1, cluster.ensemble.keepsId ? noQuorum(member.id) : inconsistentClusterId(cluster.clusterId))
   else if (serving && zookeeper && cluster.registrations.has(member.id)) exit(cluster, member, 1, nodeExists(member.id))
   else if (serving && !cluster.registrations.has(member.id)) joinCluster(cluster, member)
   else if (serving || waited < PATIENCE[cluster.mode]) later(cluster, member, 500, () => register(cluster, member, waited + 500))

@@ -1,6 +1,8 @@
 // What the platform shows of a node's disks, where it can read them.
+
 import { known, unknown } from '../../model/known.ts'
 import type { Backing, Volume } from '../../model/member.ts'
+import { isProbeTopic } from '../../model/partitions.ts'
 import type { Cluster } from './cluster.ts'
 import { ZXID } from './coordination.ts'
 import type { Life } from './life.ts'
@@ -24,6 +26,13 @@ const backingOf = ({ name, claimed }: SimMember): Backing =>
     ? { claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Retain', node: null }
     : { claim: `data-${name}`, phase: 'Missing', volume: null, reclaim: null, node: null }
 
+const partitionFolderOf = (cluster: Cluster, { role, disk, id }: SimMember): Pick<Volume, 'partitionFolder'> => {
+  if (role !== 'broker' || disk !== 'intact') return {}
+  for (const { topic, index, replicas } of cluster.partitions())
+    if (replicas.includes(id) && !isProbeTopic(topic.name)) return { partitionFolder: `${topic.name}-${index}` }
+  return {}
+}
+
 /** A schema registry has no volumes: it keeps its data in its topic. */
 export const volumesOf = (cluster: Cluster, life: Life, member: SimMember): readonly Volume[] => {
   if (member.role === 'schema-registry') return []
@@ -35,6 +44,7 @@ export const volumesOf = (cluster: Cluster, life: Life, member: SimMember): read
     path,
     state: member.claimed ? seen(member.disk) : known('gone', BY),
     ...(member.role === 'zookeeper' && member.disk === 'intact' ? { zxid: BigInt(ZXID) } : {}),
+    ...(hidden === null ? partitionFolderOf(cluster, member) : {}),
     usableBytes: known(member.ails === 'disk-full' ? 0 : 48 * GIB, BY),
     totalBytes: known(64 * GIB, BY),
     clusterId: seen(namesCluster(member) ? cluster.clusterId : null, `${path}/meta.properties`),

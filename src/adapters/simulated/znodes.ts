@@ -86,7 +86,8 @@ const configNode = (cluster: Cluster, kind: string | undefined, [name = '']: rea
 export const lookUp = (cluster: Cluster, path: string): Node | null => {
   const [first, second, ...rest] = path.split('/').filter((part) => part !== '')
   const folder = FOLDERS[path]
-  if (cluster.ensemble.emptied) return path === '/' ? { children: ['zookeeper'] } : null
+  const { emptied, keepsId } = cluster.ensemble
+  if (emptied && !(keepsId && path.startsWith('/cluster'))) return path === '/' ? { children: [...(keepsId ? ['cluster'] : []), 'zookeeper'] } : null
   if (folder !== undefined) return { children: folder }
   if (path === '/cluster/id') return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
   if (path === '/controller') return controllerNode(cluster)

@@ -31,6 +31,7 @@ export const kafkaReader = (kafka: KafkaReader): KafkaReader => ({
   glance: (topics, signal) => kafka.glance(topics, signal),
   logDirs: (brokers, signal) => kafka.logDirs(brokers, signal),
   quorum: (controllers, signal) => kafka.quorum(controllers, signal),
+  metadataOffset: (endpoint, signal) => kafka.metadataOffset(endpoint, signal),
   onRecord: (controllers, signal) => kafka.onRecord(controllers, signal),
   offsets: (question, partitions, signal) => kafka.offsets(question, partitions, signal),
   endOfEpoch: (partitions, signal) => kafka.endOfEpoch(partitions, signal),

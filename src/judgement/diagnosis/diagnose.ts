@@ -88,15 +88,17 @@ const evidenceOf = (asked: readonly Asked[], match: Asked): readonly Evidence[] 
   return all.filter((item, at) => all.findIndex((other) => JSON.stringify(other) === JSON.stringify(item)) === at)
 }
 
+/** The quorum needs a repair by hand. Until then, no other recovery may run. */
+const isBlocking = ({ layer, verdict, next }: Incident): boolean => layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
+
 /** The recovery of a lost quorum also starts its brokers, so they need no second command. */
 const withOneCommand = (incidents: readonly Incident[]): readonly Incident[] => {
-  const quorum = incidents.find(({ layer, verdict, next }) => layer === 'quorum' && verdict !== 'at-risk' && next.length > 0)
+  const quorum = incidents.find(({ layer, verdict }) => layer === 'quorum' && verdict !== 'at-risk')
   if (quorum === undefined) return incidents
-  return incidents.map((each) =>
-    each.layer === 'brokers' && each.next.length > 0
-      ? { ...each, next: [], instead: `kdr ${quorum.next.slice(0, 2).join(' ')} also starts these brokers` }
-      : each,
-  )
+  const instead = isBlocking(quorum)
+    ? 'start no broker before the quorum has its metadata again'
+    : `kdr ${quorum.next.slice(0, 2).join(' ')} also starts these brokers`
+  return incidents.map((each) => (each.layer === 'brokers' && each.next.length > 0 ? { ...each, next: [], instead } : each))
 }
 
 const openIn = (asked: readonly Asked[]): readonly string[] => [
@@ -116,7 +118,7 @@ const found = (match: Asked, asked: readonly Asked[], survey: Survey, table: Tab
     incidents,
     notSeen: openIn(asked),
     doNot: [...new Set([match, ...together].flatMap(({ row, answer }) => warningsFor(row, answer)))],
-    next: own.instead !== null && (match.answer.final === true || match.row.everything === true) ? [] : (first?.next ?? []),
+    next: own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own)) ? [] : (first?.next ?? []),
     instead: own.instead,
   }
 }

@@ -1,10 +1,12 @@
 // G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is lost. A combined node
 // of that quorum still starts, because it brings the quorum back.
+
 import type { Refusal } from '../../engine/step.ts'
 import { type QuorumView, takesPart, type Voter } from '../../model/kraft.ts'
 import type { Member } from '../../model/member.ts'
 import { memberOfBroker, type Survey } from '../../model/survey.ts'
 import { quorumHeld } from '../diagnosis/status.ts'
+import { forgottenHint, forgottenMetadata, unprovenMetadata } from '../quorum/quorum-memory.ts'
 import { diskOf } from './disk-guards.ts'
 import { type BrokerTarget, blind, isOfQuorum, refusal, self } from './refusals.ts'
 
@@ -12,10 +14,18 @@ const RECOVER = 'kdr recover zookeeper'
 const ANOTHER = `bring another node of the quorum back first: ${RECOVER}; if there is none, restart this one by hand`
 const AGAIN = 'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
 
-/** There is no quorum, or kdr cannot tell. */
+/** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
+const withoutMetadata = (now: Survey, protects: readonly string[]): Refusal | null => {
+  const forgotten = forgottenMetadata(now)
+  if (forgotten !== null) return refusal('G5', forgotten, protects, forgottenHint(now))
+  const unproven = unprovenMetadata(now)
+  return unproven === null ? null : blind('G5', `kdr cannot tell whether the controllers know this cluster: ${unproven}`, protects, AGAIN)
+}
+
+/** There is no quorum with the metadata of this cluster, or kdr cannot tell. */
 export const withoutQuorum = (now: Survey, protects: readonly string[]): Refusal | null => {
   if (!now.coordination.known) return blind('G5', `the quorum could not be read: ${now.coordination.why}`, protects)
-  if (quorumHeld(now)) return null
+  if (quorumHeld(now)) return withoutMetadata(now, protects)
   const { kind, quorum } = now.coordination.value
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
   return quorum.known
@@ -67,6 +77,6 @@ export const checkJoin = (now: Survey, target: BrokerTarget): Refusal | null => 
   if ('guard' in member) return member
   if (!isOfQuorum(now, member)) return withoutQuorum(now, self(target))
   // With its own disk the voter keeps its data. An empty voter may only join a majority that has the committed log (apache/kafka#12597).
-  if (diskOf(member).fit) return null
+  if (diskOf(member).fit) return withoutMetadata(now, self(target))
   return withoutQuorum(now, self(target)) ?? checkVoters(now, target, member)
 }

@@ -1,10 +1,12 @@
 // Checks whether the whole cluster is healthy. A check passes only on what it has examined, and UNKNOWN never becomes PASS.
+
 import { examined } from '../../model/evidence.ts'
 import { minIsrOf, type PartitionRow, type PartitionTable, partitionName } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
-import { formatDuration } from '../../units.ts'
+import { formatDuration, plural } from '../../units.ts'
 import { few, fewOf } from '../diagnosis/evidence.ts'
 import { leaderSkew } from '../plans/leaders.ts'
+import { forgottenMetadata, notFollowing, servingBrokers } from '../quorum/quorum-memory.ts'
 import { advertised, brokersUp, disk, offlineDirs } from './broker-health.ts'
 import {
   type Bars,
@@ -26,7 +28,8 @@ import { asBefore, type FoundBefore, NOTHING_BEFORE } from './found-before.ts'
 const oneClusterId = ({ clusterId }: Survey): Finding =>
   from(clusterId.by, clusterId.known ? passed(examined(1, 'cluster id'), clusterId.value) : unseen(clusterId.why))
 
-const quorumAndController = ({ coordination }: Survey): Finding => {
+const quorumAndController = (survey: Survey): Finding => {
+  const { coordination } = survey
   if (!coordination.known) return from(coordination.by, unseen(coordination.why))
   const view = coordination.value
   if (!view.quorum.known) return from(view.quorum.by, unseen(view.quorum.why))
@@ -34,7 +37,13 @@ const quorumAndController = ({ coordination }: Survey): Finding => {
   const controller = view.kind === 'zookeeper' ? view.controller : view.leaderId
   if (!controller.known) return from(controller.by, unseen(`the controller: ${controller.why}`))
   if (controller.value === null) return from(controller.by, failed('there is no controller'))
-  return from(controller.by, passed(examined(1, 'controller'), `there is a quorum, controller ${controller.value}`))
+  const forgotten = forgottenMetadata(survey)
+  if (forgotten !== null) return from(coordination.by, failed(forgotten))
+  const strangers = notFollowing(survey)
+  if (strangers.length > 0) return from(controller.by, unseen(`whether the controllers know broker ${few(strangers)}: it does not fetch from their leader`))
+  const { length } = servingBrokers(survey)
+  const words = `there is a quorum, controller ${controller.value}; it knows ${plural(length, 'serving broker')}`
+  return from(controller.by, passed(examined(length, 'broker'), words, unseen('whether the quorum knows this cluster: no broker serves')))
 }
 
 type RowTest<T> = (row: PartitionRow, table: PartitionTable) => T

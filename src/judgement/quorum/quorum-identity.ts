@@ -1,14 +1,19 @@
 // Whether the quorum is still the one to which the brokers' disks belong: brokers that join another quorum lose their topics.
+
 import { isKnownTrue } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasControllers, ON_NEW_DISKS } from '../diagnosis/advice.ts'
+import { forgottenHint, forgottenMetadata } from './quorum-memory.ts'
 
 const LEAVE = 'do not edit meta.properties or restart brokers'
 const ZOOKEEPER_AWAY = `${LEAVE}. If you have a copy of the data of one ZooKeeper node, run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. If there is no copy, ${ON_NEW_DISKS}`
 const CONTROLLERS_AWAY = `${LEAVE}. Attach and mount the disks of the controllers. If most of them are lost for good, ${ON_NEW_DISKS}`
 
 /** What to do if the quorum or a disk belongs to another cluster. */
-export const alienHint = (now: Survey): string => (hasControllers(now) ? CONTROLLERS_AWAY : ZOOKEEPER_AWAY)
+export const alienHint = (now: Survey): string => {
+  if (otherId(now, null) === null && forgottenMetadata(now) !== null) return forgottenHint(now)
+  return hasControllers(now) ? CONTROLLERS_AWAY : ZOOKEEPER_AWAY
+}
 
 interface Named {
   readonly name: string
@@ -35,14 +40,16 @@ const foreignWords = ({ coordination }: Survey, own: string): string | null => {
   return `ZooKeeper ${has}, but this cluster is ${own}`
 }
 
-/** Why this is not the quorum to which the brokers' disks belong; null: nothing contradicts. `expected`: the cluster.id when the run began. */
-export const identityProblem = (now: Survey, expected: string | null): string | null => {
+const otherId = (now: Survey, expected: string | null): string | null => {
   const own = expected ?? onDisk(now)[0]?.id ?? (now.clusterId.known ? now.clusterId.value : null)
   if (own === null) return null
   const problem = foreignWords(now, own) ?? diskProblem(now, own)
   if (problem !== null) return problem
   return now.clusterId.known && now.clusterId.value !== own ? `the current cluster.id is ${now.clusterId.value}, but this cluster is ${own}` : null
 }
+
+/** Why this is not the quorum to which the brokers' disks belong; null: nothing contradicts. `expected`: the cluster.id when the run began. */
+export const identityProblem = (now: Survey, expected: string | null): string | null => otherId(now, expected) ?? forgottenMetadata(now)
 
 export interface Foreign {
   /** The cluster.id on the brokers' disks. */

@@ -4,6 +4,7 @@ import { nobodyLooked } from '../../judgement/diagnosis/absent.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { leftBehind } from '../../judgement/diagnosis/left-behind.ts'
 import { type Answer, beside, type Facts, fails, holds, membersWith, NO_SPARE, type Row, unseen } from '../../judgement/diagnosis/rows.ts'
+import { forgottenHint, forgottenMetadata, notFollowing, RESTART_NO_BROKER, servingBrokers, unprovenMetadata } from '../../judgement/quorum/quorum-memory.ts'
 import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
 import { type QuorumView, takesPart } from '../../model/kraft.ts'
 import type { Member } from '../../model/member.ts'
@@ -56,6 +57,35 @@ export const metadataLost: Row = {
     const other = stored[0]
     if (other !== undefined) return { ...holds(word, `cluster.id is ${current.value}, but the brokers' disks belong to ${other.value}`, other.by), final: true }
     return unseen("the cluster.id on the brokers' disks")
+  },
+}
+
+/** The quorum has a leader and the right cluster.id, but not the metadata: its nodes started on empty disks. */
+export const metadataForgotten: Row = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: RESTART_NO_BROKER,
+  ask: ({ survey }) => {
+    const forgotten = forgottenMetadata(survey)
+    if (forgotten !== null) return { ...holds('zookeeper', forgotten, survey.coordination.by), advice: forgottenHint(survey) }
+    const unproven = unprovenMetadata(survey)
+    return unproven === null ? beside : unseen(`whether the controllers know this cluster: ${unproven}`)
+  },
+}
+
+/** `healthy` needs proof that the quorum knows every broker that serves. A broker that is cut off from the controllers still answers. */
+export const brokerDetached: Row = {
+  layer: 'quorum',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: [NO_SPARE],
+  ask: ({ survey }) => {
+    const strangers = notFollowing(survey)
+    if (strangers.length > 0) return unseen(`whether the controllers know broker ${few(strangers)}: it serves, but does not fetch from their leader`)
+    const { length } = servingBrokers(survey)
+    return length === 0
+      ? beside
+      : fails('zookeeper', `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`, survey.coordination.by)
   },
 }
 

@@ -2,7 +2,7 @@
 import { quorumLost } from '../../survey/project-broken.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { metadataLost, nodeDown, quorumDown } from './diagnosis.ts'
+import { brokerDetached, metadataForgotten, metadataLost, nodeDown, quorumDown } from './diagnosis.ts'
 
 export const zookeeper: Scenario = {
   id: 'zookeeper',
@@ -15,7 +15,7 @@ export const zookeeper: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { snapshot: "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: folders or .tar.gz files, separated by commas" },
-  diagnosis: [metadataLost, quorumDown, nodeDown],
+  diagnosis: [metadataLost, metadataForgotten, quorumDown, nodeDown, brokerDetached],
   example: (now) => quorumLost(now),
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
   drill: {

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { createSimulation, type Simulation } from '../../../src/adapters/simulated/open.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { known } from '../../../src/model/known.ts'
+import { known, unknown } from '../../../src/model/known.ts'
 import { type QuorumView, takesPart, type Voter } from '../../../src/model/kraft.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { QuorumState } from '../../../src/ports/kafka.ts'
@@ -37,6 +37,7 @@ const stage = (): Staged => {
     const seen = await readKraft(
       looking,
       sim.ports.platform.members(never).then((members) => known(members, 'simulated')),
+      Promise.resolve(unknown('not asked', 'Metadata')),
     )
     if (!seen.known) throw new Error(seen.why)
     return seen.value
@@ -48,6 +49,7 @@ const voter = (id: number, lastFetchAgo: number | null): Voter => ({ id, logEndO
 const state = (leaderEpoch: number, ...fetches: readonly (number | null)[]): QuorumState => ({
   leaderId: 101,
   leaderEpoch,
+  observers: [],
   highWatermark: 9n,
   voters: fetches.map((ago, at) => voter(101 + at, ago)),
 })

@@ -276,6 +276,7 @@ describe('the controller quorum', () => {
       leaderId,
       leaderEpoch: 3,
       highWatermark: 10n,
+      observers: [],
       voters: fetches.map((lastFetchAgo, at) => ({ id: 101 + at, logEndOffset: 10n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo })),
     })
   const controllers = (...down: readonly number[]): Known<readonly Member[]> =>

@@ -15,8 +15,8 @@ export interface ReplicaState {
 }
 
 export interface QuorumAnswer {
-  /** Replicas without a vote; left out in versions without directory ids. */
-  readonly observers?: readonly ReplicaState[]
+  /** Replicas without a vote, such as brokers. */
+  readonly observers: readonly ReplicaState[]
   readonly error: number
   readonly leaderId: number
   readonly leaderEpoch: number
@@ -32,15 +32,14 @@ const readReplica = (reader: WireReader): ReplicaState => {
 
 const readQuorum = (reader: WireReader): QuorumAnswer => {
   reader.i32() // partition
-  const quorum = {
+  return {
     error: reader.i16(),
     leaderId: reader.i32(),
     leaderEpoch: reader.i32(),
     highWatermark: reader.i64(),
     voters: reader.array(readReplica),
+    observers: reader.array(readReplica),
   }
-  reader.array(readReplica) // observers: the brokers
-  return quorum
 }
 
 export const DescribeQuorum: Message<null, QuorumAnswer> = {
@@ -58,9 +57,38 @@ export const DescribeQuorum: Message<null, QuorumAnswer> = {
     writer.tags()
   },
   decode: (reader) => {
-    const none = { error: reader.i16(), leaderId: -1, leaderEpoch: -1, highWatermark: -1n, voters: [] }
+    const none = { error: reader.i16(), leaderId: -1, leaderEpoch: -1, highWatermark: -1n, voters: [], observers: [] }
     if (none.error !== 0) return none
     return readRows(reader, readQuorum)[0] ?? { ...none, error: -1 }
+  },
+}
+
+const FINALIZED_FEATURES_EPOCH = 1
+
+/** ApiVersions, for one field: a KRaft broker gives the offset of its metadata as the epoch of its features (KRaftMetadataCache.features). */
+export const MetadataOffset: Message<null, bigint | null> = {
+  name: 'ApiVersions',
+  key: 18,
+  version: 3,
+  // The header of this answer never has tagged fields (KIP-511), so this message writes those of the request itself.
+  flexible: false,
+  encode: (writer) => {
+    writer.tags()
+    for (const text of ['kdr', '1']) writer.uvarint(text.length + 1).raw(Buffer.from(text))
+    writer.tags()
+  },
+  decode: (reader) => {
+    if (reader.i16() !== 0) return null
+    for (let left = reader.uvarint() - 1; left > 0; left -= 1) {
+      reader.raw(6) // key, oldest and newest version
+      reader.tags()
+    }
+    reader.i32() // throttle time
+    let offset = -1n
+    reader.tagged((tag, field) => {
+      if (tag === FINALIZED_FEATURES_EPOCH) offset = field.i64()
+    })
+    return offset < 0n ? null : offset
   },
 }
 

@@ -25,7 +25,7 @@ export interface Disk {
 /**
  * For a plain POSIX shell with df and ls, which every image has. Lines: @path, !unreadable, #df,
  * +property, v and v<file of version-2>, c, m<myid>, -entry. Where a log directory's meta.properties is
- * in the mount itself, one of its thousands of partitions is enough.
+ * in the mount itself, a few entries are enough: beside its checkpoint files, they name a partition.
  */
 const SCRIPT = `
 identity() {
@@ -35,7 +35,7 @@ identity() {
   [ -f "$1/meta.properties" ] && while read -r line || [ -n "$line" ]; do echo "+$line"; done < "$1/meta.properties"
 }
 record() {
-  ls -A "$1" | grep -vE '^(meta[.]properties.*|bootstrap[.]checkpoint|lost[+]found|${METADATA_LOG})$' | head -n 1 | while read -r f; do echo "-$f"; done
+  ls -A "$1" | grep -vE '^(meta[.]properties.*|bootstrap[.]checkpoint|lost[+]found|${METADATA_LOG})$' | head -n 12 | while read -r f; do echo "-$f"; done
 }
 for d in "$@"; do
   echo "@$d"

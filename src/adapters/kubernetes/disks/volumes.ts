@@ -125,6 +125,7 @@ const volumeOf = (mount: Mount, isZooKeeper: boolean, look: Look, backing: Backi
           : known(null, state.by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
     ...(judged?.metadata === undefined ? {} : { metadata: judged.metadata }),
+    ...(judged?.partitionFolder === undefined ? {} : { partitionFolder: judged.partitionFolder }),
     backing,
   }
 }

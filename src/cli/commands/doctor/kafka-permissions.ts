@@ -17,7 +17,7 @@ import { type Finding, finding } from './machine.ts'
  */
 type Place = 'cluster' | 'topics' | 'own' | 'schemas' | 'group'
 type Right = readonly [operation: string, on: Place]
-type Method = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'close'>
+type Method = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'metadataOffset' | 'close'>
 
 /** The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). */
 const NEEDED: Readonly<Record<Method, readonly Right[]>> = {

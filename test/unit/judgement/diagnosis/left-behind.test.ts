@@ -49,7 +49,7 @@ describe.each(['zookeeper', 'kraft'] as const)('claims without a pod beside a wh
 describe('a quorum of three controllers, beside two such claims', () => {
   const stopped = (...names: readonly string[]): Survey => names.reduce((now, name) => changeMember(now, name, { ...GONE, id: seen(1) }), shrunk('kraft'))
   const voter = (id: number) => ({ id, logEndOffset: 9n, lastFetchAgo: 20, lastCaughtUpAgo: 20 })
-  const state: QuorumState = { leaderId: 101, leaderEpoch: 7, highWatermark: 9n, voters: [101, 102, 103].map(voter) }
+  const state: QuorumState = { leaderId: 101, leaderEpoch: 7, highWatermark: 9n, voters: [101, 102, 103].map(voter), observers: [] }
 
   it('is held without one of them, and lost without two', () => {
     expect(quorumView(seen(state), stopped('ctl3').members).quorum).toMatchObject({ known: true, value: true })

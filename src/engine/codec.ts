@@ -1,4 +1,5 @@
 // The codec for targets in the journal: JSON with bigints, so that offsets and zxids survive a crash.
+import { canonicalJson } from '../model/checksum.ts'
 
 const MARK = '$bigint'
 /** Offsets and zxids have 19 digits. A much longer value, or one that is no number, does not come from `encode` and stays as it is. */
@@ -18,14 +19,7 @@ export const decode = (value: unknown): unknown => {
 }
 
 /** Whether two targets are equal, with keys in any order. */
-export const sameTarget = (a: unknown, b: unknown): boolean => canonical(encode(a)) === canonical(encode(b))
-
-const canonical = (value: unknown): string => {
-  if (Array.isArray(value)) return `[${value.map(canonical).join(',')}]`
-  if (value === null || typeof value !== 'object') return JSON.stringify(value) ?? 'null'
-  const entries = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))
-  return `{${entries.map(([key, item]) => `${JSON.stringify(key)}:${canonical(item)}`).join(',')}}`
-}
+export const sameTarget = (a: unknown, b: unknown): boolean => canonicalJson(encode(a)) === canonicalJson(encode(b))
 
 /** Changes every string in a plain value, except in the fields of `except`. Redaction uses this to reach a whole entry. */
 export const mapStrings = (value: unknown, change: (text: string) => string, except: ReadonlySet<string> = NOTHING): unknown => {

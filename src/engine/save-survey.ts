@@ -1,5 +1,6 @@
 // Every run saves a survey before it changes anything. `kdr assess` later counts losses against it.
 import { KdrError, wordsOf } from '../errors.ts'
+import { splitChecksum, withChecksum } from '../model/checksum.ts'
 import { SURVEY_FILE } from '../model/saved-survey.ts'
 import { formatDuration } from '../units.ts'
 import { mapStrings } from './codec.ts'
@@ -8,8 +9,8 @@ import { within } from './within.ts'
 
 /** Only the errors in `missing` can quote a secret. A redacted topic name would look like a lost topic, and a redacted number like lost records. */
 const redacted = (text: string, redact: (text: string) => string): string => {
-  const survey: { readonly missing?: unknown } = JSON.parse(text)
-  return `${JSON.stringify({ ...survey, missing: mapStrings(survey.missing, redact) })}\n`
+  const survey = splitChecksum(JSON.parse(text)).content as { readonly missing?: unknown }
+  return `${JSON.stringify(withChecksum({ ...survey, missing: mapStrings(survey.missing, redact) }))}\n`
 }
 
 async function* once(text: string): AsyncGenerator<Uint8Array> {

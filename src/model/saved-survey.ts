@@ -1,6 +1,7 @@
 // A saved survey: start and end of every log, topic ids, and the committed offsets of consumer groups. kdr counts losses against it later. It is
 // saved every minute, so partitions are stored in columns, topic by topic, in order of their numbers.
 import { formatInstant, type Instant } from '../units.ts'
+import { withChecksum } from './checksum.ts'
 
 export const SURVEY_SCHEMA = 'kdr/survey/1'
 
@@ -115,7 +116,7 @@ const groupJson = ({ group, offsets }: SavedGroup): unknown => {
 /** The document that docs/json.md describes. Offsets are strings, because they may exceed 2^53. */
 export const savedSurveyText = (survey: SavedSurvey): string => {
   const { columns, groups, takenAt, cluster, clusterId, complete, transactions, topics, missing } = survey
-  return `${JSON.stringify({
+  const document = {
     schema: SURVEY_SCHEMA,
     takenAt: formatInstant(takenAt),
     cluster,
@@ -132,5 +133,6 @@ export const savedSurveyText = (survey: SavedSurvey): string => {
     },
     groups: groups === null ? null : groups.map(groupJson),
     missing,
-  })}\n`
+  }
+  return `${JSON.stringify(withChecksum(document))}\n`
 }

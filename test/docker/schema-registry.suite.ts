@@ -136,7 +136,7 @@ export const registryIn = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller
       expect(statSync(manifest()).mode & 0o777).toBe(0o600)
       const exported = JSON.parse(readFileSync(manifest(), 'utf8')) as SchemaManifest
       expect(inWords(exported.versions)).toEqual(ALL)
-      writeFileSync(plain(), JSON.stringify({ ...exported, raw: null }))
+      writeFileSync(plain(), JSON.stringify({ ...exported, checksum: undefined, raw: null }))
     })
 
     describe('one of the two killed', () => {

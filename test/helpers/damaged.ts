@@ -33,7 +33,7 @@ const FAULTS: readonly Fault[] = [
 const faults = fc.array(fc.record({ fault: fc.constantFrom(...FAULTS), place: fc.nat(), value: fc.nat() }), { minLength: 1, maxLength: 3 })
 
 /** `good` with one to three faults. */
-const damaged = (good: Buffer): fc.Arbitrary<Buffer> =>
+export const damaged = (good: Buffer): fc.Arbitrary<Buffer> =>
   faults.map((all) => {
     let bytes: Buffer = Buffer.from(good)
     for (const { fault, place, value } of all) bytes = fault(bytes, place % Math.max(1, bytes.length), value)

@@ -10,6 +10,7 @@ import { until } from './space.ts'
 
 /** test/lab/image builds it, and the lab gives it to its Kubernetes nodes. */
 const IMAGE = 'kdr.local/kdr:1'
+const TOPIC = 'scheduled'
 
 interface Judged {
   readonly id: string
@@ -104,7 +105,10 @@ describe('the printed jobs', () => {
     writeFileSync(file, printed.out.replaceAll(/^( *)concurrencyPolicy: Forbid$/gm, '$1concurrencyPolicy: Forbid\n$1suspend: true'))
     kubectl('apply', '-f', file)
     await openClaim(ground, 'kdr-backups')
+    // A backup without a topic is empty, not complete.
+    await ground.kafka.createTopics([{ name: TOPIC, partitions: 1, replicationFactor: 3, configs: {} }], AbortSignal.timeout(60_000))
   })
+  afterAll(() => ground.kafka.deleteTopics([TOPIC], AbortSignal.timeout(30_000)))
 
   it('back up, verify and prune', async () => {
     expect(await run('kdr-backup-full')).toMatch(/full_backup_\d{8}_\d{6} complete/)

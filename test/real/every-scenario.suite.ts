@@ -91,7 +91,8 @@ export const everyScenarioOn = (kafka: LabVersion, profile: LabProfile) =>
       expect((await lab.here.kdr(['schemas', 'export', file, ...cluster])).code).toBe(0)
       const manifest = JSON.parse(readFileSync(file, 'utf8')) as SchemaManifest
       const [first] = manifest.versions
-      writeFileSync(other, JSON.stringify({ ...manifest, raw: null, versions: [...manifest.versions, { ...first, subject: 'unheard-of', id: 130 }] }))
+      const versions = [...manifest.versions, { ...first, subject: 'unheard-of', id: 130 }]
+      writeFileSync(other, JSON.stringify({ ...manifest, checksum: undefined, raw: null, versions }))
       const ran = await lab.here.kdr(['recover', 'schema-registry', ...cluster, ...GRANTS, name, '--schemas', other])
       expect(ran.code, ran.out + ran.err).toBe(5)
       expect(ran.out + ran.err).toContain('42205')

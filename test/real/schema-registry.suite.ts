@@ -153,7 +153,7 @@ export const schemaRegistrySuite = (kafka: LabVersion) =>
       const manifest = JSON.parse(readFileSync(whole(), 'utf8')) as SchemaManifest
       expect(inWords(manifest.versions)).toEqual(ALL)
       expect(manifest.raw?.records.length).toBeGreaterThan(ALL.length)
-      writeFileSync(plain(), JSON.stringify({ ...manifest, raw: null }))
+      writeFileSync(plain(), JSON.stringify({ ...manifest, checksum: undefined, raw: null }))
       const again = await stand.kdr('schemas', 'export', whole())
       expect(again.code, again.err).toBe(2)
       expect(JSON.parse(readFileSync(whole(), 'utf8'))).toEqual(manifest)

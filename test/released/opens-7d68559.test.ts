@@ -1,5 +1,5 @@
 // What kdr wrote at 7d68559 opens in this one, whole. test/real/released-4.test.ts restores its backups, and uses its survey and baseline.
-import { cpSync, readFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { openDirectory } from '../../src/adapters/directory/open-directory.ts'
@@ -62,6 +62,17 @@ describe('backups', () => {
 
   it('verifies every record of a backup in shards', async () => {
     expect(await verify(SHARDED, 'sharded')).toMatchObject({ outcome: 'intact', problems: [] })
+  })
+
+  it.each([
+    ['one letter of a topic in its plan is changed', 'shards.json', (content: string) => content.replace('{"name":"shop.orders"', '{"name":"shop.orderz"')],
+    ['the rows of a shard are cut', 'shard-1.rows.json', (content: string) => content.slice(0, 1500)],
+  ])('does not seal shards if %s', async (_, ending, damage) => {
+    const copy = at(`damaged-${ending}`)
+    cpSync(at('unsealed'), copy, { recursive: true })
+    const file = join(copy, `${SHARDED}.${ending}`)
+    writeFileSync(file, damage(readFileSync(file, 'utf8')))
+    expect(await kdr(['backup', 'seal', SHARDED, '--store', copy])).toMatchObject({ code: 21, out: '', err: expect.stringContaining(`${SHARDED}.shard`) })
   })
 
   it('seals shards that 7d68559 left unsealed', async () => {

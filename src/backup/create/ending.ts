@@ -1,5 +1,5 @@
 // The final manifest of a backup, and what kdr says about it.
-import { type Gap, isFault, type Manifest, type Sidecar } from '../format/manifest.ts'
+import { backupStatus, type Gap, isFault, type Manifest, type Sidecar } from '../format/manifest.ts'
 import { placeOf } from './ends.ts'
 import type { Seen } from './look.ts'
 import type { CreateGap, CreateResult } from './types.ts'
@@ -34,10 +34,11 @@ export const finalOf = (provisional: Manifest, seen: Seen, partitions: Manifest[
 export const resultOf = (manifest: Manifest, sidecar: Sidecar, { chosen }: { readonly chosen: Pick<Seen['chosen'], 'forcedFull'> }): CreateResult => ({
   name: manifest.name,
   type: manifest.backup_type,
-  status: manifest.status === 'complete' ? 'complete' : 'incomplete',
+  status: backupStatus(sidecar),
   topics: manifest.topics_count,
   partitions: manifest.partitions.length,
   records: manifest.partitions.reduce((sum, { records }) => sum + records, 0),
+  groups: manifest.consumer_groups_count,
   bytes: manifest.backup_size_bytes,
   stored: sidecar.bytes,
   gaps: gapsOf(manifest),

@@ -64,6 +64,12 @@ export const selectTopics = (topics: readonly BackupTopic[], globs: readonly str
     if (why === null) kept.push(name === schemasTopic ? { name, id, internal: true, partitions } : topic)
     else leftOut.push({ topic: topic.name, why })
   }
+  if (globs.length > 0 && kept.length === 0)
+    throw new KdrError(`only internal topics match ${globs.join(', ')}, and kdr does not back them up`, {
+      code: 'no-such-topic',
+      exit: 'usage',
+      hint: 'name other topics; every backup has the offsets of the consumer groups',
+    })
   const rank = ({ name }: BackupTopic): number => (name === schemasTopic ? 0 : 1)
   const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
   return { kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)), leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)) }

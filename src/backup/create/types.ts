@@ -6,7 +6,7 @@ import type { KafkaReader } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { Sealer } from '../format/encryption.ts'
-import type { ChainLink, Compression, OpenTransaction } from '../format/manifest.ts'
+import type { BackupStatus, ChainLink, Compression, OpenTransaction } from '../format/manifest.ts'
 
 export interface CreateOptions {
   /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
@@ -68,10 +68,12 @@ export interface CreateGap {
 export interface CreateResult {
   readonly name: string
   readonly type: 'full' | 'incremental'
-  readonly status: 'complete' | 'incomplete'
+  readonly status: BackupStatus
   readonly topics: number
   readonly partitions: number
   readonly records: number
+  /** The consumer groups with an offset in these topics; missing in the document of an older kdr in a pod. */
+  readonly groups?: number
   /** The size of the record batches as the brokers store them. */
   readonly bytes: number
   /** The size of all files of the archive. */

@@ -50,7 +50,7 @@ const broken = (where: string, why: string): KdrError =>
   new KdrError(`${where} is not a valid backup manifest: ${why}`, {
     code: 'archive-corrupt',
     exit: 'corrupt',
-    hint: 'without it kdr cannot use the archive; use an earlier backup, and make a new full backup',
+    hint: 'move the file away, then kdr backup verify NAME --relist writes it again from the archive; or use an earlier backup',
   })
 
 /** `where` names the store and the file in errors. Throws `archive-corrupt` (exit 21). */

@@ -1,5 +1,5 @@
-// Writes the manifest in the archive, and derives the backup manifest beside the archive from it, byte by byte. So a reader can
-// tell whether someone changed the file.
+// Writes the manifest in the archive, and derives the backup manifest beside the archive from it.
+import { withChecksum } from '../../model/checksum.ts'
 import type { Manifest, PartFile, Sidecar } from './manifest.ts'
 
 /** The number of rows that kdr turns into text at a time. */
@@ -60,7 +60,7 @@ function* textsOf(manifest: Manifest): Generator<string> {
 /** The text of the manifest, the same as from JSON.stringify, but in pieces: a large manifest is too long for one string. */
 export const manifestText = (manifest: Manifest): Generator<Buffer> => piecesOf(textsOf(manifest))
 
-export const sidecarText = (sidecar: Sidecar): string => `${JSON.stringify(sidecar, null, 1)}\n`
+export const sidecarText = (sidecar: Sidecar): string => `${JSON.stringify(withChecksum(sidecar), null, 1)}\n`
 
 export const sidecarOf = (manifest: Manifest, parts: readonly PartFile[], place: Sidecar['manifest']): Sidecar => {
   let [records, latest] = [0, -1]

@@ -1,6 +1,7 @@
 // The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`, `jq -r .backup_date`);
 // the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
+import { claim, examined, type GoodNews } from '../../model/evidence.ts'
 import type { BrokerSettings, ScramUser } from '../../ports/kafka-backup.ts'
 
 export const FORMAT = 'kdr-archive/1'
@@ -198,6 +199,16 @@ export interface Manifest {
   readonly open_transactions: readonly OpenTransaction[]
   readonly partitions: readonly PartitionBackup[]
   readonly entries: readonly ManifestEntry[]
+}
+
+/** `empty`: nothing is known to be missing, but there was no topic to read. That is no failure, and no good news. */
+export type BackupStatus = GoodNews<'complete'> | 'empty' | 'incomplete'
+
+/** `complete` needs a backup that has read at least one topic, and has noted nothing that it lacks. */
+export const backupStatus = ({ status, topics }: Pick<Sidecar, 'status' | 'topics'>): BackupStatus => {
+  if (status !== 'complete') return 'incomplete'
+  const evidence = examined(topics, 'topic')
+  return evidence === null ? 'empty' : claim('complete', evidence)
 }
 
 /** The backup manifest beside the archive, `<name>.manifest.json`. kdr writes it last: an archive without it is not a backup. */

@@ -1,8 +1,9 @@
 // Reads and writes the schema manifest. Reads it strictly: after a restore, these schemas decode every record of the cluster.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
+import { withChecksum } from '../../model/checksum.ts'
 import { referredSubject, type SchemaManifest, type SchemaVersion } from '../../model/schemas.ts'
-import { parseJson } from './parse-json.ts'
+import { hintFor, parseJson } from './parse-json.ts'
 
 const whole = v.pipe(v.number(), v.integer(), v.minValue(0))
 const Reference = v.strictObject({ name: v.string(), subject: v.string(), version: whole })
@@ -34,7 +35,7 @@ const Manifest = v.strictObject({
 })
 
 const broken = (path: string, why: string): KdrError =>
-  new KdrError(`${path} is not a schema manifest: ${why}`, { code: 'bad-manifest', exit: 'corrupt', hint: 'kdr schemas export writes one' })
+  new KdrError(`${path} is not a schema manifest: ${why}`, { code: 'bad-manifest', exit: 'corrupt', hint: hintFor(why, 'kdr schemas export writes one') })
 
 /** Throws `bad-manifest` (exit 21). */
 export const parseManifest = (text: string, path: string): SchemaManifest => {
@@ -44,7 +45,7 @@ export const parseManifest = (text: string, path: string): SchemaManifest => {
   return manifest
 }
 
-export const writeManifest = (manifest: SchemaManifest): string => `${JSON.stringify(manifest, null, 1)}\n`
+export const writeManifest = (manifest: SchemaManifest): string => `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
 
 const nameOf = ({ subject, version }: { readonly subject: string; readonly version: number }): string => JSON.stringify([subject, version])
 

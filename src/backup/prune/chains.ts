@@ -1,7 +1,7 @@
 // Finds the chains of a store, and the points in time to which each chain can restore each topic. A backup belongs to a chain
 // only if a restore would follow it.
 import { type Instant, parseInstant } from '../../units.ts'
-import type { Sidecar } from '../format/manifest.ts'
+import { backupStatus, type Sidecar } from '../format/manifest.ts'
 import type { Holding } from './holdings.ts'
 import { type Held, type HeldTopic, heldAfter } from './partition-coverage.ts'
 
@@ -60,7 +60,7 @@ const add = ({ sidecar, topics, recipients, broken }: Holding, parent: Link | nu
   if (broken !== null) chain.broken ??= `${sidecar.name}: ${broken}`
   const before = parent === null ? EMPTY : parent.held
   const held = broken !== null || before === null ? null : heldAfter(before, topics)
-  const complete = sidecar.status === 'complete' && (parent?.complete ?? true)
+  const complete = backupStatus(sidecar) === 'complete' && (parent?.complete ?? true)
   if (held === null) return { chain, sidecar, held, complete }
   chain.recipients.add(recipients)
   for (const [key, topic] of [[CLUSTER, METADATA] as const, ...held]) {

@@ -2,7 +2,7 @@
 // must find everything in them again.
 
 import type { Instant } from '../../units.ts'
-import type { BackupMetadata, Manifest, PartitionBackup, Segment, Sidecar } from '../format/manifest.ts'
+import type { BackupMetadata, BackupStatus, Manifest, PartitionBackup, Segment, Sidecar } from '../format/manifest.ts'
 import type { VerifyProgress } from '../verify/verify-file.ts'
 
 export interface RestoreOptions {
@@ -115,9 +115,9 @@ export interface RestoreReport {
   readonly what: RestoreOptions['what']
   /**
    * `incomplete`: the backup is incomplete, or records of an earlier restore were deleted since, or a running group has another
-   * offset.
+   * offset. `empty`: there was no topic to restore.
    */
-  readonly status: 'complete' | 'incomplete'
+  readonly status: BackupStatus
   readonly topics: number
   readonly records: number
   /** `preserved` only if every partition has its old offsets. */

@@ -104,10 +104,10 @@ const write = async (
     function* rows(): Generator<ShardRow> {
       for (const [at, plan] of plans.entries()) if (shardOf[at] === index) yield { plan, committed: committed.get(placeOf(plan)) ?? [] }
     }
-    await putLines(store, shardFile(name, index + 1, 'plan'), head, rows(), signal)
+    await putLines(store, shardFile(name, index + 1, 'plan'), head, rows, signal)
   }
   const whole: WholePlan = { schema: 'kdr/shards/1', of, provisional, seen: { ...rest, chosen: chain }, parts: first - 1 }
-  await putLines(store, `${name}${PLAN}`, whole, groups, signal)
+  await putLines(store, `${name}${PLAN}`, whole, () => groups, signal)
 }
 
 export interface Planning {

@@ -1,6 +1,7 @@
 // Reads one shard of a backup into parts of its own. A shard that was killed begins again.
 import { setMaxListeners } from 'node:events'
 import { KdrError } from '../../errors.ts'
+import { Checksum } from '../../model/checksum.ts'
 import { sayCutShort } from '../create/cut-short.ts'
 import { type PartitionPlan, placeOf, planRows } from '../create/ends.ts'
 import { countersFor } from '../create/positions.ts'
@@ -8,12 +9,13 @@ import { readAll } from '../create/read-all.ts'
 import { dropRecreated } from '../create/recreated.ts'
 import type { CreateOptions, CreatePorts, Tell } from '../create/types.ts'
 import { partName } from '../format/layout.ts'
-import type { PartFile } from '../format/manifest.ts'
+import type { Manifest, PartFile } from '../format/manifest.ts'
 import { manifestText } from '../format/manifest-text.ts'
 import { OUTLIVES, patientLock } from '../write/patient-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
-import { putLines, readLines, shardFile } from './files.ts'
+import { putLines, readLines, shardFile, unreadable } from './files.ts'
 import type { ShardPlan, ShardRow } from './plan-shards.ts'
+import { SHARD_PLAN } from './shapes.ts'
 
 export interface ShardDone {
   readonly schema: 'kdr/shard/1'
@@ -22,6 +24,8 @@ export interface ShardDone {
   readonly partitions: number
   readonly records: number
   readonly bytes: number
+  /** The checksum of the bytes of its file `rows`; missing in the files of an older kdr. */
+  readonly rows?: string
 }
 
 /** The records of a shard before each committed offset of a partition. */
@@ -42,31 +46,39 @@ type Reading = Pick<CreateOptions, 'bytesPerSecond' | 'parallel' | 'rack' | 'enc
 const planOf = async ({ store }: CreatePorts, { name, shard }: Shard, signal: AbortSignal) => {
   const plans = planRows()
   const committed = new Map<string, readonly bigint[]>()
-  const take = (value: unknown): void => {
-    const { plan, committed: offsets } = value as ShardRow
+  const take = ({ plan, committed: offsets }: ShardRow): void => {
     plans.push(plan)
     if (offsets.length > 0) committed.set(placeOf(plan), offsets)
   }
-  const head = (await readLines(store, shardFile(name, shard, 'plan'), take, signal)) as ShardPlan
+  const file = shardFile(name, shard, 'plan')
+  const { head } = await readLines<ShardPlan, ShardRow>(store, file, SHARD_PLAN, take, signal)
+  if (head.provisional.name !== name || head.shard !== shard) throw unreadable(store, file, `it is the plan of shard ${head.shard} of ${head.provisional.name}`)
   return { head, plans: plans.list() as readonly PartitionPlan[], committed }
 }
 
-async function* once(pieces: Iterable<Buffer>): AsyncGenerator<Buffer> {
-  yield* pieces
+async function* summed(pieces: Iterable<Buffer>, checksum: Checksum): AsyncGenerator<Buffer> {
+  for (const piece of pieces) {
+    checksum.addBytes(piece)
+    yield piece
+  }
 }
 
-const samePeople = (one: readonly string[], other: readonly string[]): boolean => [...one].sort().join() === [...other].sort().join()
+/** All writers of one archive must encrypt for the same recipients. Throws `bad-key`. */
+export const requireSameRecipients = ({ encryption }: Pick<CreateOptions, 'encryption'>, provisional: Manifest): void => {
+  const listed = (recipients: readonly string[] = []): string => recipients.toSorted().join()
+  if (listed(encryption?.recipients) === listed(provisional.encryption?.recipients)) return
+  throw new KdrError(`${provisional.name} is encrypted for other recipients than this configuration names`, {
+    code: 'bad-key',
+    exit: 'usage',
+    hint: 'use the same backup.encryption on every machine',
+  })
+}
 
 const read = async (options: Reading, ports: CreatePorts, at: Shard, tell: Tell, signal: AbortSignal): Promise<ShardDone> => {
   const { store } = ports
   const { head, plans, committed } = await planOf(ports, at, signal)
   const { provisional, parts, topics } = head
-  if (!samePeople(options.encryption?.recipients ?? [], provisional.encryption?.recipients ?? []))
-    throw new KdrError(`${at.name} is encrypted for other recipients than this configuration names`, {
-      code: 'bad-key',
-      exit: 'usage',
-      hint: 'use the same backup.encryption on every machine',
-    })
+  requireSameRecipients(options, provisional)
   // What a killed kdr left of this shard, also under Object Lock.
   const old = Array.from({ length: parts.count }, (_, index) => partName(at.name, parts.first + index))
   await store.remove([shardFile(at.name, at.shard, 'rows'), ...old], signal, { hide: true })
@@ -81,13 +93,18 @@ const read = async (options: Reading, ports: CreatePorts, at: Shard, tell: Tell,
     await sayCutShort(ports, partitions, signal)
     const written = await writer.hand()
     const rows = partitions.list()
-    await store.put(shardFile(at.name, at.shard, 'rows'), once(manifestText({ ...provisional, partitions: rows, entries: written.entries })), signal)
+    const checksum = new Checksum()
+    await store.put(
+      shardFile(at.name, at.shard, 'rows'),
+      summed(manifestText({ ...provisional, partitions: rows, entries: written.entries }), checksum),
+      signal,
+    )
     const [records, bytes] = rows.reduce(([sum, size], one) => [sum + one.records, size + one.bytes], [0, 0])
-    const done: ShardDone = { schema: 'kdr/shard/1', parts: written.parts, incomplete, partitions: rows.length, records, bytes }
+    const done: ShardDone = { schema: 'kdr/shard/1', parts: written.parts, incomplete, partitions: rows.length, records, bytes, rows: checksum.end() }
     function* positions(): Generator<PositionRow> {
       for (const [place, offsets] of committed) yield { place, indexes: offsets.map((offset) => [offset, counters.get(place)?.indexOf(offset) ?? null]) }
     }
-    await putLines(store, shardFile(at.name, at.shard, 'done'), done, positions(), signal)
+    await putLines(store, shardFile(at.name, at.shard, 'done'), done, positions, signal)
     return done
   } catch (thrown) {
     await writer.abandon(thrown instanceof Error ? thrown : new Error(String(thrown))).catch(() => {})

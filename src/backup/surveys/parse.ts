@@ -4,7 +4,7 @@ import { KdrError } from '../../errors.ts'
 import { type SavedGroup, type SavedSurvey, SURVEY_SCHEMA } from '../../model/saved-survey.ts'
 import { parseInstant } from '../../units.ts'
 import { moment } from '../format/moment.ts'
-import { parseJson } from '../format/parse-json.ts'
+import { hintFor, parseJson } from '../format/parse-json.ts'
 
 const whole = v.pipe(v.number(), v.integer(), v.minValue(0))
 const offset = v.pipe(v.string(), v.regex(/^\d{1,19}$/, 'must be an offset'))
@@ -31,7 +31,7 @@ const Shape = v.object({
 })
 
 const broken = (where: string, why: string): KdrError =>
-  new KdrError(`${where} is not a saved survey: ${why}`, { code: 'bad-survey', exit: 'corrupt', hint: 'kdr assess --save writes one' })
+  new KdrError(`${where} is not a saved survey: ${why}`, { code: 'bad-survey', exit: 'corrupt', hint: hintFor(why, 'kdr assess --save writes one') })
 
 const bigints = (column: readonly (string | null)[]): readonly (bigint | null)[] => column.map((text) => (text === null ? null : BigInt(text)))
 

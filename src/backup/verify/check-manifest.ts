@@ -1,19 +1,23 @@
 // Checks that a manifest is consistent, before kdr uses it: every byte of every part belongs to one entry, every segment belongs
 // to one partition and is in order, and the manifest file beside the archive matches.
-import type { Problem } from '../format/damage.ts'
+import { canonicalJson, splitChecksum } from '../../model/checksum.ts'
+import { sidecarName } from '../format/backup-manifest.ts'
+import { corrupt, type Problem } from '../format/damage.ts'
 import { mostManifest } from '../format/json-text.ts'
 import { partName } from '../format/layout.ts'
 import type { Manifest, Sidecar } from '../format/manifest.ts'
 import { indexManifest, type ManifestIndex } from '../format/manifest-index.ts'
-import { sidecarOf, sidecarText } from '../format/manifest-text.ts'
+import { sidecarOf } from '../format/manifest-text.ts'
+import { readJson } from '../format/parse-json.ts'
 import { ManifestChecks } from './check-rows.ts'
 
-/** The fields that contradict the manifest, or the note that kdr did not write its text. */
+/** The fields that contradict the manifest, or the note that it has more fields. */
 const sidecarProblems = (text: string, sidecar: Sidecar, manifest: Manifest): string[] => {
   const follows: Readonly<Record<string, unknown>> = { ...sidecarOf(manifest, sidecar.parts, sidecar.manifest) }
   const differing = Object.entries(sidecar).flatMap(([key, value]) => (JSON.stringify(value) === JSON.stringify(follows[key]) ? [] : [key]))
   if (differing.length > 0) return [`it differs from the manifest in the archive: ${differing.join(', ')}`]
-  return text === sidecarText(sidecar) ? [] : ['its text has changed since kdr wrote it']
+  const { content } = splitChecksum(readJson(text, (what) => corrupt({ where: sidecarName(sidecar.name), what })))
+  return canonicalJson(content) === canonicalJson(sidecar) ? [] : ['it has fields that kdr did not write']
 }
 
 /** Checks the names of the backup and its parts, before kdr can read the manifest. */

@@ -9,12 +9,18 @@ import { ManifestReader } from '../format/manifest-reader.ts'
 import { checkGroup, parseMetadata } from '../format/manifest-schema.ts'
 import { checkManifest } from './check-manifest.ts'
 
-const refused = (name: string, why: string, cause?: unknown): KdrError =>
-  new KdrError(`kdr deleted the new backup ${name} because it could not read it again: ${why}`, {
-    code: 'archive-unreadable',
-    hint: 'back up fewer topics at a time with --topic, or report this to the developers of kdr',
-    cause,
-  })
+export class UnreadableArchive extends KdrError {
+  readonly why: string
+
+  constructor(name: string, why: string, cause?: unknown) {
+    super(`kdr deleted the new backup ${name} because it could not read it again: ${why}`, {
+      code: 'archive-unreadable',
+      hint: 'back up fewer topics at a time with --topic, or report this to the developers of kdr',
+      cause,
+    })
+    this.why = why
+  }
+}
 
 /** The size field of a tar header has 33 bits. */
 const LARGEST = 8 * 2 ** 30 - 1
@@ -44,7 +50,7 @@ export const readOwn = async (name: string, text: Iterable<Buffer>): Promise<Own
     const manifest = reader.end()
     return { manifest, bytes, sha256: digest.digest('hex') }
   } catch (thrown) {
-    throw refused(name, wordsOf(thrown), thrown)
+    throw new UnreadableArchive(name, wordsOf(thrown), thrown)
   }
 }
 
@@ -54,9 +60,9 @@ export const checkSidecarText = (name: string, text: string, own: OwnManifest): 
     const sidecar = parseSidecar(text, 'its backup manifest')
     const { problems } = checkManifest(text, sidecar, own.manifest, { sidecar: 'its backup manifest', manifest: 'its manifest' })
     const [problem] = problems
-    if (problem !== undefined) throw refused(name, `${problem.where}: ${problem.what}`)
+    if (problem !== undefined) throw new UnreadableArchive(name, `${problem.where}: ${problem.what}`)
   } catch (thrown) {
-    throw thrown instanceof KdrError && thrown.code === 'archive-unreadable' ? thrown : refused(name, wordsOf(thrown), thrown)
+    throw thrown instanceof UnreadableArchive ? thrown : new UnreadableArchive(name, wordsOf(thrown), thrown)
   }
 }
 
@@ -67,6 +73,6 @@ export const checkMetadata = (name: string, metadata: Omit<BackupMetadata, 'grou
     parseMetadata(texts as Record<keyof BackupMetadata, string>, 'its')
     for (const group of groups) checkGroup(group, `its metadata: group ${group.group}`)
   } catch (thrown) {
-    throw refused(name, wordsOf(thrown), thrown)
+    throw new UnreadableArchive(name, wordsOf(thrown), thrown)
   }
 }

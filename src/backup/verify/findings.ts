@@ -1,5 +1,6 @@
 // What one kdr has found in its share of a backup, and the result that all shares have together. Pure.
 import { KdrError } from '../../errors.ts'
+import { claim, type Evidence, examined, type GoodNews } from '../../model/evidence.ts'
 import type { Problem } from '../format/damage.ts'
 
 /** Of several kdr that verify one backup. `index` counts from 0; that one also looks at what cannot be shared. */
@@ -44,7 +45,7 @@ export interface Findings {
 export interface Verified {
   readonly name: string
   readonly level: 'file' | 'record'
-  readonly outcome: 'intact' | 'incomplete' | 'corrupt'
+  readonly outcome: GoodNews<'intact'> | 'incomplete' | 'corrupt'
   readonly links: readonly string[]
   readonly problems: readonly Problem[]
   readonly warnings: readonly Problem[]
@@ -73,12 +74,13 @@ export const inOrder = (found: readonly Found[]): Omit<Found, 'at'> => {
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
 
-/** Throws `not-verified` unless the shares are those of one backup, and have all of it. */
-const checkWhole = (shares: readonly Findings[]): void => {
+/** The bytes that the shares have read. Throws `not-verified` unless they are those of one backup, and have all of it. */
+const checkWhole = (shares: readonly Findings[]): Evidence => {
   const [first] = shares
   const same = shares.every(({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]))
   const seen = { bytes: sum(shares.map((share) => share.seen.bytes)), partitions: sum(shares.map((share) => share.seen.partitions)) }
-  if (same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions) return
+  const evidence = examined(seen.bytes, 'byte')
+  if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions) return evidence
   throw new KdrError(same ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it', {
     code: 'not-verified',
     exit: 'unknown',
@@ -93,13 +95,14 @@ export const resultOf = (shares: readonly Findings[], level: Verified['level']):
   const files = together(shares.map((share) => share.files))
   const damage = files.length > 0 ? files : together(shares.map(({ broken }) => broken))
   if (damage.length > 0) return { ...about, outcome: 'corrupt', problems: damage, warnings: [], records: null }
-  checkWhole(shares)
+  const evidence = checkWhole(shares)
   const contents = [...links, null].map((_, place) => inOrder(shares.flatMap((share) => share.contents[place] ?? [])))
   const problems = contents.flatMap((each) => each.problems)
   const lacking = shares.flatMap((share) => share.lacking)
+  const undamaged = lacking.length > 0 ? 'incomplete' : claim('intact', evidence)
   return {
     ...about,
-    outcome: problems.length > 0 ? 'corrupt' : lacking.length > 0 ? 'incomplete' : 'intact',
+    outcome: problems.length > 0 ? 'corrupt' : undamaged,
     problems: [...problems, ...lacking],
     warnings: contents.flatMap((each) => each.warnings),
     records: level === 'file' ? null : sum(shares.map(({ records }) => records ?? 0)),

@@ -182,6 +182,14 @@ export const verifyFile = async (
   return lookAtEntries(store, opened, opener, { look: byDigest(opener !== null), ...(span && { span }) }, progress, signal)
 }
 
+/** Checks only the first and the last member of each part: they show a part of another backup, and one that was not written to its end. */
+export const glanceAtEnds = (store: BackupStoreReader, archive: Places, signal: AbortSignal): Promise<readonly Problem[]> =>
+  lookAtAll(
+    membersOf(store, archive, async () => []),
+    () => {},
+    signal,
+  )
+
 /**
  * Checks an open archive like verifyFile, but only by tar headers and CRC-32. This finds all accidental damage, as fast as kdr can
  * read the store.

@@ -29,9 +29,9 @@ export interface ArchiveWriter {
   addSegment(path: string, pieces: readonly Buffer[], how: { readonly compression: Compression }): Promise<ManifestEntry>
   /**
    * Finishes the backup. Replaces `entries` of the given manifest by the written ones. Throws `archive-unreadable` if kdr's own
-   * reader rejects the result.
+   * reader rejects the result. `check` gets the text of the backup manifest when all parts are stored; if it throws, there is no backup.
    */
-  finish(manifest: Manifest): Promise<Sidecar>
+  finish(manifest: Manifest, check?: (text: string) => Promise<void>): Promise<Sidecar>
   /** Ends the parts of one of several writers. Another one finishes the backup. */
   hand(): Promise<Written & { readonly entries: readonly ManifestEntry[] }>
   /** Deletes an unfinished archive. Does nothing after `finish`. */
@@ -159,7 +159,7 @@ export const openArchiveWriter = ({ store, name, provisional, encryption, parts 
 
   for (const { path, content } of encryption?.keys ?? []) void addContent(Promise.resolve(plain(path, [content], false)))
 
-  const finish = async (manifest: Manifest): Promise<Sidecar> => {
+  const finish: ArchiveWriter['finish'] = async (manifest, check) => {
     if (manifest.name !== name || manifest.backup_date !== provisional.backup_date)
       throw new Error('the manifest belongs to another backup than the provisional one')
     const final: Manifest = { ...manifest, entries: entries.list() }
@@ -169,6 +169,7 @@ export const openArchiveWriter = ({ store, name, provisional, encryption, parts 
     const sidecar = sidecarOf(final, [...(before?.parts ?? []), ...(await files.close())], { offset, length, bytes, sha256: digest })
     const marker = sidecarText(sidecar)
     checkSidecarText(name, marker, own)
+    await check?.(marker)
     await store.put(sidecarName(name), once(marker), signal)
     finished = true
     return sidecar
@@ -194,9 +195,9 @@ export const openArchiveWriter = ({ store, name, provisional, encryption, parts 
       if (problem !== null) return Promise.reject(problem)
       return addContent(segmentContent(path, pieces, compression, encryption))
     },
-    finish: async (manifest) => {
+    finish: async (manifest, check) => {
       try {
-        return await finish(manifest)
+        return await finish(manifest, check)
       } catch (thrown) {
         await abandon(thrown).catch(() => {})
         throw thrown

@@ -1,4 +1,5 @@
 // Opens the whole backup chain and checks every link before kdr decides anything.
+import { backupStatus } from '../../backup/format/manifest.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { shellWord } from '../../model/shell-word.ts'
@@ -26,7 +27,7 @@ export const chooseBackup = (options: RestoreOptions, open: Restoring['open']): 
         target: {
           name: named.manifest.name,
           archives: archives.map(({ sidecar }) => ({ name: sidecar.name, sha256: sidecar.manifest.sha256 })),
-          status: archives.every(({ manifest }) => manifest.status === 'complete') ? 'complete' : 'incomplete',
+          status: archives.every(({ manifest }) => manifest.status === 'complete') ? backupStatus(named.sidecar) : 'incomplete',
           incomplete: broken,
           lossy,
           date: named.manifest.backup_date,

@@ -1,4 +1,5 @@
 // What the steps of a restore share: the archives, which each process opens once, and the decisions.
+import type { BackupStatus } from '../../backup/format/manifest.ts'
 import type { ArchiveSource, Chain, RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionPlan, TargetPlan, TopicPlan } from '../../backup/restore/plan.ts'
 import { wantedNames } from '../../backup/restore/select-topics.ts'
@@ -16,7 +17,7 @@ export interface Chosen {
   readonly name: string
   /** The archives, full backup first, with the digest of each manifest. */
   readonly archives: readonly { readonly name: string; readonly sha256: string }[]
-  readonly status: 'complete' | 'incomplete'
+  readonly status: BackupStatus
   readonly incomplete: readonly string[]
   readonly lossy: string | null
   readonly date: string

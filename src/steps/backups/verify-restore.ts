@@ -1,6 +1,6 @@
 // Verifies a restore: the log end offset of every partition and the settings of every topic. The report lists what is
 // missing. `kdr backup verify --level record` compares every record.
-import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { type BackupMetadata, backupStatus } from '../../backup/format/manifest.ts'
 import type { NotRestored, RestoreReport } from '../../backup/restore/options.ts'
 import { REPORT_STEP } from '../../backup/restore/options.ts'
 import { changesTo } from '../../backup/restore/topic-configs.ts'
@@ -46,6 +46,7 @@ export const verifyRestore = (from: Restoring, over?: (now: Survey) => string | 
     preview: ({ topics }) => ({ sentence: `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`, changes: [], commands: [] }),
     expect: (now) => now,
     done: (now, { topics }) => {
+      if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
       const loaded = loadedBy(from, now)
       if (loaded.state !== 'done') return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
       const [returned] = unplacedIn(from, now)
@@ -118,11 +119,12 @@ export const reportRestore = (from: Restoring, mapped: Decision<GroupPlan>, left
       const now = await world.survey(['partitions', 'contents', 'rights'])
       const signal = world.clock.deadline(minutes(10))
       const plan = from.plan.value()
+      const lacks = from.chosen.value().status === 'incomplete' || goneIn(plan.partitions) > 0 || mapped.value().behind.length > 0
       const report: RestoreReport = {
         schema: 'kdr/restore/1',
         name: from.chosen.value().name,
         what: from.options.what,
-        status: goneIn(plan.partitions) > 0 || mapped.value().behind.length > 0 ? 'incomplete' : from.chosen.value().status,
+        status: backupStatus({ status: lacks ? 'incomplete' : 'complete', topics: plan.topics.length }),
         topics: plan.topics.length,
         records: plan.records - goneIn(plan.partitions),
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',

@@ -165,5 +165,5 @@ it('makes no backup if a shard has lost a partition', async () => {
   const rows = JSON.parse(String(store.objects.get(file))) as { partitions: unknown[] }
   rows.partitions.shift()
   store.objects.set(file, Buffer.from(JSON.stringify(rows)))
-  await expect(work(3)).rejects.toMatchObject({ code: 'shard-damaged', message: expect.stringMatching(/have \d+ of \d+ partitions/) })
+  await expect(work(3)).rejects.toMatchObject({ code: 'shard-unreadable', message: expect.stringContaining(`${file} in memory cannot be read`) })
 })

@@ -1,13 +1,15 @@
 // What several kdr tell each other while they load one restore: small files beside the backups. Each is written once and never changed, and
 // nothing depends on its removal, so a store that keeps every object works, too.
-import { decode } from '../../../engine/codec.ts'
+import * as v from 'valibot'
 import { KdrError } from '../../../errors.ts'
+import { withChecksum } from '../../../model/checksum.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { ProducerIdentity } from '../../../ports/kafka-backup.ts'
 import type { Loaders } from '../../../ports/loaders.ts'
 import type { Processes, ProcessMark } from '../../../ports/processes.ts'
 import type { Millis } from '../../../units.ts'
-import { putLines, readLines } from '../../shards/files.ts'
+import { parseJson } from '../../format/parse-json.ts'
+import { putLines, readLines, unreadable } from '../../shards/files.ts'
 import type { RestoreOptions } from '../options.ts'
 import type { PartitionPlan } from '../plan.ts'
 
@@ -106,8 +108,8 @@ export const sharedLoad = async (notes: Notes, id: string, signal: AbortSignal):
 
 const isThere = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code === 'object-exists'
 
-async function* once(value: unknown): AsyncGenerator<Buffer> {
-  yield Buffer.from(`${JSON.stringify(value)}\n`)
+async function* once(value: object): AsyncGenerator<Buffer> {
+  yield Buffer.from(`${JSON.stringify(withChecksum(value))}\n`)
 }
 
 /** Writes a note that may be there already. */
@@ -118,12 +120,18 @@ const say = async ({ store, processes }: Notes, name: string, signal: AbortSigna
 }
 
 export const publish = async (notes: Notes, id: string, plan: LoadPlan, partitions: readonly PartitionPlan[], signal: AbortSignal): Promise<void> => {
-  await putLines(notes.store, `${id}.plan.json`, plan, partitions, signal)
+  await putLines(notes.store, `${id}.plan.json`, plan, () => partitions, signal)
+}
+
+/** The plan of an older kdr has no checksum. */
+const PLAN_LINES = {
+  head: v.looseObject({ schema: v.string() }),
+  row: v.looseObject({ topic: v.string(), target: v.string(), partition: v.number(), base: v.bigint(), records: v.number() }),
 }
 
 export const readPlan = async ({ store }: Notes, { id }: SharedLoad, signal: AbortSignal) => {
   const partitions: PartitionPlan[] = []
-  const plan = (await readLines(store, `${id}.plan.json`, (row) => void partitions.push(row as PartitionPlan), signal)) as LoadPlan
+  const { head: plan } = await readLines<LoadPlan, PartitionPlan>(store, `${id}.plan.json`, PLAN_LINES, (row) => void partitions.push(row), signal)
   if (plan.schema !== 'kdr/restore-plan/1')
     throw new KdrError(`${id}.plan.json in ${store.where} is from another version of kdr`, { code: 'shard-unreadable', exit: 'usage', hint: 'use one version' })
   return { plan, partitions: partitions as readonly PartitionPlan[] }
@@ -148,16 +156,19 @@ export const claim = async (notes: Notes, id: string, shard: number, number: num
 export const leave = (notes: Notes, id: string, shard: number, number: number, signal: AbortSignal): Promise<void> =>
   say(notes, `${claimName(id, shard, number)}.left.json`, signal)
 
+const Claim = v.object({ by: v.custom<ProcessMark>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
+
 /** The process behind a claim; null if the note cannot be read. */
 export const claimant = async ({ store }: Notes, id: string, shard: number, number: number, signal: AbortSignal): Promise<ProcessMark | null> => {
   const name = `${claimName(id, shard, number)}.json`
   try {
     const object = await store.head(name, signal)
     if (object === null) return null
-    return (decode(JSON.parse((await store.read(name, { start: 0, end: object.bytes }, signal)).toString('utf8'))) as { readonly by: ProcessMark }).by
+    const text = (await store.read(name, { start: 0, end: object.bytes }, signal)).toString('utf8')
+    return parseJson(Claim, text, (why) => unreadable(store, name, why)).by
   } catch (thrown) {
     signal.throwIfAborted()
-    if (thrown instanceof KdrError || thrown instanceof SyntaxError) return null
+    if (thrown instanceof KdrError) return null
     throw thrown
   }
 }

@@ -139,7 +139,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     const took = optionText(invocation, 'follow') === undefined ? performance.now() - began : null
     if (terminal.format === 'text') for (const text of resultLines(document, document.store, took, terminal.columns)) terminal.out(text)
     else terminal.json(took === null ? document : { ...document, seconds: took / 1000 })
-    return document.status === 'complete' ? 'ok' : 'backupIncomplete'
+    return document.status === 'incomplete' ? 'backupIncomplete' : 'ok'
   } finally {
     line.close()
   }

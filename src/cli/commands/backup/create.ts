@@ -42,7 +42,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     const took = clock.monotonic() - began
     if (terminal.format === 'text') for (const text of resultLines(result, store.where, took, terminal.columns)) terminal.out(text)
     else terminal.json(resultJson(result, store.where, took))
-    return result.status === 'complete' ? 'ok' : 'backupIncomplete'
+    return result.status === 'incomplete' ? 'backupIncomplete' : 'ok'
   } finally {
     line.close()
     await Promise.allSettled([store.close(), world.close()])

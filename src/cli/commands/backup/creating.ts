@@ -11,7 +11,7 @@ import { countWords, type TransferLine } from '../../output/transfer.ts'
 import { sealerOf } from '../../wiring/backup-keys.ts'
 import type { ChosenStore } from '../../wiring/choose-store.ts'
 import { openKeeping, type World } from '../../wiring/open-world.ts'
-import { factLines, gapWords, openWords } from './output.ts'
+import { factLines, gapWords, openWords, statusWord } from './output.ts'
 
 const PARALLEL = 8
 
@@ -91,6 +91,7 @@ export const resultJson = (result: CreateResult, where: string, took: Millis): u
   topics: result.topics,
   partitions: result.partitions,
   records: result.records,
+  groups: result.groups,
   bytes: result.bytes,
   stored: result.stored,
   seconds: took / 1000,
@@ -105,19 +106,26 @@ export const resultJson = (result: CreateResult, where: string, took: Millis): u
 export const newStore = (where: string): string | null =>
   where.startsWith('s3:') || existsSync(where) ? null : `${where} does not exist yet: kdr creates it as a new store`
 
+const gapCount = ({ gaps, partitions, status }: Omit<CreateResult, 'chain'>): string => {
+  if (gaps.length > 0) return String(gaps.length)
+  if (partitions === 0) return 'not checked: kdr has read no partition'
+  return status === 'complete' ? 'none' : `none in ${plural(partitions, 'partition')} that kdr has read`
+}
+
 /** `took` is null if several kdr have read the records. */
 export const resultLines = (result: Omit<CreateResult, 'chain'>, where: string, took: Millis | null, columns: number): readonly string[] => {
-  const { topics, partitions, records, bytes, stored, parent, gaps, incomplete, openTransactions } = result
+  const { topics, partitions, records, groups, bytes, stored, parent, gaps, incomplete, openTransactions } = result
   const speed = took === null ? '' : ` in ${formatDuration(took)}${took < 1 ? '' : `, ${formatBytes((bytes * 1000) / took)}/s`}`
   return [
-    `${result.name} ${result.status === 'complete' ? 'complete' : 'INCOMPLETE'}`,
+    `${result.name} ${statusWord(result.status)}${result.status === 'empty' ? ': the cluster has no topic to back up' : ''}`,
     ...factLines(
       [
         ['in', where],
         ['contains', `${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${countWords(records)} records, ${formatBytes(bytes)} of batches`],
+        ...(groups === undefined ? [] : [['groups', `offsets of ${plural(groups, 'consumer group')}`] as const]),
         ['stored', `${formatBytes(stored)}${speed}`],
         ...(parent === null ? [] : [['after', parent] as const]),
-        ['gaps', gaps.length === 0 ? 'none' : String(gaps.length)],
+        ['gaps', gapCount(result)],
       ],
       columns,
     ),

@@ -23,14 +23,22 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
   const { terminal, interruption } = invocation
   const store = await openStore(chooseStore(invocation), { create: false })
   try {
-    const { scanStore } = await import('../../../backup/read/list-backups.ts')
+    const [{ scanStore }, { brokenChains }] = await Promise.all([
+      import('../../../backup/read/list-backups.ts'),
+      import('../../../backup/read/good-backups.ts'),
+    ])
     const { backups: sound, damaged, loose } = await scanStore(store, interruption.signal)
     const broken = new Map(damaged.map(({ name, why }) => [name, why]))
+    const unchained = brokenChains({ backups: sound, damaged })
     const { legacy, own, foreign } =
       loose.length === 0 ? NONE : await (await import('../../wiring/legacy-archives.ts')).looseAmong(store, loose, interruption.signal)
     const of = (kind: LooseArchive['kind']) => own.filter((archive) => archive.kind === kind)
     const filesOf = (kind: LooseArchive['kind']): string => namesOf(of(kind).flatMap(({ parts }) => parts))
-    const backups = [...legacy, ...sound.filter(({ name }) => !broken.has(name)).map(listedOf), ...damaged.map(damagedOf)]
+    const backups = [
+      ...legacy,
+      ...sound.filter(({ name }) => !broken.has(name)).map((sidecar) => listedOf(sidecar, !unchained.has(sidecar.name))),
+      ...damaged.map(damagedOf),
+    ]
     if (terminal.format === 'json')
       terminal.json({
         schema: 'kdr/backups/1',
@@ -41,6 +49,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     else if (backups.length === 0) terminal.err(`No backups in ${store.where} yet.`)
     else for (const line of listLines(backups, Date.now(), terminal.columns)) terminal.out(line)
     for (const [name, why] of broken) note(invocation, `${name} is damaged: ${why}`)
+    for (const [name, why] of unchained) if (!broken.has(name)) note(invocation, `kdr cannot restore ${name}: ${why}`)
     if (of('whole').length > 0)
       note(
         invocation,

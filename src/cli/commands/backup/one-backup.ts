@@ -1,9 +1,9 @@
 // Prints one backup with its topics, for kdr backup show.
-import type { Manifest, PartitionBackup, Sidecar } from '../../../backup/format/manifest.ts'
+import type { BackupStatus, Manifest, PartitionBackup, Sidecar } from '../../../backup/format/manifest.ts'
 import { formatBytes, plural } from '../../../units.ts'
 import { some, table, wrap } from '../../output/text.ts'
 import { countWords } from '../../output/transfer.ts'
-import { factLines, gapsOf, gapWords, stampWords, timeWords } from './output.ts'
+import { factLines, gapsOf, gapWords, stampWords, statusWord, timeWords } from './output.ts'
 
 interface TopicSum {
   readonly topic: string
@@ -38,6 +38,9 @@ export interface Shown {
   readonly where: string
   /** The names of the chain's backups up to this one, the full backup first. */
   readonly links: readonly string[]
+  readonly status: BackupStatus
+  /** What it lacks, also an earlier backup that a restore needs. */
+  readonly incomplete: readonly string[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
   readonly lossy: string | null
   /**
@@ -51,7 +54,7 @@ const EXPIRES = { all: 'all at once', part: 'its older part', none: '-' } as con
 
 const sum = (rows: readonly PartitionBackup[], pick: (row: PartitionBackup) => number): number => rows.reduce((total, row) => total + pick(row), 0)
 
-export const showLines = ({ manifest, sidecar, where, links, lossy, expires }: Shown, columns: number): readonly string[] => {
+export const showLines = ({ manifest, sidecar, where, links, status, incomplete, lossy, expires }: Shown, columns: number): readonly string[] => {
   const { partitions } = manifest
   const stamps = topicSums(partitions)
   const from = stamps.reduce((least, row) => earliest(least, row.minTimestamp), -1)
@@ -68,7 +71,7 @@ export const showLines = ({ manifest, sidecar, where, links, lossy, expires }: S
       `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${countWords(sum(partitions, (row) => row.records))} records, ${formatBytes(manifest.backup_size_bytes)} of batches`,
     ],
     ['records of', `${stampWords(from)} to ${stampWords(sidecar.max_timestamp)}`],
-    ['groups', manifest.consumer_groups_count === 0 ? 'none' : some(manifest.consumer_groups)],
+    ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : some(manifest.consumer_groups)],
     ['encrypted', encryption],
   ]
   if (manifest.left_out.length > 0) facts.push(['left out', some(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
@@ -82,9 +85,9 @@ export const showLines = ({ manifest, sidecar, where, links, lossy, expires }: S
   ])
   const gaps = gapsOf(partitions)
   return [
-    `${manifest.name}: ${manifest.backup_type}, ${lossy !== null ? 'LOSSY' : manifest.status === 'complete' ? 'complete' : manifest.status.toUpperCase()}`,
+    `${manifest.name}: ${manifest.backup_type}, ${statusWord(lossy === null ? status : 'lossy')}`,
     ...factLines(facts, columns),
-    ...manifest.incomplete.flatMap((why) => wrap(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
+    ...incomplete.flatMap((why) => wrap(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
     '',
     ...table([['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', ...(expires === null ? [] : ['EXPIRES'])], ...rows]),
     ...(gaps.length === 0 ? [] : ['', 'Gaps:', ...gaps.flatMap((gap) => wrap(gapWords(gap), columns, '  ', '    '))]),

@@ -1,6 +1,7 @@
 // Prints backups as text and tables in 80 columns, and as JSON for scripts (docs/json.md).
-import type { OpenTransaction, PartitionBackup, Sidecar } from '../../../backup/format/manifest.ts'
+import { type BackupStatus, backupStatus, type OpenTransaction, type PartitionBackup, type Sidecar } from '../../../backup/format/manifest.ts'
 import type { RestoreReport } from '../../../backup/restore/options.ts'
+import { type Plain, plain } from '../../../model/evidence.ts'
 import { formatBytes, formatInstant, type Instant, parseInstant, plural } from '../../../units.ts'
 import { table, wrap } from '../../output/text.ts'
 import { countWords } from '../../output/transfer.ts'
@@ -13,7 +14,7 @@ export interface Listed {
   /**
    * `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original records.
    */
-  readonly status: 'complete' | 'incomplete' | 'lossy' | 'corrupt'
+  readonly status: BackupStatus | 'lossy' | 'corrupt'
   readonly date: string | null
   /** null if the backup belongs to no chain. */
   readonly chain: string | null
@@ -25,10 +26,11 @@ export interface Listed {
   readonly encrypted: boolean | null
 }
 
-export const listedOf = (sidecar: Sidecar): Listed => ({
+/** `chained`: the store has every earlier backup that a restore of this one needs. */
+export const listedOf = (sidecar: Sidecar, chained = true): Listed => ({
   name: sidecar.name,
   type: sidecar.type,
-  status: sidecar.status,
+  status: chained ? backupStatus(sidecar) : 'incomplete',
   date: sidecar.date,
   chain: sidecar.chain.id,
   sequence: sidecar.chain.sequence,
@@ -54,7 +56,15 @@ export const damagedOf = ({ name }: { readonly name: string }): Listed => ({
   encrypted: null,
 })
 
-const STATUS: Readonly<Record<Listed['status'], string>> = { complete: 'complete', incomplete: 'INCOMPLETE', lossy: 'LOSSY', corrupt: 'CORRUPT' }
+const STATUS: Readonly<Record<Plain<Listed['status']>, string>> = {
+  complete: 'complete',
+  empty: 'EMPTY',
+  incomplete: 'INCOMPLETE',
+  lossy: 'LOSSY',
+  corrupt: 'CORRUPT',
+}
+
+export const statusWord = (status: Listed['status']): string => STATUS[plain(status)]
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE
@@ -86,7 +96,7 @@ export const listLines = (backups: readonly Listed[], now: Instant, columns: num
   const wide = columns >= 110
   const rows = backups.map(({ name, type, status, date, chain, sequence, bytes }) => {
     const link = sequence === null ? '-' : `${short(chain)}.${sequence}`
-    return [name, ...(wide ? [type ?? '?', timeWords(date)] : []), STATUS[status], ageWords(date, now), link, bytes === null ? '?' : formatBytes(bytes)]
+    return [name, ...(wide ? [type ?? '?', timeWords(date)] : []), statusWord(status), ageWords(date, now), link, bytes === null ? '?' : formatBytes(bytes)]
   })
   return table([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'CHAIN', 'SIZE'], ...rows])
 }
@@ -123,15 +133,21 @@ const OFFSETS = {
   mapped: 'translated: the records have new offsets, and kdr has translated the committed offsets of the groups',
 } as const
 
+const notRestoredCount = ({ status, notRestored }: Pick<RestoreReport, 'status' | 'notRestored'>): string => {
+  if (notRestored.length > 0) return String(notRestored.length)
+  if (status === 'empty') return 'not checked: there was no topic to restore'
+  return status === 'complete' ? 'nothing: the restore is complete' : 'some records or offsets: the steps above name them'
+}
+
 /** The restored and the missing parts. */
 export const restoreLines = ({ name, status, topics, records, offsets, groups, notRestored }: RestoreReport, columns: number): readonly string[] => [
   '',
-  `Restored from ${name}${status === 'complete' ? '' : ', INCOMPLETE'}`,
+  `Restored from ${name}${status === 'complete' ? '' : `, ${statusWord(status)}`}`,
   ...factLines(
     [
       ['holds', `${plural(topics, 'topic')}, ${countWords(records)} records, offsets of ${plural(groups, 'group')}`],
       ['offsets', OFFSETS[offsets]],
-      ['not restored', notRestored.length === 0 ? 'nothing: the restore is complete' : String(notRestored.length)],
+      ['not restored', notRestoredCount({ status, notRestored })],
     ],
     columns,
   ),

@@ -1,11 +1,15 @@
 // kdr backup seal: makes a backup of the shards that several kdr have stored. Needs no cluster.
 import type { Exit } from '../../../errors.ts'
 import type { Invocation } from '../../invocation.ts'
+import { wrap } from '../../output/text.ts'
 import { sealerOf } from '../../wiring/backup-keys.ts'
 import { chooseStore } from '../../wiring/choose-store.ts'
 import { openStore } from '../../wiring/open-store.ts'
 import { openKeeping } from '../../wiring/open-world.ts'
 import { resultJson, resultLines } from './creating.ts'
+
+const UNCHECKED =
+  'note: an older kdr stored these shards without checksums. kdr has compared topics and offsets with the parts, but could not check settings, ACLs or schemas.'
 
 export const run = async (invocation: Invocation): Promise<Exit> => {
   const { args, terminal, interruption } = invocation
@@ -20,7 +24,8 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     const took = clock.monotonic() - began
     if (terminal.format === 'text') for (const text of resultLines(result, store.where, null, terminal.columns)) terminal.out(text)
     else terminal.json(resultJson(result, store.where, took))
-    return result.status === 'complete' ? 'ok' : 'backupIncomplete'
+    if (result.unchecked) terminal.err(...wrap(UNCHECKED, terminal.columns, '', '  '))
+    return result.status === 'incomplete' ? 'backupIncomplete' : 'ok'
   } finally {
     await store.close()
   }

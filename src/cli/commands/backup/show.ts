@@ -1,4 +1,5 @@
 // kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
+import { backupStatus } from '../../../backup/format/manifest.ts'
 import type { Archive } from '../../../backup/read/read-archive.ts'
 import { type Exit, KdrError } from '../../../errors.ts'
 import type { Instant } from '../../../units.ts'
@@ -33,13 +34,13 @@ const expiryOf = async (archive: Archive, now: Instant, signal: AbortSignal): Pr
   return expires
 }
 
-const shownJson = ({ manifest, sidecar, where, links, lossy, expires }: Shown): unknown => ({
+const shownJson = ({ manifest, sidecar, where, links, status, incomplete, lossy, expires }: Shown): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
   type: manifest.backup_type,
-  status: lossy === null ? manifest.status : 'lossy',
+  status: lossy === null ? status : 'lossy',
   lossy,
-  incomplete: manifest.incomplete,
+  incomplete,
   store: where,
   date: manifest.backup_date,
   finishedAt: manifest.finished_at,
@@ -74,14 +75,17 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     const name = await backupNamed(store, given, signal)
     const legacy = await openedLegacy(store, name, signal)
     const archive = legacy?.archive ?? (await openArchive(store, name, await openerOf(chosen), signal))
-    const links =
-      legacy !== null ? [name] : (await linksOf(store, name, signal)).map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
+    const chain = legacy === null ? await linksOf(store, name, signal) : [{ name, problem: null }]
+    const links = chain.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
+    const broken = chain.flatMap(({ problem }) => (problem === null ? [] : [`${problem.where}: ${problem.what}`]))
     const { sidecar } = archive
     const shown: Shown = {
       manifest: archive.manifest,
       sidecar,
       where: store.where,
       links,
+      status: broken.length === 0 ? backupStatus(sidecar) : 'incomplete',
+      incomplete: [...archive.manifest.incomplete, ...broken],
       lossy: legacy?.lossy ?? null,
       expires: await expiryOf(archive, Date.now(), signal),
     }

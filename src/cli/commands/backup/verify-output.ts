@@ -2,6 +2,7 @@
 import { sidecarName } from '../../../backup/format/backup-manifest.ts'
 import type { Verified } from '../../../backup/verify/findings.ts'
 import type { Exit } from '../../../errors.ts'
+import { type Plain, plain } from '../../../model/evidence.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import { plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -14,16 +15,16 @@ export interface VerifiedDocument extends Verified {
   readonly relisted: boolean
 }
 
-const EXITS: Readonly<Record<Verified['outcome'], Exit>> = { intact: 'ok', incomplete: 'backupIncomplete', corrupt: 'corrupt' }
+const EXITS: Readonly<Record<Plain<Verified['outcome']>, Exit>> = { intact: 'ok', incomplete: 'backupIncomplete', corrupt: 'corrupt' }
 
-const OUTCOMES: Readonly<Record<Verified['outcome'], string>> = {
+const OUTCOMES: Readonly<Record<Plain<Verified['outcome']>, string>> = {
   intact: 'intact',
   incomplete: 'INCOMPLETE: its records are good, but some are missing',
   corrupt: 'CORRUPT: do not restore it',
 }
 
 const verifiedLines = ({ name, level, outcome, links, problems, warnings, records }: Verified, where: string, columns: number): readonly string[] => [
-  ...wrap(`${name} ${OUTCOMES[outcome]}`, columns, '', '  '),
+  ...wrap(`${name} ${OUTCOMES[plain(outcome)]}`, columns, '', '  '),
   ...problems.flatMap(({ what, where }) => wrap(`${where}: ${what}`, columns, '  - ', '    ')),
   ...warnings.flatMap(({ what, where }) => wrap(`warning: ${where}: ${what}`, columns, '  - ', '    ')),
   ...wrap(
@@ -39,5 +40,5 @@ export const printed = ({ terminal }: Invocation, document: VerifiedDocument, wh
   if (terminal.format === 'text') for (const text of verifiedLines(document, where, terminal.columns)) terminal.out(text)
   else terminal.json(document)
   if (document.relisted) terminal.err(...wrap(`kdr has written ${sidecarName(document.name)} again; kdr backup list shows ${document.name}.`, terminal.columns))
-  return EXITS[document.outcome]
+  return EXITS[plain(document.outcome)]
 }

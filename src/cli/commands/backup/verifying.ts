@@ -165,5 +165,6 @@ export const look = async (task: Task, links: readonly Link[]): Promise<Findings
     what: `${topic} was deleted and recreated within the chain: a restore brings back the topic that begins here`,
     where,
   }))
-  return { ...read, contents: [...contents, [{ at: 0, problems: [], warnings: recreated }]], lacking: archives.flatMap(lackingOf) }
+  const empty = archives.at(-1)?.manifest.topics.length === 0 ? [{ what: 'it has no topic, so a restore brings back no record', where: last }] : []
+  return { ...read, contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]], lacking: archives.flatMap(lackingOf) }
 }

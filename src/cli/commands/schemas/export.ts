@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import { resolve } from 'node:path'
 import { writeManifest } from '../../../backup/format/schema-manifest.ts'
 import { type Exit, KdrError, usage } from '../../../errors.ts'
+import { claim, examined } from '../../../model/evidence.ts'
 import type { SchemaManifest } from '../../../model/schemas.ts'
 import { seconds } from '../../../units.ts'
 import { type Invocation, optionFlag } from '../../invocation.ts'
@@ -35,7 +36,11 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     const path = resolve(named ?? nameFor(world.name, manifest))
     writeWhole(path, writeManifest(manifest), overwrite)
     const subjects = new Set(manifest.versions.map(({ subject }) => subject)).size
-    const { versions, missing } = manifest
+    const { versions } = manifest
+    // A registry that ever ran has written to its topic. Without a version and without a record, the file proves nothing.
+    const evidence = examined(versions.length, 'schema version') ?? examined(manifest.raw?.records.length ?? 0, 'record')
+    const missing = evidence === null && manifest.missing.length === 0 ? [`neither the registry nor ${view.topic} has any schema or record`] : manifest.missing
+    const status = evidence !== null && missing.length === 0 ? claim('complete', evidence) : 'incomplete'
     if (terminal.format === 'json')
       terminal.json({
         schema: 'kdr/schemas-export/1',
@@ -43,13 +48,13 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
         subjects,
         versions: versions.length,
         records: manifest.raw?.records.length ?? null,
-        complete: missing.length === 0,
+        complete: status === 'complete',
         missing,
       })
     else terminal.out(path)
     terminal.err(`${versions.length} versions of ${subjects} subjects${manifest.raw === null ? ', without the records of the topic' : ''}`)
     for (const what of missing) terminal.err(`incomplete: ${what}`)
-    return missing.length === 0 ? 'ok' : 'backupIncomplete'
+    return status === 'complete' ? 'ok' : 'backupIncomplete'
   } finally {
     await world.close()
   }

@@ -3,8 +3,10 @@ import { createHash } from 'node:crypto'
 import fs from 'node:fs'
 import { join } from 'node:path'
 import * as v from 'valibot'
+import { parseJson } from '../../../backup/format/parse-json.ts'
 import { stateRoot } from '../../../config/load.ts'
 import { KdrError, wordsOf } from '../../../errors.ts'
+import { withChecksum } from '../../../model/checksum.ts'
 import type { TargetIdentity } from '../../../model/member.ts'
 import type { PartReport, VerifyOptions } from '../../../scenarios/verify/options.ts'
 import { formatInstant, parseInstant } from '../../../units.ts'
@@ -38,7 +40,11 @@ export const readBaseline = (env: Invocation['env'], target: TargetIdentity): Ba
   const path = pathOf(env, target)
   if (!fs.existsSync(path)) return null
   try {
-    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = v.parse(File, JSON.parse(fs.readFileSync(path, 'utf8')))
+    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseJson(
+      File,
+      fs.readFileSync(path, 'utf8'),
+      (why) => new KdrError(why, { code: 'bad-baseline' }),
+    )
     return { load: { at: parseInstant(takenAt), bytesPerSecond, p99: p99Millis }, schemas, connectors }
   } catch (cause) {
     const hint = 'delete the file, then keep a new baseline: kdr verify --save-baseline'
@@ -51,7 +57,7 @@ export const writeBaseline = (env: Invocation['env'], target: TargetIdentity, { 
   const path = pathOf(env, target)
   fs.mkdirSync(join(path, '..'), { recursive: true, mode: 0o700 })
   const document = { schema: SCHEMA, takenAt: formatInstant(load.at), bytesPerSecond: load.bytesPerSecond, p99Millis: load.p99, schemas, connectors }
-  writeWhole(path, `${JSON.stringify(document, null, 2)}\n`, true)
+  writeWhole(path, `${JSON.stringify(withChecksum(document), null, 2)}\n`, true)
   return path
 }
 

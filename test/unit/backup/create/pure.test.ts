@@ -40,7 +40,7 @@ describe('selectTopics', () => {
       ['pay', 'order*'],
       ['orders', 'orders.eu', 'ordersXeu', 'pay'],
     ],
-    [['__consumer_offsets'], []],
+    [['__consumer_offsets', 'pay'], ['pay']],
   ])('%s', (globs, kept) => {
     expect(names(globs)).toEqual(kept)
   })

@@ -122,7 +122,8 @@ describe('holdingsOf', () => {
   it('does not count a backup whose manifest file differs from its archive, because a restore would reject it', async () => {
     const { store, folder } = await stored()
     const file = path.join(folder, `${B}.manifest.json`)
-    writeFileSync(file, readFileSync(file, 'utf8').replace('"records": 40', '"records": 41'))
+    // As from an older kdr: a checksum would show the change at once.
+    writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), checksum: undefined, records: 41 }))
     const { backups } = await holdingsOf(store, signal)
     expect(backups.map(({ broken }) => broken)).toEqual([null, null, expect.stringContaining('it differs from the manifest in the archive: records')])
     expect(removalsOf(await planOf(store))).toEqual([])

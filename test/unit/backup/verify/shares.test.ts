@@ -7,6 +7,7 @@ import { agreeOn, handedIn, handIn, hasHandedIn } from '../../../../src/backup/v
 import { linksOf } from '../../../../src/cli/commands/backup/chain-links.ts'
 import { VerifyProgress } from '../../../../src/cli/commands/backup/verify-in-cluster.ts'
 import { look } from '../../../../src/cli/commands/backup/verifying.ts'
+import type { Plain } from '../../../../src/model/evidence.ts'
 import { type MemoryStore, memoryStore } from '../../../helpers/memory-store.ts'
 import { writeSample } from '../../../helpers/sample-archive.ts'
 import { backUp, produce, source } from '../../../simulated/restores.ts'
@@ -38,7 +39,7 @@ const grow = (name: string): void => {
 }
 
 describe('have the result of a single kdr', () => {
-  const cases: readonly [what: string, level: Verified['level'], outcome: Verified['outcome'], damage: () => void][] = [
+  const cases: readonly [what: string, level: Verified['level'], outcome: Plain<Verified['outcome']>, damage: () => void][] = [
     ['an intact chain', 'file', 'intact', () => {}],
     ['damage in several places', 'file', 'corrupt', () => flip(FULL, 900, 2500, 5000)],
     ['damage in both archives', 'record', 'corrupt', () => [FULL, INCREMENTAL].map((name) => flip(name, 3000))],

@@ -1,7 +1,7 @@
 // Lists the backups that could restore a lost cluster, and the fault of each unusable one. The listing of the store shows most
 // faults. For a backup without one, kdr also reads the manifests and tries the key.
 import type { Opener } from '../../../../backup/format/encryption.ts'
-import type { Manifest, Sidecar } from '../../../../backup/format/manifest.ts'
+import { backupStatus, type Manifest, type Sidecar } from '../../../../backup/format/manifest.ts'
 import { topicsLeftOut } from '../../../../backup/restore/left-out.ts'
 import { KdrError } from '../../../../errors.ts'
 import { few } from '../../../../judgement/diagnosis/evidence.ts'
@@ -52,7 +52,9 @@ const faultOf = (links: readonly Sidecar[], broken: ReadonlyMap<string, string>,
     const own = at === 0
     const why = broken.get(link.name)
     if (why !== undefined) return damaged(own ? why : `it continues ${link.name}, which is damaged: ${why}`)
-    if (link.status !== 'complete')
+    const status = backupStatus(link)
+    if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
+    if (status === 'incomplete')
       return {
         kind: 'incomplete',
         why: `${own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`}: kdr backup show ${shellWord(link.name)}`,

@@ -4,13 +4,15 @@ import { ageWords, type Listed, listLines, restoreLines } from '../../../../../s
 import { restoreReport } from '../../../../../src/cli/commands/backup/restore-run.ts'
 import { widthOf } from '../../../../../src/cli/output/text.ts'
 import { transferWords } from '../../../../../src/cli/output/transfer.ts'
+import { claim } from '../../../../../src/model/evidence.ts'
+import { SOME } from '../../../../helpers/grades.ts'
 
 const NOW = Date.UTC(2026, 10, 23, 6, 0, 0)
 
 const backup = (given: Partial<Listed>): Listed => ({
   name: 'full_backup_20261120_031500',
   type: 'full',
-  status: 'complete',
+  status: claim('complete', SOME),
   date: '2026-11-20T03:15:00.000Z',
   chain: 'a1b2c3d4',
   sequence: 0,
@@ -81,7 +83,7 @@ describe('a restore', () => {
   const target = {
     schema: 'kdr/restore/1',
     ...options,
-    status: 'complete',
+    status: claim('complete', SOME),
     topics: 2,
     records: 1234,
     offsets: 'preserved',

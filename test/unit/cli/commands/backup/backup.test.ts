@@ -61,6 +61,16 @@ const json = async (...args: readonly string[]) => {
   return { code, document }
 }
 
+describe('an incremental backup whose full backup is gone', () => {
+  it('is not complete in list or show', async () => {
+    for (const file of readdirSync(folder)) if (file.startsWith(FULL)) rmSync(join(folder, file))
+    const listed = await kdr(['backup', 'list', '--store', folder])
+    expect(listed.out).toMatch(new RegExp(`${INCREMENTAL} +INCOMPLETE`))
+    expect(listed.err.replaceAll(/\s+/g, ' ')).toContain(`its chain needs ${FULL}, which is not in the store`)
+    expect((await json('show', INCREMENTAL, '--store', folder)).document).toMatchObject({ status: 'incomplete', incomplete: [expect.stringContaining(FULL)] })
+  })
+})
+
 describe('list', () => {
   it('has every backup, oldest first, and marks those of the old script as lossy', async () => {
     legacy()

@@ -4,7 +4,11 @@ import type { RestoreReport } from '../../../../../src/backup/restore/options.ts
 import { ended } from '../../../../../src/cli/commands/backup/restore-run.ts'
 import type { RunResult } from '../../../../../src/engine/interaction.ts'
 import type { Exit } from '../../../../../src/errors.ts'
+import { claim } from '../../../../../src/model/evidence.ts'
+import { SOME } from '../../../../helpers/grades.ts'
 import { recoveredBy } from '../../../../helpers/runs.ts'
+
+const COMPLETE = claim('complete', SOME)
 
 const result = (exit: Exit): RunResult => ({
   run: 'r',
@@ -36,10 +40,10 @@ const report = (status: RestoreReport['status']): RestoreReport => ({
 
 describe('the exit of a restore', () => {
   it.each<[Exit, RestoreReport['status'] | null, Exit]>([
-    ['ok', 'complete', 'ok'],
+    ['ok', COMPLETE, 'ok'],
     ['ok', 'incomplete', 'backupIncomplete'],
     ['breached', 'incomplete', 'backupIncomplete'],
-    ['breached', 'complete', 'breached'],
+    ['breached', COMPLETE, 'breached'],
     ['failed', 'incomplete', 'failed'],
     ['ok', null, 'ok'],
   ])('%s, with a report that is %s, becomes %s', (exit, status, wanted) => {

@@ -1,0 +1,65 @@
+// The checksum of the JSON files that a later command relies on. It is the first field of the file and covers the values, not the text: a file
+// that was indented, sorted or given other line ends reads alike. Files of an older kdr have none.
+import { createHash } from 'node:crypto'
+
+const PREFIX = 'sha256:'
+
+const isObject = (value: unknown): value is Readonly<Record<string, unknown>> => typeof value === 'object' && value !== null && !Array.isArray(value)
+
+const sortKeys = (_: string, value: unknown): unknown =>
+  isObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value
+
+/** The same text for equal JSON values, with keys in any order. */
+export const canonicalJson = (value: unknown): string => JSON.stringify(value, sortKeys) ?? 'null'
+
+/** The checksum of a file that is too large to hold at once. */
+export class Checksum {
+  readonly #hash = createHash('sha256')
+
+  /** Adds one JSON value. */
+  add(value: unknown): this {
+    return this.addBytes(`${canonicalJson(value)}\n`)
+  }
+
+  addBytes(bytes: string | Uint8Array): this {
+    this.#hash.update(bytes)
+    return this
+  }
+
+  /** `sha256:…`. Call it once. */
+  end(): string {
+    return `${PREFIX}${this.#hash.digest('hex')}`
+  }
+}
+
+/** The document as kdr stores it. */
+export const withChecksum = <T extends object>(document: T): { readonly checksum: string } & T => ({
+  checksum: new Checksum().add(document).end(),
+  ...document,
+})
+
+export interface StoredJson {
+  /** Without the checksum. */
+  readonly content: unknown
+  /** What the file gives as its checksum; undefined if it has none. */
+  readonly checksum: unknown
+}
+
+/** Finds the checksum also by its prefix: damage to the name of its field must not turn the file into one of an older kdr. */
+export const splitChecksum = (json: unknown): StoredJson => {
+  if (!isObject(json)) return { content: json, checksum: undefined }
+  const { checksum, ...content } = json
+  return { content, checksum: 'checksum' in json ? checksum : Object.values(json).find((value) => typeof value === 'string' && value.startsWith(PREFIX)) }
+}
+
+/** true also for a file without a checksum. */
+export const matchesChecksum = ({ content, checksum }: StoredJson): boolean => {
+  try {
+    return checksum === undefined || checksum === new Checksum().add(content).end()
+  } catch {
+    // Nested too deeply: kdr did not write it.
+    return false
+  }
+}
+
+export const CHECKSUM_MISMATCH = 'its content does not match its checksum'

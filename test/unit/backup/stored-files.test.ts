@@ -1,0 +1,255 @@
+// Every file that a later command relies on: damage gives the same value or a clear error, never a crash or another value.
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import fc from 'fast-check'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { CreateOptions, CreatePorts } from '../../../src/backup/create/types.ts'
+import { parseManifest, writeManifest } from '../../../src/backup/format/schema-manifest.ts'
+import { scanStore } from '../../../src/backup/read/list-backups.ts'
+import { openArchive } from '../../../src/backup/read/read-archive.ts'
+import { claim, claimant, type LoadPlan, type Notes, publish, readPlan } from '../../../src/backup/restore/shards/notes.ts'
+import { planShards } from '../../../src/backup/shards/plan-shards.ts'
+import { readShard } from '../../../src/backup/shards/read-shard.ts'
+import { sealBackup } from '../../../src/backup/shards/seal.ts'
+import { surveyOfBackup } from '../../../src/backup/surveys/from-backup.ts'
+import { surveyFrom } from '../../../src/backup/surveys/store.ts'
+import { WHOLE } from '../../../src/backup/verify/findings.ts'
+import { agreeOn, handedIn, handIn } from '../../../src/backup/verify/hand-in.ts'
+import { linksOf } from '../../../src/cli/commands/backup/chain-links.ts'
+import { look } from '../../../src/cli/commands/backup/verifying.ts'
+import { readBaseline, writeBaseline } from '../../../src/cli/commands/verify/baseline.ts'
+import { KdrError } from '../../../src/errors.ts'
+import { savedSurveyText } from '../../../src/model/saved-survey.ts'
+import { damaged, RUNS, SEED } from '../../helpers/damaged.ts'
+import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
+import { signal, source } from '../../simulated/restores.ts'
+
+const OPTIONS: CreateOptions = {
+  type: 'full',
+  topics: [],
+  schemasTopic: '_schemas',
+  compression: 'none',
+  encryption: null,
+  bytesPerSecond: null,
+  rack: null,
+  parallel: 2,
+  kdrVersion: '0',
+  holder: 'test',
+}
+const QUIET = (): void => {}
+const home = mkdtempSync(join(tmpdir(), 'kdr-stored-'))
+afterAll(() => rmSync(home, { recursive: true }))
+
+let ports: CreatePorts
+let name = ''
+/** One backup: planned, with its shards stored, and sealed. */
+let planned: MemoryStore
+let unsealed: MemoryStore
+let sealed: MemoryStore
+
+const copyOf = (store: MemoryStore, changed: Readonly<Record<string, Buffer>> = {}): MemoryStore => {
+  const copy = memoryStore()
+  for (const [file, bytes] of [...store.objects, ...Object.entries(changed)]) copy.objects.set(file, bytes)
+  return copy
+}
+
+beforeAll(async () => {
+  const simulation = await source()
+  planned = memoryStore()
+  ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store: planned, clock: simulation.clock }
+  name = await planShards(OPTIONS, ports, { of: 2, patience: 0 }, QUIET, signal)
+  unsealed = copyOf(planned)
+  for (const shard of [1, 2]) await readShard(OPTIONS, { ...ports, store: unsealed }, { name, shard }, QUIET, signal)
+  sealed = copyOf(unsealed)
+  await sealBackup(OPTIONS, { ...ports, store: sealed }, name, signal)
+})
+
+interface StoredFile {
+  readonly good: Buffer
+  /** Everything that a later command takes from the file. */
+  read(bytes: Buffer): unknown
+}
+
+const inStore = (store: MemoryStore, file: string, read: (store: MemoryStore) => unknown): StoredFile => ({
+  good: store.objects.get(file) as Buffer,
+  read: (bytes) => read(copyOf(store, { [file]: bytes })),
+})
+
+const sealedContent = async (store: MemoryStore): Promise<unknown> => {
+  const { status } = await sealBackup(OPTIONS, { ...ports, store }, name, signal)
+  const { manifest, metadata } = await openArchive(store, name, null, signal)
+  return JSON.stringify([status, { ...manifest, finished_at: null }, await metadata(signal)])
+}
+
+const own = { user: 'ada', host: 'a', machine: 'm', namespace: '', boot: 'b', pid: 4711, processStart: '12' }
+const notesIn = (store: MemoryStore): Notes => ({ store, processes: { own, isGone: () => false } })
+const LOAD = { id: 'restores/cluster.run-1', over: false, claims: new Map() }
+const WORKER = { word: 'job', ...WHOLE }
+const refused = (): never => {
+  throw new KdrError('refused', { code: 'refused', exit: 'corrupt' })
+}
+
+const surveyText = async (): Promise<Buffer> => Buffer.from(savedSurveyText(surveyOfBackup((await openArchive(sealed, name, null, signal)).manifest, 'prod')))
+
+/** Files that people open, and may save again in another form. */
+const DOCUMENTS: Readonly<Record<string, () => Promise<StoredFile>>> = {
+  'a backup manifest in a listing': async () =>
+    inStore(sealed, `${name}.manifest.json`, async (store) => {
+      const listing = await scanStore(store, signal)
+      return listing.damaged.length > 0 ? refused() : listing
+    }),
+  'a backup manifest before a restore': async () =>
+    inStore(sealed, `${name}.manifest.json`, async (store) => (await openArchive(store, name, null, signal)).sidecar),
+  'a saved survey': async () => ({ good: await surveyText(), read: (bytes) => surveyFrom(bytes, 'survey') }),
+  'an export of schemas': async () => {
+    const versions = [{ subject: 'orders-value', version: 1, id: 7, deleted: false, type: 'AVRO', schema: '"string"', references: [] }]
+    const rest = { configs: { '': 'BACKWARD' }, modes: {}, raw: null, missing: [] }
+    const text = writeManifest({ schema: 'kdr/schemas/1', clusterId: 'c', takenAt: '2026-11-23T03:15:00Z', registry: 'http://registry', versions, ...rest })
+    return { good: Buffer.from(text), read: (bytes) => parseManifest(bytes.toString(), 'schemas') }
+  },
+  'a baseline': async () => {
+    const [env, target] = [{ XDG_STATE_HOME: home }, { platform: 'process', cluster: 'prod', identity: 'lab' }] as const
+    const file = writeBaseline(env, target, { load: { at: 1e12, bytesPerSecond: 1_000_000, p99: 12.5 }, schemas: [], connectors: ['sink'] })
+    const read = (bytes: Buffer) => {
+      writeFileSync(file, bytes)
+      return readBaseline(env, target)
+    }
+    return { good: readFileSync(file), read }
+  },
+}
+
+/** Files that only kdr opens. */
+const NOTES: Readonly<Record<string, () => Promise<StoredFile>>> = {
+  'the plan of a sharded backup': async () => inStore(unsealed, `${name}.shards.json`, sealedContent),
+  'the rows of a shard': async () => inStore(unsealed, `${name}.shard-1.rows.json`, sealedContent),
+  'the last file of a shard': async () => inStore(unsealed, `${name}.shard-1.done.json`, sealedContent),
+  'the plan of a shard': async () =>
+    inStore(planned, `${name}.shard-1.plan.json`, async (store) => {
+      const { partitions, records, bytes, incomplete } = await readShard(OPTIONS, { ...ports, store }, { name, shard: 1 }, QUIET, signal)
+      const [, ...positions] = String(store.objects.get(`${name}.shard-1.done.json`)).split('\n')
+      return { partitions, records, bytes, incomplete, positions }
+    }),
+  'a survey in the store': async () => ({ good: gzipSync(await surveyText()), read: (bytes) => surveyFrom(bytes, 'survey') }),
+  'the plan of a shared restore': async () => {
+    const store = memoryStore()
+    const plan = { schema: 'kdr/restore-plan/1', run: 'run', by: own, of: 2, producer: { id: 7n, epoch: 0 } } as unknown as LoadPlan
+    const row = { topic: 'orders', target: 'orders', how: 'preserved', base: 5n, records: 10, gone: 0 } as const
+    const rows = [0, 1].map((partition) => ({ ...row, partition }))
+    await publish(notesIn(store), LOAD.id, plan, rows, signal)
+    return inStore(store, `${LOAD.id}.plan.json`, (copy) => readPlan(notesIn(copy), LOAD, signal))
+  },
+  'the claim of a shard of a restore': async () => {
+    const store = memoryStore()
+    await claim(notesIn(store), LOAD.id, 1, 1, signal)
+    return inStore(store, `${LOAD.id}.shard-1.1.json`, async (copy) => (await claimant(notesIn(copy), LOAD.id, 1, 1, signal)) ?? refused())
+  },
+  'the backup that workers verify': async () => {
+    const store = memoryStore()
+    const agree = (where: MemoryStore) => agreeOn(where, WORKER, async () => name, 0, signal)
+    await agree(store)
+    return inStore(store, 'jobs/job.verify.txt', agree)
+  },
+  'the findings of a worker': async () => {
+    const store = memoryStore()
+    const task = { store: sealed, opener: null, level: 'record', share: WHOLE, line: { tell: QUIET }, signal } as const
+    await handIn(store, WORKER, await look(task, await linksOf(sealed, name, signal)), signal)
+    return inStore(store, 'jobs/job.verified-1-of-1.json', (copy) => handedIn(copy, WORKER, signal))
+  },
+}
+
+const outcomeOf = async (read: () => unknown): Promise<unknown> => {
+  try {
+    return await read()
+  } catch (thrown) {
+    if (thrown instanceof KdrError && thrown.exit !== 'failed') return thrown
+    throw thrown
+  }
+}
+
+/** One digit or letter becomes another: the text stays JSON, so only a checksum can show it. */
+const mistyped = (good: Buffer): fc.Arbitrary<Buffer> =>
+  fc.nat(good.length - 1).map((at) => Buffer.concat([good.subarray(0, at), Buffer.of((good[at] as number) ^ 1), good.subarray(at + 1)]))
+
+const cutAtLine = (good: Buffer): fc.Arbitrary<Buffer> => fc.nat(good.length).map((at) => good.subarray(0, good.lastIndexOf(10, at) + 1))
+
+const edited = (bytes: Buffer, change: (text: string) => string): Buffer => Buffer.from(change(bytes.toString()))
+const withoutChecksums = (bytes: Buffer): Buffer => edited(bytes, (text) => text.replace(/"checksum": ?"sha256:\w+",/, '').replace(/,"rows":"sha256:\w+"/, ''))
+
+describe.each(Object.entries({ ...DOCUMENTS, ...NOTES }))('%s', (_, open) => {
+  it('reads the same after damage, or not at all', async () => {
+    const { good, read } = await open()
+    const value = await read(good)
+    const property = fc.asyncProperty(fc.oneof(damaged(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+      const outcome = await outcomeOf(() => read(bytes))
+      if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
+    })
+    await fc.assert(property, { numRuns: Math.ceil(RUNS / 4), seed: SEED })
+  })
+})
+
+describe.each(Object.entries(DOCUMENTS))('%s', (_, open) => {
+  it('reads alike when it is indented and sorted, with CRLF and a byte-order mark, or from an older kdr', async () => {
+    const { good, read } = await open()
+    const reversed = (__: string, item: unknown) => (item?.constructor === Object ? Object.fromEntries(Object.entries(item).reverse()) : item)
+    const reformatted = edited(good, (text) => `\uFEFF${JSON.stringify(JSON.parse(text), reversed, 4).replaceAll('\n', '\r\n')}`)
+    const value = await read(good)
+    expect(await read(reformatted)).toEqual(value)
+    expect(withoutChecksums(good)).not.toEqual(good)
+    expect(await read(withoutChecksums(good))).toEqual(value)
+  })
+
+  it('does not pass for a file of an older kdr when the name of its checksum is damaged', async () => {
+    const { good, read } = await open()
+    expect(await outcomeOf(() => read(edited(good, (text) => text.replace('"checksum"', '"checksun"'))))).toBeInstanceOf(KdrError)
+  })
+})
+
+it('a survey that was edited and compressed again says how to go on', async () => {
+  const changed = edited(await surveyText(), (text) => text.replace('orders', 'orderz'))
+  expect(() => surveyFrom(gzipSync(changed), 'survey')).toThrow(expect.objectContaining({ exit: 'corrupt', hint: expect.stringContaining('"checksum"') }))
+})
+
+describe('shards of an older kdr, without checksums', () => {
+  const older = (file = '', change = (bytes: Buffer): Buffer => bytes): MemoryStore => {
+    const files = [...unsealed.objects].filter(([each]) => each.endsWith('.json')).map(([each, bytes]) => [each, withoutChecksums(bytes)] as const)
+    return copyOf(unsealed, Object.fromEntries(files.map(([each, bytes]) => [each, each === `${name}.${file}` ? change(bytes) : bytes])))
+  }
+
+  it('are sealed, with a note', async () => {
+    expect(await sealBackup(OPTIONS, { ...ports, store: older() }, name, signal)).toMatchObject({ status: 'complete', unchecked: true })
+  })
+
+  it('are not sealed if one letter of a topic or a group is changed, wherever it stands', async () => {
+    for (const file of ['shards.json', 'shard-1.rows.json', 'shard-1.done.json']) {
+      const places = [...String(older().objects.get(`${name}.${file}`)).matchAll(/orders|billing/g)]
+      expect(places.length).toBeGreaterThan(0)
+      for (const { index } of places) {
+        const store = older(file, (bytes) => edited(bytes, (text) => `${text.slice(0, index)}x${text.slice(index + 1)}`))
+        await expect(sealedContent(store), `${file} at ${index}`).rejects.toMatchObject({ exit: 'corrupt' })
+        expect([...store.objects.keys()].sort()).toEqual([...unsealed.objects.keys()].sort())
+      }
+    }
+  })
+
+  it.each(['shards.json', 'shard-1.rows.json', 'shard-1.done.json'])('give a clear error or a backup that verifies, with damage in %s', async (file) => {
+    const good = older().objects.get(`${name}.${file}`) as Buffer
+    const property = fc.asyncProperty(fc.oneof(damaged(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+      const store = older(file, () => bytes)
+      if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError) return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
+      const task = { store, opener: null, level: 'record', share: WHOLE, line: { tell: QUIET }, signal } as const
+      const { files, broken, contents } = await look(task, await linksOf(store, name, signal))
+      expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
+    })
+    await fc.assert(property, { numRuns: Math.ceil(RUNS / 10), seed: SEED })
+  })
+})
+
+describe('a part with the right size and other content', () => {
+  it('is not sealed', async () => {
+    const part = Buffer.from(unsealed.objects.get(`${name}.tar.gz`) as Buffer)
+    part.writeUInt8(part.readUInt8(part.length >> 1) ^ 1, part.length >> 1)
+    await expect(sealedContent(copyOf(unsealed, { [`${name}.tar.gz`]: part }))).rejects.toMatchObject({ code: 'shard-damaged' })
+  })
+})

@@ -75,6 +75,13 @@ describe('backups', () => {
     expect(await kdr(['backup', 'seal', SHARDED, '--store', copy])).toMatchObject({ code: 21, out: '', err: expect.stringContaining(`${SHARDED}.shard`) })
   })
 
+  it('does not call them complete if their plan names a topic that the cluster did not have', async () => {
+    cpSync(at('unsealed'), at('doubtful'), { recursive: true })
+    const file = at('doubtful', `${SHARDED}.shards.json`)
+    writeFileSync(file, readFileSync(file, 'utf8').replace('"app-events","partition"', '"app-eventz","partition"'))
+    expect(await kdr(['backup', 'seal', SHARDED, '--store', at('doubtful')])).toMatchObject({ code: 20, out: expect.stringContaining('app-eventz') })
+  })
+
   it('seals shards that 7d68559 left unsealed', async () => {
     expect(await json(['backup', 'seal', SHARDED, '--store', at('unsealed')])).toMatchObject({ status: 'complete', topics: 2, partitions: 4, records: 88 })
     expect(await verify(SHARDED, 'unsealed')).toMatchObject({ outcome: 'intact', problems: [] })

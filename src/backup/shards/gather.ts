@@ -1,6 +1,7 @@
 // Reads what the shards of a backup have stored, and compares it with the plan of the whole.
 import { KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH, Checksum, canonicalJson } from '../../model/checksum.ts'
+import type { SchemaManifest } from '../../model/schemas.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { committedBy } from '../create/describe.ts'
@@ -113,6 +114,20 @@ export class Gathered {
     if (this.#seen.size !== this.#total) return `its shards have ${this.#seen.size} of ${this.#total} partitions`
     if (parts.length !== plan.parts || parts.some((part, at) => part.name !== partName(name, at + 1))) return 'its shards name other parts than its plan'
     return this.#topicsDiffer() ?? this.#groupsDiffer()
+  }
+
+  /**
+   * Topics that a plan without a checksum names, but that the cluster did not have. The name may be damaged, or Kafka kept the offsets of a deleted
+   * topic. kdr cannot tell, so the backup is sealed, but is not complete.
+   */
+  doubts(): readonly string[] {
+    if (this.checksummed) return []
+    const { leftOut, metadata } = this.plan.seen
+    const known = new Set([...this.#topics.keys(), ...leftOut.map(({ topic }) => topic)])
+    const named = new Set(this.groups.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)))
+    const schemasTopic = (metadata.schemas as Partial<SchemaManifest> | null)?.raw?.topic
+    if (schemasTopic !== undefined) named.add(schemasTopic)
+    return [...named].filter((topic) => !known.has(topic)).map((topic) => `${this.name}${PLAN} may be damaged: it names the unknown topic ${topic}`)
   }
 
   #topicsDiffer(): string | null {

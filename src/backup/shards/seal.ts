@@ -53,7 +53,8 @@ const refuseAny = (name: string, [problem]: readonly Problem[]): void => {
 const writeLastPart = async (options: Options, { store, clock }: Ports, gathered: Gathered, signal: AbortSignal): Promise<CreateResult> => {
   const { name, plan, groups } = gathered
   const { provisional } = plan
-  const seen = { ...plan.seen, groups, chosen: { ...plan.seen.chosen, plans: [] }, incomplete: [...plan.seen.incomplete, ...gathered.incomplete] }
+  const incomplete = [...plan.seen.incomplete, ...gathered.incomplete, ...gathered.doubts()]
+  const seen = { ...plan.seen, groups, chosen: { ...plan.seen.chosen, plans: [] }, incomplete }
   const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({ indexOf: (offset: bigint) => indexes.get(offset) ?? null })
   const counters = new Map([...gathered.positions].map(([place, indexes]) => [place, counterOf(new Map(indexes))]))
   checkMetadata(name, seen.metadata, groupsWithPlaces(groups, counters))

@@ -22,4 +22,24 @@ export interface ReplicaOnDisk {
   readonly machineSince: Instant | null
   /** The highest producer id in the last segment; null: none. */
   readonly producerId: bigint | null
+  /** When the last segment was last changed. Omitted where the disks of two brokers may have different clocks. */
+  readonly modifiedAt?: Instant
+  /** The high watermark checkpoint names the partition, but the log directory has no folder with a segment of it. */
+  readonly missing?: true
 }
+
+/** A replica of which only the line in the high watermark checkpoint is left. */
+export const missingReplica = (topic: string, partition: number, highWatermark: number | null): ReplicaOnDisk => ({
+  topic,
+  partition,
+  topicId: null,
+  end: 0,
+  highWatermark,
+  epoch: null,
+  epochStart: null,
+  written: null,
+  writtenAt: null,
+  machineSince: null,
+  producerId: null,
+  missing: true,
+})

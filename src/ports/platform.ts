@@ -90,7 +90,7 @@ export interface PlatformReader {
    */
   data(member: string, signal: AbortSignal): Promise<readonly DataCopy[]>
   /**
-   * The replicas on a broker's disks, from their files. Also for a stopped broker, if necessary as `inspect` has seen them. Throws `data-unreachable` if
+   * The replicas on a broker's disks, from their files, and those that only a checkpoint still names. Also for a stopped broker, if necessary as `inspect` has seen them. Throws `data-unreachable` if
    * the platform cannot reach its disks.
    */
   replicas(member: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]>

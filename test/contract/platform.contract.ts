@@ -72,7 +72,8 @@ const looking = (get: () => Subject): void => {
   it("reads what a broker's disks hold of each partition", async () => {
     const { platform } = get().ports
     const { name } = await brokerMember(get(), 1)
-    const found = await platform.replicas(name, soon(get()))
+    // For some seconds, the checkpoint still names a topic that another test has deleted.
+    const found = (await platform.replicas(name, soon(get()))).filter(({ missing }) => missing !== true)
     const { partitions } = await metadata(get())
     const own = [...partitions.rows()].filter(({ replicas }) => replicas.includes(1))
     expect(found.map(partitionName).sort()).toEqual(own.map(partitionName).sort())

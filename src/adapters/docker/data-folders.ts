@@ -7,7 +7,7 @@ import { KdrError } from '../../errors.ts'
 import { known, unknown } from '../../model/known.ts'
 import { seconds } from '../../units.ts'
 import type { Shelf, Space } from '../nodes/folders.ts'
-import { type Entry, entriesOf } from '../system/tar.ts'
+import { type Entry, entriesOf, inParts, type TarOptions } from '../system/tar.ts'
 import type { Container } from './containers.ts'
 import { type Engine, statusOf } from './engine.ts'
 import { runInside } from './exec.ts'
@@ -78,6 +78,7 @@ const entries = async (
   path: string,
   signal: AbortSignal,
   enough: (entry: Entry) => boolean,
+  options: TarOptions = {},
 ): Promise<readonly Entry[] | null> => {
   const ending = new AbortController()
   const both = AbortSignal.any([signal, ending.signal])
@@ -87,7 +88,7 @@ const entries = async (
       // kdr ends the stream half-way on purpose: the engine's error about that does not matter.
       stream.on('error', () => {})
       const found: Entry[] = []
-      for await (const entry of entriesOf(stream as AsyncIterable<Uint8Array> & NodeJS.ReadableStream)) {
+      for await (const entry of entriesOf(stream as AsyncIterable<Uint8Array> & NodeJS.ReadableStream, options)) {
         found.push(entry)
         if (enough(entry)) break
       }
@@ -115,10 +116,13 @@ const df = async (engine: Engine, container: Container, path: string, signal: Ab
   return { usable: known(usable * 1024, by), total: known(total * 1024, by) }
 }
 
+/** The checkpoint of a broker with many partitions is the longest text that kdr reads. */
+const MAX_TEXT_BYTES = 32 << 20
+
 const engineShelf = (engine: Engine, container: Container, signal: AbortSignal): Shelf => ({
   whole: false,
   text: async (path) => {
-    const [file] = (await entries(engine, container, path, signal, () => true)) ?? []
+    const [file] = (await entries(engine, container, path, signal, () => true, { gather: (_, size) => (size <= MAX_TEXT_BYTES ? inParts() : null) })) ?? []
     return file === undefined || file.folder ? null : file.content.toString('utf8')
   },
   names: async (path, enough) => {

@@ -1,11 +1,13 @@
 // A container's data directories: as the engine's own archives, which also work for a stopped container,
 // and as files, where the engine's volumes are on this machine.
-import { pipeline } from 'node:stream'
+import { uptime } from 'node:os'
+import { addAbortSignal, pipeline, type Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
+import { KdrError } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/replicas.ts'
 import type { CopiedFile } from '../../model/zookeeper-copy/copied-file.ts'
 import type { DataCopy } from '../../ports/platform.ts'
-import { replicasIn } from '../log-dir/replicas.ts'
+import { HIGH_WATERMARKS, replicasIn, replicasInArchive } from '../log-dir/replicas.ts'
 import { type Owner, placeFiles } from '../zookeeper/place.ts'
 import type { Container } from './containers.ts'
 import { hereOf, shelfOf } from './data-folders.ts'
@@ -23,10 +25,25 @@ async function* archive(engine: Engine, { id, name }: Container, path: string, s
 export const dataOf = (engine: Engine, container: Container, signal: AbortSignal): readonly DataCopy[] =>
   pathsOf(container).map((path) => ({ path, tar: archive(engine, container, path, signal) }))
 
-/** Throws `data-unreachable`. */
+/** For a bind mount, an engine on another machine, and a user that may not enter the volumes. */
+const replicasByEngine = async (engine: Engine, container: Container, path: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
+  const checkpoint = await (await shelfOf(engine, container, path, signal)).text(`${path}/${HIGH_WATERMARKS}`)
+  const { reachesContainers: ownHost } = await engine.info(signal)
+  const { id, name } = container
+  const stream = await engine.call(`read ${path} of ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).getArchive({ path, abortSignal }))
+  return replicasInArchive(addAbortSignal(signal, stream as Readable), checkpoint, ownHost ? Date.now() - uptime() * 1000 : null)
+}
+
+/** Throws `data-unreachable`, and what the engine refuses. */
 export const replicasOf = async (engine: Engine, container: Container, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
-  const folders = await Promise.all(pathsOf(container).map((path) => hereOf(engine, container, path, signal)))
-  return (await Promise.all(folders.map(replicasIn))).flat()
+  const read = async (path: string): Promise<readonly ReplicaOnDisk[]> => {
+    const folder = await hereOf(engine, container, path, signal).catch((error: unknown) => {
+      if (error instanceof KdrError && error.code === 'data-unreachable') return null
+      throw error
+    })
+    return folder === null ? replicasByEngine(engine, container, path, signal) : replicasIn(folder)
+  }
+  return (await Promise.all(pathsOf(container).map(read))).flat()
 }
 
 /** Images with a folder for logs of its own name it so. */

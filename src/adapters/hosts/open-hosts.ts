@@ -84,7 +84,7 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
     },
     replicas: async (member, signal) => {
       const node = await find(member, signal)
-      return replicasAt(shell(node.host, signal), pathsOf(node))
+      return replicasAt(shell(node.host, signal), pathsOf(node), true)
     },
     events: async () => [],
     dial: dialer(hostOf),

@@ -1,6 +1,9 @@
 // Finds where a segment ends, by the headers of its batches (DefaultRecordBatch), and parses the small
 // files beside it. Used for folders on this machine and for folders that only a pod can read.
+
 import { KdrError } from '../../errors.ts'
+import { partitionName } from '../../model/partitions.ts'
+import { missingReplica, type ReplicaOnDisk } from '../../model/replicas.ts'
 
 /** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
 const PARTITION = /^(.+)-(\d+)$/
@@ -9,6 +12,32 @@ const PARTITION = /^(.+)-(\d+)$/
 export const partitionOf = (name: string): { readonly topic: string; readonly partition: number } | null => {
   const [, topic, index] = PARTITION.exec(name) ?? []
   return topic === undefined || index === undefined || topic === '__cluster_metadata' ? null : { topic, partition: Number(index) }
+}
+
+/** Adds the partitions that the checkpoint of a log directory names, and that have no segment there. */
+export const withMissing = (found: readonly ReplicaOnDisk[], highWatermarks: ReadonlyMap<string, number>): readonly ReplicaOnDisk[] => {
+  const names = new Set(found.map(partitionName))
+  const missing = [...highWatermarks].flatMap(([name, offset]) => {
+    const named = names.has(name) ? null : partitionOf(name)
+    return named === null ? [] : [missingReplica(named.topic, named.partition, offset)]
+  })
+  return [...found, ...missing]
+}
+
+/**
+ * The position of the last batch that an offset index names, in a segment of `size` bytes. An entry has a relative offset and a position,
+ * four bytes each; preallocated space is zeros (OffsetIndex). The index of a segment that was cut short names batches beyond its end, so
+ * this takes an entry only if the next one shows that its batch is whole.
+ */
+export const lastIndexedPosition = (index: Buffer, size: number): number => {
+  let cut = false
+  for (let at = index.length - (index.length % 8) - 8; at >= 0; at -= 8) {
+    if (index.readUInt32BE(at) === 0) continue
+    const position = index.readUInt32BE(at + 4)
+    if (position < size && !cut) return position
+    cut = position >= size
+  }
+  return 0
 }
 
 /** Bytes of a batch's beginning in format 2 (KIP-98), with its last offset, latest time and producer id. */

@@ -3,7 +3,7 @@ import { promisify } from 'node:util'
 import { gunzip } from 'node:zlib'
 import { KdrError, wordsOf } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/replicas.ts'
-import { endIn, NO_BATCH, partitionOf } from './batches.ts'
+import { endIn, lastIndexedPosition, NO_BATCH, partitionOf, withMissing } from './batches.ts'
 import type { Run } from './run.ts'
 
 const inflate = promisify(gunzip)
@@ -15,10 +15,11 @@ const MOST = 32 << 20
 const AT_ONCE = { bytes: 16 << 20, files: 50 }
 
 /**
- * Lines: @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
- * <leader epoch> <topic id> <bytes of its index> <where that epoch began>.
+ * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
+ * <leader epoch> <topic id> <bytes of its index> <where that epoch began>. A folder that may not be read ends the script: it is not missing.
  */
 const LIST = `
+{ read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
 for d in "$@"; do
   for l in "$d" "$d"/*; do
     [ -f "$l/meta.properties" ] || continue
@@ -27,12 +28,16 @@ for d in "$@"; do
     [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "h$t-$p $o"; done < "$c"
     for p in "$l"/*-*; do
       [ -d "$p" ] || continue
+      case \${p##*-} in *[!0-9]*) continue ;; esac
+      for f in "$p/." "$p/leader-epoch-checkpoint" "$p/partition.metadata"; do
+        [ -x "$p" ] && { [ ! -e "$f" ] || [ -r "$f" ]; } || { echo "cannot read $f" >&2; exit 1; }
+      done
       s=; e=-; b0=-; t=-; i=0
       for f in "$p"/*.log; do s=$f; done
       [ -f "$s" ] || continue
       [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do [ -n "$b" ] && e=$a && b0=$b; done < "$p/leader-epoch-checkpoint"
       [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && t=$v; done < "$p/partition.metadata"
-      z=$(wc -c < "$s") || continue
+      z=$(wc -c < "$s") || exit 1
       [ "$z" -gt ${WHOLE} ] && [ -f "\${s%.log}.index" ] && i=$(wc -c < "\${s%.log}.index")
       echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0"
     done
@@ -59,21 +64,27 @@ const unreachable = (words: string): KdrError => new KdrError(words, { code: 'da
 
 const orNull = <T>(word: string | undefined, convert: (word: string) => T): T | null => (word === undefined || word === '-' ? null : convert(word))
 
-const inFolder = (text: string): readonly Found[] => {
+interface LogDirectory {
+  readonly found: readonly Found[]
+  readonly watermarks: ReadonlyMap<string, number>
+}
+
+const inFolder = (text: string, machineSince: number | null): LogDirectory => {
   const [folder = '', ...lines] = text.split('\n')
-  const watermarks = new Map(lines.filter((line) => line.startsWith('h')).map((line) => line.slice(1).split(' ') as [string, string]))
-  return lines
+  const pairs = lines.filter((line) => line.startsWith('h')).map((line) => line.slice(1).split(' '))
+  const watermarks = new Map(pairs.map(([name = '', offset]) => [name, Number(offset)]))
+  const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
       const [name = '', segment = '', bytes, epoch, topicId, index, start] = line.slice(1).split(' ')
       const named = partitionOf(name)
       if (named === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: orNull(epoch, Number), epochStart: orNull(start, Number) }
-      // A volume may come from another Kubernetes node. When that one died, it lost what was not flushed.
-      const found = { highWatermark: orNull(watermarks.get(name), Number), ...epochs, topicId: orNull(topicId, (word) => word), machineSince: null }
+      const about = { highWatermark: watermarks.get(name) ?? null, ...epochs, topicId: orNull(topicId, (word) => word), machineSince }
       const path = `${folder}/${name}/${segment}`
-      return [{ ...named, ...found, path, base: Number(segment.slice(0, 20)), bytes: Number(bytes), indexBytes: Number(index) }]
+      return [{ ...named, ...about, path, base: Number(segment.slice(0, 20)), bytes: Number(bytes), indexBytes: Number(index) }]
     })
+  return { found, watermarks }
 }
 
 interface Piece {
@@ -125,19 +136,11 @@ const read = async <T>(run: Run, pieces: readonly Piece[], convert: (content: Bu
   return made
 }
 
-/**
- * Position in the segment of the last entry. An entry has a relative offset and a position, four bytes
- * each; preallocated space is zeros (OffsetIndex).
- */
-const lastPlace = (index: Buffer): number => {
-  for (let at = index.length - (index.length % 8) - 8; at >= 0; at -= 8) if (index.readUInt32BE(at) > 0) return index.readUInt32BE(at + 4)
-  return 0
-}
-
 const withEnds = async (run: Run, found: readonly Found[]): Promise<readonly ReplicaOnDisk[]> => {
   const indexed = found.filter(({ indexBytes }) => indexBytes > 0)
   const indices = indexed.map(({ path, indexBytes }): Piece => ({ path: path.replace(/log$/, 'index'), from: 0, bytes: indexBytes }))
-  const last = await read(run, indices, lastPlace)
+  const sizes = new Map(indices.map(({ path }, at) => [path, indexed[at]?.bytes ?? 0]))
+  const last = await read(run, indices, (index, path) => lastIndexedPosition(index, sizes.get(path) ?? 0))
   const places = new Map(indexed.map(({ path }, at) => [path, last[at] ?? 0]))
   const pieces = found.map(({ path, bytes }): Piece => ({ path, from: places.get(path) ?? 0, bytes: bytes - (places.get(path) ?? 0) }))
   const ends = await read(run, pieces, endIn)
@@ -148,23 +151,32 @@ const withEnds = async (run: Run, found: readonly Found[]): Promise<readonly Rep
   })
 }
 
-const list = async (run: Run, paths: readonly string[]): Promise<readonly Found[]> => {
+const list = async (run: Run, paths: readonly string[], ownDisks: boolean): Promise<readonly LogDirectory[]> => {
   const { stdout, stderr } = await run(['sh', '-c', LIST, 'kdr', ...paths])
   const text = stdout.toString('utf8').trimEnd()
-  if (!text.startsWith('@') || !text.endsWith('\nend')) throw unreachable(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
-  return text
-    .split(/^@/m)
-    .slice(1)
-    .flatMap((part) => inFolder(part))
+  const [head = '', ...folders] = text.split(/^@/m)
+  if (folders.length === 0 || !text.endsWith('\nend')) throw unreachable(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
+  const boot = ownDisks ? /^b(\d+)$/m.exec(head)?.[1] : undefined
+  return folders.map((part) =>
+    inFolder(
+      part,
+      orNull(boot, (word) => Number(word) * 1000),
+    ),
+  )
 }
 
 const TRIES = 3
 
-/** For the log directories at or directly below these paths. Throws `data-unreachable`, and what `run` throws. */
-export const replicasAt = async (run: Run, paths: readonly string[]): Promise<readonly ReplicaOnDisk[]> => {
+/**
+ * For the log directories at or directly below these paths. `ownDisks`: the disks cannot have come from another machine, which may have died
+ * with records that were not flushed. Throws `data-unreachable`, and what `run` throws.
+ */
+export const replicasAt = async (run: Run, paths: readonly string[], ownDisks = false): Promise<readonly ReplicaOnDisk[]> => {
   for (let tries = 1; ; tries += 1) {
     try {
-      return await withEnds(run, await list(run, paths))
+      const replicas: (readonly ReplicaOnDisk[])[] = []
+      for (const { found, watermarks } of await list(run, paths, ownDisks)) replicas.push(withMissing(await withEnds(run, found), watermarks))
+      return replicas.flat()
     } catch (thrown) {
       if (tries === TRIES || !(thrown instanceof KdrError && thrown.code === 'data-unreachable')) throw thrown
     }

@@ -7,6 +7,8 @@ export interface Entry {
   readonly name: string
   readonly folder: boolean
   readonly size: number
+  /** In ms since the epoch, rounded down to a second. */
+  readonly modifiedAt: number
   /** Content of a small file; empty for a file that is not kept. */
   readonly content: Buffer
 }
@@ -20,7 +22,7 @@ export interface Gathering {
   finish(): Buffer
 }
 
-const inParts = (): Gathering => {
+export const inParts = (): Gathering => {
   const parts: Buffer[] = []
   return { add: (part) => void parts.push(part), finish: () => Buffer.concat(parts) }
 }
@@ -93,7 +95,7 @@ export async function* entriesOf(stream: AsyncIterable<Uint8Array>, { gather = s
       longName = null
       const content = await take(size, gather(name, size))
       await take(padding, null)
-      yield { name, folder: type === '5', size, content }
+      yield { name, folder: type === '5', size, modifiedAt: Number.parseInt(text(block, 136, 12).trim() || '0', 8) * 1000, content }
     }
   } finally {
     await source.return?.()

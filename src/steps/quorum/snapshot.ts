@@ -90,7 +90,6 @@ interface Compared {
   readonly order: readonly number[]
   readonly late: readonly number[]
   readonly revived: readonly string[]
-  readonly committed: Readonly<Record<string, number>>
   readonly file: string
 }
 
@@ -117,7 +116,7 @@ const readDisks = async (world: ReadWorld, expected: readonly number[]): Promise
   for (const { id, member } of brokers.value) {
     if (!member.known) return { unknown: `kdr cannot see which node runs broker ${id}: ${member.why}` }
     const limit = world.clock.deadline(READ)
-    const found = await within(world.platform.replicas(member.value, limit), limit)
+    const found = (await within(world.platform.replicas(member.value, limit), limit)).filter(({ missing }) => missing !== true)
     disks.set(id, found)
     lines.push(...found.map((replica) => lineOf(id, replica)))
   }

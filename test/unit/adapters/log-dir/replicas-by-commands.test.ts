@@ -1,11 +1,11 @@
-// Reads the log directories of a broker with shell commands, as in a pod. The result must equal a direct read of the files, for
+// Reads the log directories of a broker with shell commands, as in a pod, and from a tar, as from a Docker engine. The result must equal a direct read of the files, for
 // short segments and, through their index, for long ones.
-import { execFile } from 'node:child_process'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { execFile, spawn } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir, uptime } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { replicasIn } from '../../../../src/adapters/log-dir/replicas.ts'
+import { replicasIn, replicasInArchive } from '../../../../src/adapters/log-dir/replicas.ts'
 import { replicasAt } from '../../../../src/adapters/log-dir/replicas-by-commands.ts'
 import type { Run } from '../../../../src/adapters/log-dir/run.ts'
 
@@ -41,9 +41,11 @@ const partition = (folder: string, name: string, files: Readonly<Record<string, 
   for (const [file, content] of Object.entries(files)) writeFileSync(path.join(root, folder, name, file), content)
 }
 
-/** Without `machineSince`: only the machine of the broker knows its boot time, and a volume claim may come from another one. */
+/** Without the times of files, and without `machineSince`: only the machine of the broker knows its boot time, and a volume claim may come from another one. */
 const sorted = (replicas: Awaited<ReturnType<typeof replicasIn>>) =>
-  replicas.map((replica) => ({ ...replica, machineSince: null })).sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
+  replicas
+    .map(({ modifiedAt: _, ...replica }) => ({ ...replica, machineSince: null }))
+    .sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
 
 const LONG = 40
 const BODY = 50_000
@@ -64,7 +66,7 @@ describe('a log directory in a pod', () => {
   it.each(['', 'data'])('gives the same for each partition as a direct read, at the mount or below it: %j', async (folder) => {
     mkdirSync(path.join(root, folder), { recursive: true })
     writeFileSync(path.join(root, folder, 'meta.properties'), 'broker.id=1\n')
-    writeFileSync(path.join(root, folder, 'replication-offset-checkpoint'), '0\n2\norders 0 14\nlong 0 12')
+    writeFileSync(path.join(root, folder, 'replication-offset-checkpoint'), '0\n3\norders 0 14\nremoved 0 7\nlong 0 12')
     partition(folder, 'orders-0', {
       [segment(0)]: batch(0, 10, -1n, 30),
       [segment(10)]: Buffer.concat([batch(10, 3, 7n, 30), batch(13, 2, 4n, 30), batch(15, 5, 9n, 30).subarray(0, 80)]),
@@ -76,11 +78,19 @@ describe('a log directory in a pod', () => {
     partition(folder, 'orders-2.0f3a-delete', { [segment(0)]: '' })
     partition(folder, '__cluster_metadata-0', { [segment(0)]: '' })
     for (const base of [0, 100]) partition(folder, `long-${base}`, { [segment(base)]: long(base), [segment(base, 'index')]: index(base) })
+    // Its index names batches beyond its end.
+    partition(folder, 'cut-0', { [segment(0)]: long(0).subarray(0, 30.5 * BODY), [segment(0, 'index')]: index(0) })
     const expected = sorted(await replicasIn(path.join(root, folder)))
-    expect(expected).toHaveLength(5)
+    expect(expected).toHaveLength(7)
     const seen = await replicasAt(here, [root])
     expect(seen.map(({ machineSince }) => machineSince)).toEqual(expected.map(() => null))
     expect(sorted(seen)).toEqual(expected)
+    const directory = path.join(root, folder)
+    const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(directory), path.basename(directory)])
+    const checkpoint = readFileSync(path.join(directory, 'replication-offset-checkpoint'), 'utf8')
+    expect(sorted(await replicasInArchive(tar.stdout, checkpoint, null))).toEqual(expected)
+    const [onHost] = await replicasAt(here, [root], true)
+    expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
   })
 
   it('is unreadable if it is missing, or if a long segment has an empty index', async () => {

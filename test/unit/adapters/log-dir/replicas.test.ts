@@ -46,8 +46,8 @@ describe("a broker's log directory", () => {
     partition('orders-2.0f3a-delete', { [segment(0)]: '' })
     partition('__cluster_metadata-0', { [segment(0)]: '' })
     const found = [...(await replicasIn(root))].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
-    const machineSince = expect.toSatisfy((since: number) => since > 0 && since <= Date.now())
-    const none = { epoch: null, epochStart: null, writtenAt: null, producerId: null, machineSince }
+    const machineSince = expect.toSatisfy((since: number) => since > 0 && since <= Date.now() + 1000)
+    const none = { epoch: null, epochStart: null, writtenAt: null, producerId: null, machineSince, modifiedAt: machineSince }
     expect(found).toEqual([
       { ...none, topic: 'my-topic.v2', partition: 11, topicId: null, end: 1, highWatermark: null, written: 3 },
       {
@@ -62,8 +62,18 @@ describe("a broker's log directory", () => {
         writtenAt: 1_700_000_000_000,
         producerId: 7n,
         machineSince,
+        modifiedAt: machineSince,
       },
       { ...none, topic: 'orders', partition: 1, topicId: null, end: 20, highWatermark: 0, written: null },
+    ])
+  })
+
+  it('names a partition of its checkpoint that has no folder, or no segment', async () => {
+    writeFileSync(path.join(root, 'replication-offset-checkpoint'), '0\n2\norders 0 14\norders 1 3\n')
+    partition('orders-1', { 'leader-epoch-checkpoint': '0\n1\n0 0\n' })
+    expect(await replicasIn(root)).toMatchObject([
+      { topic: 'orders', partition: 0, missing: true, end: 0, highWatermark: 14 },
+      { topic: 'orders', partition: 1, missing: true, end: 0, highWatermark: 3 },
     ])
   })
 

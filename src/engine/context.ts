@@ -23,6 +23,7 @@ export const readWorld = (
 ): ReadWorld => ({
   clock: deps.ports.clock,
   platform: deps.ports.platform,
+  kafka: deps.ports.kafka,
   backup: deps.ports.backup,
   coordination: deps.ports.coordination,
   files: deps.ports.files,

@@ -27,7 +27,7 @@ export const GUARDS = {
   },
   UNCLEAN: {
     name: 'unclean-election',
-    refuses: 'a start while Kafka could elect an outdated replica, for example the last leader after a power cut',
+    refuses: 'a start that could make Kafka delete acknowledged records, because the leader lacks them on its disk',
     force: 'only while unclean election is off; you type the loss',
   },
   MOVING: { name: 'moving-replicas', refuses: 'moving replicas while another reassignment moves them', force: null },

@@ -25,15 +25,6 @@ export const isrOnRecord = (row: PartitionRow): readonly number[] | null => {
  */
 export const lastLeaderOf = (row: PartitionRow): number | null => (isrOnRecord(row) === null ? lastKnownLeader(row) : null)
 
-/**
- * The replica that the controller elects once all replicas of a crashed partition are back; otherwise null. It may still be eligible (ELR):
- * after a crash it is removed from the ELR when it registers, and then elected as the last leader, with the records it has.
- */
-export const heirOf = (row: PartitionRow): number | null => {
-  const [last, ...others] = row.leader < 0 && row.isr.length === 0 && row.elr !== null ? (row.lastKnownElr ?? []) : []
-  return last !== undefined && others.length === 0 && row.elr?.every((id) => id === last) === true ? last : null
-}
-
 /** Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader; null: none, or not known. */
 export const mayLead = (row: PartitionRow): readonly number[] | null => {
   const last = lastLeaderOf(row)

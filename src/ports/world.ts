@@ -44,6 +44,8 @@ export interface Told {
 export interface ReadWorld {
   readonly clock: Clock
   readonly platform: PlatformReader
+  /** The one question to brokers that depends on what a step has read before. */
+  readonly kafka: Pick<KafkaReader, 'endOfEpoch'>
   readonly backup: KafkaRestoreReader
   /** null: the cluster has no ZooKeeper. */
   readonly coordination: CoordinationReader | null

@@ -3,6 +3,7 @@
 import type { TopicOptions } from '../../src/adapters/simulated/build.ts'
 import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { createRandom, type Random } from '../../src/adapters/simulated/random.ts'
+import type { FolderDamage } from '../../src/adapters/simulated/replica-log.ts'
 import type { Ailment } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
 import { open } from './stage.ts'
@@ -65,9 +66,11 @@ const SHAPED: Readonly<Record<Shape, (random: Random) => Partial<SimulationOptio
 /** Every disk is whole after them. */
 export const BLOWS = ['kill', 'last in sync', 'hang', 'stop', 'power cut', 'quorum', 'quorum and brokers', 'moving', 'ails', 'unmounted'] as const
 /** Disks are lost, or the quorum is as good as lost. */
-export const LOSSES = ['wiped', 'last in sync wiped', 'quorum wiped', 'emptied', 'directory', 'cut off', 'misled'] as const
+export const LOSSES = ['wiped', 'last in sync wiped', 'quorum wiped', 'emptied', 'directory', 'cut off', 'misled', 'forgot'] as const
+/** The volumes are there, and the folder of a partition is not what it was. `led empty`: its broker has started again, too. */
+export const FOLDERS = ['folder missing', 'folder shortened', 'folder foreign', 'led empty'] as const
 /** `blackout` is never drawn: the first leader loses records that were flushed nowhere else, with kdr or without. */
-export type Blow = (typeof BLOWS)[number] | (typeof LOSSES)[number] | 'blackout'
+export type Blow = (typeof BLOWS)[number] | (typeof LOSSES)[number] | (typeof FOLDERS)[number] | 'blackout'
 
 export interface Night {
   readonly seed: number
@@ -116,6 +119,25 @@ const empty = async (simulation: Simulation): Promise<Struck> => {
   for (const name of names.slice(1)) simulation.disasters.revive(name)
   return { words: `wiped and started ${names.slice(1).join(', ')}`, mend: nothing }
 }
+
+/** The replicas of one partition die, at once or with writes in between. Then its folder is damaged, mostly on the last of them. */
+const damage =
+  (kind: FolderDamage, restarts = false): Strike =>
+  async (simulation, random) => {
+    const { topic, index, replicas } = pick(random, simulation.world.partitions())
+    const members = simulation.world.members().filter(({ role, id }) => role === 'broker' && replicas.includes(id))
+    const names = some(random, members, members.length).map(({ name }) => name)
+    const pause = pick(random, [0, 15_000, 15_000])
+    for (const name of names) {
+      simulation.disasters.cutPower([name])
+      await simulation.clock.sleep(pause)
+      if (pause > 0 && random.next() < 0.5) await write(simulation, `without ${name}`)
+    }
+    const hit = (random.next() < 0.8 ? names.at(-1) : pick(random, names)) ?? ''
+    simulation.disasters.damageFolder(hit, { topic: topic.name, partition: index }, kind)
+    if (restarts) simulation.disasters.revive(hit)
+    return { words: `killed ${names.join(', ')}; ${topic.name}-${index} is ${kind} on ${hit}${restarts ? ', which started again' : ''}`, mend: nothing }
+  }
 
 const STRIKES: Readonly<Record<Blow, Strike>> = {
   kill: async (simulation, random) => cut(simulation, some(random, brokersOf(simulation), random.between(1, 5))),
@@ -183,6 +205,14 @@ const STRIKES: Readonly<Record<Blow, Strike>> = {
     return { words: 'killed everything, unflushed records included', mend: nothing }
   },
   emptied: (simulation) => empty(simulation),
+  forgot: async (simulation) => {
+    simulation.disasters.forgetQuorum()
+    return { words: 'the quorum came back empty, with the same cluster id', mend: nothing }
+  },
+  'folder missing': damage('missing'),
+  'folder shortened': damage('shortened'),
+  'folder foreign': damage('foreign'),
+  'led empty': damage('missing', true),
   'cut off': async (simulation, random) => {
     const [name = ''] = some(random, quorumOf(simulation), 1)
     simulation.disasters.cutOff(name, true)
@@ -207,11 +237,15 @@ const write = async (simulation: Simulation, value: string): Promise<void> => {
   }
 }
 
-/** The world of that night, with records in it before and after each blow, so that no two replicas that fell behind are the same. */
-export const strike = async (night: Night): Promise<{ readonly simulation: Simulation; readonly struck: readonly Struck[] }> => {
+/** The world of that night, with records in it before and after each blow, so that no two replicas that fell behind are the same. `before` sees it whole. */
+export const strike = async (
+  night: Night,
+  before: (simulation: Simulation) => Promise<void> = async () => {},
+): Promise<{ readonly simulation: Simulation; readonly struck: readonly Struck[] }> => {
   const random = createRandom(night.seed, 'blows')
   const simulation = open(night.options)
   await write(simulation, 'first')
+  await before(simulation)
   const struck: Struck[] = []
   for (const blow of night.blows) {
     if (brokersOf(simulation).length === 0) break

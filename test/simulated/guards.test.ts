@@ -1,10 +1,12 @@
 // The nights are known to look: a build with one guard taken out does harm in the corner of the night that this guard is for, and the
 // whole build does none there.
+
 import { describe, expect, it } from 'vitest'
 import { type BadNight, badNightOf, play } from './nights.ts'
+import { withoutGuards } from './unguarded.ts'
 
 const SEEDS = 12
-const QUIET = { advised: false, meanwhile: null, crash: null } as const
+const QUIET = { advised: false, meanwhile: null, crash: null, acceptsLoss: false } as const
 
 /** Every disk except the last lacks records, and every broker's file, which kdr cannot read, switches unclean election on. */
 const STALE = {
@@ -47,7 +49,7 @@ const TOGETHER: Readonly<Record<string, readonly string[]>> = { CLUSTER: ['CLUST
 
 const harmIn = async (corner: Partial<BadNight>, without: readonly string[]): Promise<readonly string[]> => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
-    const { problems } = await play(badNightOf(seed, corner), without)
+    const { problems } = await play(badNightOf(seed, corner), withoutGuards(without))
     if (problems.length > 0) return problems
   }
   return []

@@ -36,27 +36,31 @@ describe('after a power cut', () => {
     const simulation = await powerCut(0)
     const { result, detail } = await run(simulation)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(detail('compare-crashed')).toContain('the last leaders of 1 partition have every record that any replica has')
+    expect(detail('record-replicas')).toBe('read 3 disks, and compared the replicas of 1 partition')
     expect(detail('plan-starts')).toMatch(/broker 2: 1 partitions wait for this broker: it was the last leader of orders-0/)
   })
 
   it('starts a last leader that lacks records after another was elected, and keeps them', async () => {
     const simulation = await powerCut(1)
-    const { result, detail, steps } = await run(simulation, { approver: drillApprover(true) })
-    expect(detail('plan-starts')).toMatch(/not now: broker 2: .*lacks at least 1 records that broker 1 has/)
-    expect(steps.findIndex((step) => step.startsWith('elect-unclean'))).toBeLessThan(
+    const { result, detail, steps } = await run(simulation)
+    expect(detail('record-replicas')).toContain('orders-0: broker 2 is behind, and lacks 1 record of broker 1')
+    expect(steps.some((step) => step.startsWith('elect-whole'))).toBe(true)
+    expect(steps.findIndex((step) => step.startsWith('elect-whole'))).toBeLessThan(
       steps.findIndex((step) => step.startsWith('start-broker') && step.includes('2')),
     )
     expect(result.outcome, result.why).toBe('recovered')
     expect(simulation.world.lost()).toEqual([])
   })
 
-  it('says that it is not known where the disks could not be read', async () => {
+  it('starts the last leader only for a typed loss where the disks could not be read, and says that the loss is not known', async () => {
     const simulation = await powerCut(0)
     const { platform } = simulation.ports
     const unread = { ...platform, replicas: () => Promise.reject(new KdrError('no pod mounts it', { code: 'data-unreachable' })) }
-    const { result, detail } = await run(simulation, { ports: { ...simulation.ports, platform: unread } })
-    expect(detail('compare-crashed')).toMatch(/NOT READ for orders-0/)
+    const ports = { ...simulation.ports, platform: unread }
+    const refused = await run(simulation, { ports })
+    expect(refused.detail('record-replicas')).toMatch(/NOT READ: broker 1 \(no pod mounts it\)/)
+    expect(refused.result.why).toContain('kdr could not read them on its disk')
+    const { result } = await run(simulation, { ports, approver: drillApprover(true), force: ['UNCLEAN'] })
     expect(result).toMatchObject({ rpoRecords: null, why: expect.stringContaining('orders-0') })
     expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
   })
@@ -74,9 +78,10 @@ it('names the loss that no order of starts avoids, and brings everything back on
     simulation.world.log(at + 1, 'orders', at).records.length -= 1
   }
   const refused = await run(simulation, { approver: drillApprover(true) })
-  expect(refused.result.hint).toMatch(/no start order keeps every record.*--force=unclean-election continues and may lose: orders-/)
+  expect(refused.result.hint).toMatch(/copy the folder orders-\d from broker \d to broker \d.*--force=unclean-election continues and may lose: orders-/)
   const { result } = await run(simulation, { approver: drillApprover(true), force: ['UNCLEAN'] })
-  expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: null })
+  expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 1 })
+  expect(simulation.world.lost()).toHaveLength(1)
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
 })
 
@@ -91,7 +96,8 @@ it.each<readonly [string, (clock: Simulation['clock']) => Promise<never>]>([
     replicas: (...given: Parameters<typeof platform.replicas>) => (given[0] === 'kafka3' ? replicas(simulation.clock) : platform.replicas(...given)),
   }
   const { result, detail } = await run(simulation, { ports: { ...simulation.ports, platform: one } })
-  expect(detail('compare-crashed'), result.why).toMatch(/NOT READ for orders-0/)
+  expect(detail('record-replicas'), result.why).toMatch(/NOT READ: broker 3/)
+  expect(result.rpoRecords).toBeNull()
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
 })
 

@@ -1,10 +1,14 @@
-// Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and a recovered cluster really
-// is recovered. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
+// Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and no good news
+// is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
+
 import { describe, expect, it } from 'vitest'
+import { FOLDERS } from './clusters.ts'
 import { badNightOf, play } from './nights.ts'
+import { withoutDiskComparison, withoutSubtraction } from './unguarded.ts'
 
 const ONE = process.env['KDR_SEED']
-const COUNT = ONE === undefined ? Number(process.env['KDR_SEEDS'] ?? 300) : 1
+const USUAL = 300
+const COUNT = ONE === undefined ? Number(process.env['KDR_SEEDS'] ?? USUAL) : 1
 const FIRST = Number(ONE ?? 1)
 /** A test each, so that a night that fails hides no more than these. */
 const TOGETHER = 50
@@ -17,5 +21,19 @@ describe('bad nights', () => {
       const { story, result, problems } = await play(night)
       expect(problems, `seed ${seed}, ${night.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
     }
+  })
+})
+
+describe.each([
+  ['the comparison of the disks', withoutDiskComparison, /acknowledged records are gone/],
+  ['the subtraction of the loss', withoutSubtraction, /false claim "Acknowledged records lost: 0"/],
+])('a build without %s', (_, build, problem) => {
+  it('is caught within the usual seeds', async () => {
+    const found: string[] = []
+    for (let seed = 1; seed <= USUAL && found.length === 0; seed += 1) {
+      const night = badNightOf(seed)
+      if (night.blows.some((blow) => FOLDERS.some((each) => each === blow))) found.push(...(await play(night, build)).problems)
+    }
+    expect(found.join()).toMatch(problem)
   })
 })

@@ -154,6 +154,7 @@ export class Cluster {
 
   /** Whether the broker is live and the log directory of this partition works. */
   hosts(id: number, partition: SimPartition): boolean {
+    if (this.#disks.get(id)?.get(partition)?.damage?.kind === 'foreign') return false
     return this.live(id) && !(this.broker(id)?.second.offline === true && isInSecond(partition))
   }
 
@@ -183,6 +184,20 @@ export class Cluster {
     return log
   }
 
+  /** The high watermark in the broker's checkpoint: the end of the acknowledged records that its log had when the broker last ran. */
+  checkpointOf(broker: number, partition: SimPartition): number {
+    const log = this.logOf(broker, partition)
+    return log.damage?.highWatermark ?? (this.truth.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
+  }
+
+  /** A broker that joins the cluster creates missing folders. With KRaft it sets those of other topics aside, with ZooKeeper it leaves them and never serves them. */
+  loadLogs(broker: number): void {
+    for (const [partition, log] of this.#disks.get(broker) ?? []) {
+      if (log.damage?.kind !== 'foreign') log.damage = null
+      else if (this.mode === 'kraft') this.drop(broker, partition)
+    }
+  }
+
   /** Dynamic settings of one broker; an empty name means the default for all. undefined when there is no such broker. */
   configsOf(broker: string): Map<string, string> | undefined {
     if (broker !== '' && this.broker(Number(broker)) === undefined) return undefined
@@ -210,9 +225,10 @@ export class Cluster {
     return (this.up(broker) ? undefined : this.#away.get(broker)?.get(partition)) ?? this.logOf(broker, partition)
   }
 
-  /** Whether a disk of this broker holds the record, mounted or not. */
+  /** Whether a disk of this broker holds the record, mounted or not. The folder of another topic holds none. */
   keeps(broker: number, partition: SimPartition, record: SimRecord): boolean {
-    return [this.#disks, this.#away].some((disks) => disks.get(broker)?.get(partition)?.has(record) === true)
+    const logs = [this.#disks, this.#away].flatMap((disks) => disks.get(broker)?.get(partition) ?? [])
+    return logs.some((log) => log.has(record) && log.damage?.kind !== 'foreign')
   }
 
   drop(broker: number, partition: SimPartition): void {

@@ -1,9 +1,11 @@
 // Disasters beyond the faults of a real lab, each with the repair that an operator would make by hand.
+
 import { KdrError } from '../../errors.ts'
 import type { Cluster } from './cluster.ts'
 import { settle } from './controller.ts'
 import { type Filling, fillDisk } from './disks.ts'
 import { dieOf, killMember, startMember } from './lifecycle.ts'
+import type { FolderDamage } from './replica-log.ts'
 import type { Ailment, SimMember } from './state.ts'
 import { uuid } from './topics.ts'
 
@@ -32,6 +34,8 @@ export interface Disasters {
   mend(member: string): void
   /** The node dies, and its disk, which keeps its data, is no longer mounted. */
   unmount(member: string): void
+  /** Damages the folder of one partition on a broker that does not run. A `shortened` log loses the second half of its records. */
+  damageFolder(member: string, at: { readonly topic: string; readonly partition: number }, kind: FolderDamage): void
   /** Every node dies, and every mounted disk is emptied. Applications run on. */
   loseEverything(): void
   /**
@@ -119,6 +123,17 @@ export const createDisasters = (cluster: Cluster): Disasters => ({
     kill(cluster, member)
     Object.assign(member, { unmounted: true, disk: 'blank' })
     cluster.unmount(member.id)
+  },
+  damageFolder: (name, at, kind) => {
+    const member = find(cluster, name)
+    const partition = cluster.partition(at.topic, at.partition)
+    if (member.state !== 'stopped' || partition?.replicas.includes(member.id) !== true)
+      throw new KdrError(`${name} runs, or has no replica of ${at.topic}-${at.partition}`, { code: 'nothing-to-break', exit: 'usage' })
+    const highWatermark = cluster.checkpointOf(member.id, partition)
+    if (kind === 'missing') cluster.drop(member.id, partition)
+    const log = cluster.logOf(member.id, partition)
+    if (kind === 'shortened') log.forgetLast(Math.ceil(log.end / 2))
+    log.damage = { kind: kind === 'shortened' ? (log.damage?.kind ?? kind) : kind, highWatermark }
   },
   loseEverything: () => {
     loseEverything(cluster)

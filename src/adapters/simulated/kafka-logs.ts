@@ -122,7 +122,6 @@ export const answerEpoch = async (cluster: Cluster, at: TopicPartition & { reado
     const by = `OffsetForLeaderEpoch from broker ${partition.leader}`
     const log = cluster.logOf(partition.leader, partition)
     const found = at.epoch >= partition.epoch ? { epoch: partition.epoch, end: log.end } : log.endOfEpoch(at.epoch)
-    if (found === null) return unknown<bigint>('no such epoch', by)
     epoch = found.epoch
     return known(BigInt(found.end), by)
   })

@@ -122,6 +122,7 @@ const joinCluster = (cluster: Cluster, member: SimMember): void => {
   const join = () => {
     cluster.registrations.set(member.id, { broker: member.id, boot: member.boot, czxid: cluster.nextZxid(), since: cluster.now, silent: false })
   }
+  cluster.loadLogs(member.id)
   if (cluster.mode === 'zookeeper') join()
   else if (!member.cleanShutdown) registeredUnclean(cluster, member.id)
   member.cleanShutdown = false

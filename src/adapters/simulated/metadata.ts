@@ -1,7 +1,7 @@
 // What brokers and controllers of the simulated cluster say about it: Metadata, the quorum, and the log of the controllers.
 
 import { KdrError } from '../../errors.ts'
-import { known } from '../../model/known.ts'
+import { known, unknown } from '../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import type { Glance, MetadataView, QuorumState, RecordedView } from '../../ports/kafka.ts'
 import type { Cluster } from './cluster.ts'
@@ -30,10 +30,10 @@ const rowOf = (partition: SimPartition): PartitionRow => ({
   lastKnownElr: partition.lastKnownElr,
 })
 
-const tableOf = (cluster: Cluster, by: string): PartitionTable =>
+const tableOf = (cluster: Cluster, by: string, hidden: readonly string[] = []): PartitionTable =>
   PartitionTable.of(
-    [...cluster.topics.values()].map((topic) => topicInfo(cluster, topic, by)),
-    [...cluster.partitions()].map(rowOf),
+    [...cluster.topics.values()].filter(({ name }) => !hidden.includes(name)).map((topic) => topicInfo(cluster, topic, by)),
+    [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(rowOf),
   )
 
 export const metadata = (cluster: Cluster, answering: SimMember): MetadataView => {
@@ -46,8 +46,8 @@ export const metadata = (cluster: Cluster, answering: SimMember): MetadataView =
     clusterId: cluster.clusterId,
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
-    partitions: tableOf(cluster, by),
-    complete: known(true, by),
+    partitions: tableOf(cluster, by, cluster.misbehaviour.hiddenTopics),
+    complete: cluster.misbehaviour.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
     by: answering.address,
   }
 }

@@ -25,6 +25,10 @@ export interface SimulatedFaults {
   readonly hangingTransaction?: { readonly topic: string; readonly partition: number }
   /** The platform cannot read the nodes' own configuration files. */
   readonly unseenFiles?: true
+  /** The platform may not list the replicas on the disks of these brokers. */
+  readonly hiddenDisks?: readonly number[]
+  /** kdr may not describe these topics, so Metadata leaves them out. */
+  readonly hiddenTopics?: readonly string[]
   /** Settings in every broker's own file. */
   readonly files?: Readonly<Record<string, string>>
   /** This broker runs on without its log directory: it answers, but its replicas never come back. */
@@ -49,6 +53,8 @@ export interface Misbehaviour {
   readonly showsFiles: boolean
   readonly files: Readonly<Record<string, string>>
   losesDir(broker: number): boolean
+  hidesDisk(broker: number): boolean
+  readonly hiddenTopics: readonly string[]
   /** How many leader epochs the stored state of this partition is behind, after it was lost and restored. */
   recordBehind(topic: string, partition: number): number
 }
@@ -84,6 +90,8 @@ export const createMisbehaviour = (faults: SimulatedFaults, random: Random): Mis
     showsFiles: faults.unseenFiles !== true,
     files: faults.files ?? {},
     losesDir: (broker) => faults.failedDir?.broker === broker,
+    hidesDisk: (broker) => faults.hiddenDisks?.includes(broker) === true,
+    hiddenTopics: faults.hiddenTopics ?? [],
     recordBehind: (topic, partition) => {
       const { recordBehind: old } = faults
       return old?.topic === topic && old.partition === partition ? old.by : 0

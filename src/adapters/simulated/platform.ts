@@ -3,7 +3,7 @@ import { Duplex } from 'node:stream'
 import { KdrError } from '../../errors.ts'
 import { fed } from '../../model/kafka-tools.ts'
 import type { TargetIdentity } from '../../model/member.ts'
-import type { ReplicaOnDisk } from '../../model/replicas.ts'
+import { missingReplica, type ReplicaOnDisk } from '../../model/replicas.ts'
 import type { MemberRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { formatDuration } from '../../units.ts'
 import type { Call } from './call.ts'
@@ -16,7 +16,7 @@ import { dataOf, killMember, startMember, terminateMember } from './lifecycle.ts
 import { memberView } from './member-view.ts'
 import { createRebuildReader, createRebuildWriter } from './rebuild.ts'
 import { createWorkloads, placeIn } from './set.ts'
-import { hasNoPod, type SimMember, uidOf } from './state.ts'
+import { hasNoPod, type SimMember, type SimPartition, uidOf } from './state.ts'
 import { restoreFrom, snapshotOf } from './znode-file.ts'
 
 export const identityOf = (cluster: Cluster): TargetIdentity => ({
@@ -60,29 +60,30 @@ async function* contentsOf(cluster: Cluster, { name, role, disk }: SimMember): A
   yield role === 'zookeeper' && disk === 'intact' ? snapshotOf(cluster) : Buffer.from(`${name}: ${disk}`)
 }
 
-/** A leader writes the high watermark to its checkpoint: the records that the whole ISR has, which are the acknowledged ones. */
-const replicasOf = (cluster: Cluster, member: SimMember): readonly ReplicaOnDisk[] =>
-  member.disk === 'blank'
-    ? []
-    : [...cluster.partitions()]
-        .filter(({ replicas }) => replicas.includes(member.id))
-        .map((partition) => {
-          const { records, end } = cluster.logOf(member.id, partition)
-          const acknowledged = cluster.truth.acknowledged.get(partition)?.at(-1)
-          return {
-            topic: partition.topic.name,
-            partition: partition.index,
-            topicId: partition.topic.id,
-            end,
-            highWatermark: Math.min(end, acknowledged === undefined ? 0 : acknowledged.offset + 1),
-            epoch: records.at(-1)?.epoch ?? null,
-            epochStart: records.find(({ epoch }) => epoch === records.at(-1)?.epoch)?.offset ?? null,
-            written: records.at(-1)?.epoch ?? null,
-            writtenAt: records.at(-1)?.timestamp ?? null,
-            machineSince: cluster.poweredSince,
-            producerId: null,
-          }
-        })
+const OTHER_TOPIC_ID = 'b3RoZXItdG9waWMtaWQtMQ'
+
+const replicaOf = (cluster: Cluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
+  const { records, end, damage } = cluster.logOf(broker, partition)
+  const highWatermark = cluster.checkpointOf(broker, partition)
+  if (damage?.kind === 'missing') return missingReplica(partition.topic.name, partition.index, highWatermark)
+  const last = records.at(-1)
+  return {
+    topic: partition.topic.name,
+    partition: partition.index,
+    topicId: damage?.kind === 'foreign' ? OTHER_TOPIC_ID : partition.topic.id,
+    end,
+    highWatermark,
+    epoch: last?.epoch ?? null,
+    epochStart: records.find(({ epoch }) => epoch === last?.epoch)?.offset ?? null,
+    written: last?.epoch ?? null,
+    writtenAt: last?.timestamp ?? null,
+    machineSince: cluster.poweredSince,
+    producerId: null,
+  }
+}
+
+const replicasOf = (cluster: Cluster, { id, disk }: SimMember): readonly ReplicaOnDisk[] =>
+  disk === 'blank' ? [] : [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id)).map((partition) => replicaOf(cluster, id, partition))
 
 /** There is nothing to connect to, because the simulation's ports work without sockets. */
 const dial = (host: string, port: number): Duplex => {
@@ -110,6 +111,7 @@ export const createPlatformReader = (cluster: Cluster, life: Life, call: Call): 
     call('platform.replicas', signal, () => {
       const member = find(cluster, name)
       const looked = life.looked.get(name)
+      if (cluster.misbehaviour.hidesDisk(member.id)) throw new KdrError(`cannot read the disk of ${name}: permission denied`, { code: 'data-unreachable' })
       if (member.unmounted) throw new KdrError(`the disk of ${name} is not mounted`, { code: 'data-unreachable' })
       if (cluster.setOf(member) === null || !hasNoPod(member) || (looked?.boot === member.boot && looked.replicas)) return replicasOf(cluster, member)
       throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })

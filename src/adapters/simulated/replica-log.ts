@@ -4,6 +4,9 @@ import type { SimBatch, SimRecord } from './state.ts'
 /** log.flush.start.offset.checkpoint.interval.ms: how often brokers store the log start offset (UnifiedLog). */
 const CHECKPOINT = 60_000
 
+/** `foreign`: the folder has the id of another topic. */
+export type FolderDamage = 'missing' | 'shortened' | 'foreign'
+
 /** A replica's log on one broker's disk. Replicas share record objects, so that the same object means the same history. */
 export class ReplicaLog {
   readonly records: SimRecord[] = []
@@ -13,6 +16,9 @@ export class ReplicaLog {
   #written = { start: 0, until: Number.POSITIVE_INFINITY }
   /** The last batches of each idempotent producer, oldest first, as a leader keeps them (ProducerStateEntry). */
   readonly producers = new Map<bigint, readonly SimBatch[]>()
+
+  /** What was done to its folder while its broker was stopped. `highWatermark` is in a checkpoint outside that folder. */
+  damage: { readonly kind: FolderDamage; readonly highWatermark: number } | null = null
 
   get start(): number {
     return this.#start
@@ -59,10 +65,10 @@ export class ReplicaLog {
     return cut
   }
 
-  /** The requested epoch or the next lower one, and its end (OffsetForLeaderEpoch); null before the first. */
-  endOfEpoch(epoch: number): { readonly epoch: number; readonly end: number } | null {
+  /** The requested epoch or the next lower one, and its end (OffsetForLeaderEpoch). An epoch before the first one ends where that begins. */
+  endOfEpoch(epoch: number): { readonly epoch: number; readonly end: number } {
     let end = this.end
     while (end > 0 && (this.records[end - 1] as SimRecord).epoch > epoch) end -= 1
-    return end === 0 ? null : { epoch: (this.records[end - 1] as SimRecord).epoch, end }
+    return { epoch: this.records[end - 1]?.epoch ?? epoch, end }
   }
 }

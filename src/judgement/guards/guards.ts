@@ -8,7 +8,7 @@ import { blankDisk, blankIfRevived, checkStart } from './disk-guards.ts'
 import { ableToReturn, notManaged, withinBudget } from './platform-guards.ts'
 import { type BrokerTarget, blind } from './refusals.ts'
 import { notServing, restartSafe, survivorsStay } from './restart-guards.ts'
-import { checkUnsure, knownClean, lastLeaderCompared, uncleanOff } from './unclean-guards.ts'
+import { checkUnsure, knownClean, uncleanOff } from './unclean-guards.ts'
 import { checkJoin, checkVotersKept, withoutQuorum } from './voter-guards.ts'
 
 /** G5 for requests to the controller: kdr sends none unless it knows that there is a quorum. */
@@ -77,7 +77,7 @@ const beforeStart = <T extends BrokerTarget>(unclean: Guard<T>): readonly Guard<
 ]
 
 /** Before a stopped broker starts. */
-export const startGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => [...beforeStart<T>(knownClean()), lastLeaderCompared()]
+export const startGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => beforeStart(knownClean())
 
 /** Before one of several dead brokers starts, in a run that first switches unclean election off. */
 export const reviveGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => beforeStart(uncleanOff())

@@ -1,6 +1,6 @@
 // UNCLEAN: no broker starts while a stale replica could be elected without the operator's consent (KIP-106), or while that is not known.
 import type { Guard, Refusal } from '../../engine/step.ts'
-import { lastLeaderOf, mayLead } from '../../model/may-lead.ts'
+import { mayLead } from '../../model/may-lead.ts'
 import { type PartitionRow, type PartitionTable, partitionName } from '../../model/partitions.ts'
 import { memberOfBroker, type Survey, unmatchedBrokers } from '../../model/survey.ts'
 import { few } from '../diagnosis/evidence.ts'
@@ -75,19 +75,3 @@ export const uncleanOff = <T extends BrokerTarget>(): Guard<T> => ({ name: 'UNCL
 
 /** For any start: a replica that is elected unnoticed may be stale. */
 export const knownClean = <T extends BrokerTarget>(): Guard<T> => ({ name: 'UNCLEAN', check: checkUnsure })
-
-const checkLastLeader = (now: Survey, { broker }: BrokerTarget): Refusal | null => {
-  if (!now.partitions.known) return null
-  const crashed = hosting(now.partitions.value, broker).filter((row) => row.replicas.length > 1 && lastLeaderOf(row) === broker)
-  if (crashed.length === 0) return null
-  const partitions = crashed.map(partitionName)
-  const because = `all replicas crashed, and broker ${broker}, the last leader, may lack unflushed records. If it starts now, it leads, and the other replicas delete their extra records`
-  return {
-    ...refusal('UNCLEAN', because, partitions),
-    force: { as: 'lose-data', partitions },
-    instead: 'kdr recover multi-broker compares the disks first',
-  }
-}
-
-/** Kafka elects the last leader of a crashed partition as soon as it is back (KIP-966), so kdr compares the replicas before that start. */
-export const lastLeaderCompared = <T extends BrokerTarget>(): Guard<T> => ({ name: 'UNCLEAN', check: checkLastLeader })

@@ -1,5 +1,6 @@
 // The order in which dead brokers must start so that no election is unclean. It follows the last known ISRs: the controller may elect only
 // their live members (PartitionStateMachine).
+
 import { isKnownFalse } from '../../model/known.ts'
 import { lastLeaderOf, mayLead } from '../../model/may-lead.ts'
 import type { Member } from '../../model/member.ts'
@@ -8,6 +9,7 @@ import { memberOfBroker, type Survey } from '../../model/survey.ts'
 import { few } from '../diagnosis/evidence.ts'
 import { brokerStatus } from '../diagnosis/status.ts'
 import { classifyFailure } from '../failures/classify.ts'
+import { type Comparison, describeBehind } from '../replicas/compare.ts'
 import { provenGone } from './unclean.ts'
 
 export interface ToStart {
@@ -19,6 +21,8 @@ export interface StartOrder {
   readonly order: readonly ToStart[]
   /** Brokers that must not start now, with the reason and what must come first. */
   readonly held: readonly ToStart[]
+  /** Partitions that lose records if the operator forces a start of this order. */
+  readonly atRisk: readonly string[]
 }
 
 /** A partition without a leader: its replicas, those of the last known ISR that can still lead, and whether only those may. */
@@ -35,6 +39,8 @@ interface Pool {
   readonly survey: Survey
   readonly leaderless: readonly Leaderless[]
   readonly live: Set<number>
+  /** Partitions for which a broker that may lead lacks records of another disk. */
+  readonly uneven: readonly Comparison[]
 }
 
 const intact = (member: Member | undefined): boolean =>
@@ -55,10 +61,29 @@ const unlockedBy = ({ leaderless, live }: Pool, broker: number): readonly Leader
 const staleFor = ({ leaderless, live }: Pool, broker: number): readonly Leaderless[] =>
   leaderless.filter(({ replicas, record, clean }) => !clean && replicas.includes(broker) && !record.includes(broker) && !record.some((id) => live.has(id)))
 
+/** Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be elected by kdr. */
+const isSettled = ({ live }: Pool, { whole, eligible, crashed }: Comparison): boolean =>
+  whole.some(({ broker }) => live.has(broker)) || (!crashed && eligible?.some((id) => live.has(id)) === true)
+
+/** What the broker would lead without, if it started now. `harmful`: only records that were, or may well have been, acknowledged. */
+const lackedBy = (pool: Pool, broker: number, harmful: boolean): readonly { readonly name: string; readonly detail: string }[] =>
+  pool.uneven.flatMap((compared) => {
+    const behind = compared.behind.find((each) => each.copy.broker === broker && (each.harmful || !harmful))
+    return behind === undefined || isSettled(pool, compared) ? [] : [{ name: compared.name, detail: describeBehind(compared.name, behind) }]
+  })
+
+/** Partitions that another broker would lead without their records, and of which this one has every record. */
+const rescuedBy = (pool: Pool, broker: number): readonly Comparison[] =>
+  pool.uneven.filter((each) => !isSettled(pool, each) && each.behind.some(({ harmful }) => harmful) && each.whole.some((copy) => copy.broker === broker))
+
 const becauseOf = (pool: Pool, broker: number): string => {
   if (!pool.survey.partitions.known)
     return 'kdr cannot read the last known ISRs, or whether unclean election is on, and does not start the broker before it can'
-  const unlocked = unlockedBy(pool, broker)
+  const lacked = lackedBy(pool, broker, true).map(({ detail }) => detail)
+  if (lacked.length > 0) return `no broker with every record can start before it: ${few(lacked, 3)}`
+  const rescued = rescuedBy(pool, broker)
+  if (rescued.length > 0) return `it has the records of ${few(rescued.map(({ name }) => name))} that another broker would lead without`
+  const unlocked = unlockedBy(pool, broker).filter(({ name }) => !pool.uneven.some((each) => each.name === name && isSettled(pool, each)))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
   const names = (some: readonly Leaderless[]): string => few(some.map(({ name }) => name))
   const crashed = unlocked.filter((each) => each.crashed)
@@ -89,11 +114,11 @@ const holdBack = (survey: Survey, broker: number): string | null => {
 }
 
 /**
- * Pure. The order: first the broker that could lead the fewest partitions with missing records, if that is possible at all. Then the
+ * Pure. The order: first the broker that could lead the fewest partitions with missing records, by the disks and by the ISR. Then the
  * broker for which the most partitions without a leader wait; of equal ones the lower id. Brokers on empty disks come last, and only once
  * others lead the partitions for which they are in the last known ISR: `held` leaves them for later.
  */
-export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held' | 'too'): StartOrder => {
+export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held' | 'too', compared: readonly Comparison[] = []): StartOrder => {
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
   const leaderless = rowsOf(survey)
     .filter(({ leader }) => leader < 0)
@@ -101,7 +126,12 @@ export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held
       const record = mayLead(row) ?? []
       return { name: partitionName(row), replicas: row.replicas, record, crashed: lastLeaderOf(row) !== null, clean: cleanOnly(survey, row) }
     })
-  const pool: Pool = { survey, leaderless, live: new Set(ids.filter((id) => !dead.includes(id) && brokerStatus(survey, id).status === 'up')) }
+  const pool: Pool = {
+    survey,
+    leaderless,
+    live: new Set(ids.filter((id) => !dead.includes(id) && brokerStatus(survey, id).status === 'up')),
+    uneven: compared.filter(({ behind }) => behind.length > 0),
+  }
   const order: ToStart[] = []
   const held: ToStart[] = []
   const left = new Set<number>()
@@ -111,7 +141,16 @@ export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held
     else held.push({ broker, because })
   }
   const whole = [...left].filter((broker) => intact(memberOfBroker(survey, broker)))
-  takeInTurn(pool, whole, order)
+  const atRisk: string[] = []
+  for (const { broker, because, lacked } of takeInTurn(pool, whole)) {
+    if (lacked.length > 0 && blank === 'held') {
+      held.push({ broker, because })
+      continue
+    }
+    order.push({ broker, because })
+    atRisk.push(...lacked)
+    pool.live.add(broker)
+  }
   for (const broker of [...left].filter((id) => !whole.includes(id)).sort((a, b) => a - b)) {
     const names = endangered(pool, broker)
     const disk = 'its disk may have lost the data'
@@ -119,18 +158,25 @@ export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held
     else if (names.length === 0) order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
     else held.push({ broker, because: `${disk}, and it is the only one left of the last known ISR of ${few(names)}: it would lead with an empty log (G2)` })
   }
-  return { order, held }
+  return { order, held, atRisk }
 }
 
-const takeInTurn = (pool: Pool, brokers: readonly number[], order: ToStart[]): void => {
+/** Yields the best broker for the live ones of the pool at that moment. */
+function* takeInTurn(pool: Pool, brokers: readonly number[]): Generator<ToStart & { readonly lacked: readonly string[] }> {
   const left = new Set(brokers)
   while (left.size > 0) {
-    const [next] = [...left].sort(
-      (a, b) => staleFor(pool, a).length - staleFor(pool, b).length || unlockedBy(pool, b).length - unlockedBy(pool, a).length || a - b,
+    const ranked = [...left].map((broker) => ({
+      broker,
+      lacked: lackedBy(pool, broker, true).map(({ name }) => name),
+      stale: staleFor(pool, broker).length,
+      shorter: lackedBy(pool, broker, false).length,
+      unlocked: unlockedBy(pool, broker).length + rescuedBy(pool, broker).length,
+    }))
+    const [next] = ranked.sort(
+      (a, b) => a.lacked.length - b.lacked.length || a.stale - b.stale || a.shorter - b.shorter || b.unlocked - a.unlocked || a.broker - b.broker,
     )
     if (next === undefined) return
-    order.push({ broker: next, because: becauseOf(pool, next) })
-    left.delete(next)
-    pool.live.add(next)
+    left.delete(next.broker)
+    yield { broker: next.broker, because: becauseOf(pool, next.broker), lacked: next.lacked }
   }
 }

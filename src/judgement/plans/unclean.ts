@@ -1,12 +1,11 @@
 // Partitions that no broker can lead cleanly: which brokers could lead, why they are missing, and what an unclean election would lose. kdr
 // permits such an election only if every broker of the last known ISR has provably lost its disk or was given up.
 import { isKnownTrue } from '../../model/known.ts'
-import { heirOf, lastLeaderOf, mayLead } from '../../model/may-lead.ts'
+import { lastLeaderOf, mayLead } from '../../model/may-lead.ts'
 import { minIsrOf, type PartitionRow, type PartitionTable, partitionName } from '../../model/partitions.ts'
 import { brokerOf, type LogEnds, memberOfBroker, type Survey } from '../../model/survey.ts'
 import { brokerStatus } from '../diagnosis/status.ts'
 import { classifyFailure } from '../failures/classify.ts'
-import type { Lacking } from './crashed.ts'
 
 /** A number of records; `atMost` null: there is no upper limit. */
 export interface Range {
@@ -37,7 +36,7 @@ export interface UncleanElection {
   readonly others: readonly Candidate[]
   /** Replicas with a longer log that rank lower only because of their epoch. If that epoch was read too low, they have the most records. */
   readonly longer: readonly number[]
-  /** The last known ISR, of which every disk is lost; empty: the last leader is there but lacks records of other replicas. */
+  /** The last known ISR, of which every disk is lost. */
   readonly record: readonly number[]
   /** Records acknowledged with acks=all that the candidate may lack. */
   readonly acknowledged: Range
@@ -124,18 +123,16 @@ type Case = {
   readonly ends: LogEnds | undefined
   readonly before: LogEnds | undefined
   readonly given: readonly number[]
-  /** Another replica has records that the last leader lacks. */
-  readonly lacking: boolean
 }
 
 /** Brokers that are not live and whose disks may have the most records: an election before they are back would lose those. */
-const absent = ({ now, row, given, lacking }: Case, live: readonly number[]): readonly number[] =>
-  row.replicas.filter((id) => !(lacking && mayLead(row)?.includes(id) === true) && !live.includes(id) && !provenGone(now, id, given) && !given.includes(id))
+const absent = ({ now, row, given }: Case, live: readonly number[]): readonly number[] =>
+  row.replicas.filter((id) => !live.includes(id) && !provenGone(now, id, given) && !given.includes(id))
 
 const judge = (the: Case): Leaderless => {
-  const { now, row, given, lacking } = the
+  const { now, row, given } = the
   const name = partitionName(row)
-  const record = lacking ? [] : mayLead(row)
+  const record = mayLead(row)
   if (record === null) return { can: 'nobody', name, because: 'its last known ISR could not be read: until then no broker may be elected' }
   if (!record.every((id) => provenGone(now, id, given)))
     return {
@@ -189,15 +186,9 @@ const electing = ({ now, table, row, ends, before }: Case, candidate: Candidate,
 
 /**
  * Judges every partition without a leader. `before`: log end offsets when the run began; `given`: brokers that were given up. Also empty
- * if the partitions could not be read: check `partitions.known` first. `lacking`: last leaders that lack records of another replica. Each
- * counts only while Kafka would elect that broker and no other replica of an ISR or ELR is left to wait for.
+ * if the partitions could not be read: check `partitions.known` first.
  */
-export const judgeLeaderless = (
-  now: Survey,
-  before: (name: string) => LogEnds | undefined,
-  given: readonly number[] = [],
-  lacking: readonly Pick<Lacking, 'name' | 'leader'>[] = [],
-): readonly Leaderless[] => {
+export const judgeLeaderless = (now: Survey, before: (name: string) => LogEnds | undefined, given: readonly number[] = []): readonly Leaderless[] => {
   if (!now.partitions.known) return []
   const table = now.partitions.value
   const ends = now.logs.known ? now.logs.value : new Map<string, LogEnds>()
@@ -205,8 +196,7 @@ export const judgeLeaderless = (
     .filter(({ leader }) => leader < 0)
     .map((row) => {
       const name = partitionName(row)
-      const lacks = lacking.some((each) => each.name === name && each.leader === heirOf(row))
-      return judge({ now, table, row, ends: ends.get(name), before: before(name), given, lacking: lacks })
+      return judge({ now, table, row, ends: ends.get(name), before: before(name), given })
     })
 }
 

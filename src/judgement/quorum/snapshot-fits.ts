@@ -63,8 +63,6 @@ export interface JudgedRestore {
   readonly late: readonly number[]
   /** Topics of the snapshot that no disk has: they come back empty. */
   readonly revived: readonly string[]
-  /** The committed offset by partition, from the latest checkpoint of any replica. */
-  readonly committed: Readonly<Record<string, number>>
 }
 
 interface Copies {
@@ -192,6 +190,5 @@ export const judgeRestore = (record: KafkaRecord, disks: Disks, mayFollow = anyb
     order,
     late: brokers.filter((broker) => elections.some(({ behind }) => behind.includes(broker))),
     revived: [...record.topics.keys()].filter((topic) => !topics.has(topic)),
-    committed: Object.fromEntries([...copies].map(([name, { committed }]) => [name, committed])),
   }
 }

@@ -1,10 +1,10 @@
 // Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every volume,
 // verifies the backup before it creates anything, and starts the applications only when the cluster has its data again.
+
 import { AS_IT_WAS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { type Part, phase } from '../../engine/step.ts'
 import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
 import { quorumChecks } from '../../judgement/quorum/quorum.ts'
-import { unknown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { checkTarget } from '../../steps/backups/check-target.ts'
 import { chooseBackup } from '../../steps/backups/choose-backup.ts'
@@ -19,6 +19,7 @@ import { enterLoadMode, restoreConfigs } from '../../steps/backups/settings.ts'
 import { createTopics, deleteTopics } from '../../steps/backups/topics.ts'
 import { reportRestore, verifyRestore } from '../../steps/backups/verify-restore.ts'
 import { canaryRoundTrip } from '../../steps/checks/canary.ts'
+import { uncountable } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { acceptLoss, checkCoverage } from '../../steps/rebuild/accept-loss.ts'
 import { restoreBrokerSettings, settingsLeft } from '../../steps/rebuild/broker-settings.ts'
@@ -61,11 +62,10 @@ export const stepsFrom = ({ archives, passwordOf }: Sources): ((options: Options
     const proof = {
       through: () => built.value().brokers,
       before: () => null,
-      inDoubt: () => [],
       thresholds,
       also: (now: Survey) => [...quorumChecks(now), ...(registry() ? checkRegistryHealth(now, []) : [])],
       alsoLooks: ['registry', 'schemas'] as const,
-      lost: () => unknown<number>('records written after the backup cannot be counted', 'backup'),
+      loss: uncountable('records written after the backup cannot be counted', 'backup'),
     }
     return [
       phase('look', 'Look before touching anything', lost.step, chosen.step, coverage.step, acceptLoss({ lost, chosen, coverage, toTime: options.toTime })),

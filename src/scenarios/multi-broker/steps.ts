@@ -1,8 +1,8 @@
 // Runbook page 2: several brokers are lost. This list follows Kafka's rules where the runbook does not: survivors stay up, and the
 // dead brokers start in the order that their partitions need. Only replicas of the last known ISR are elected, unless all of them
 // provably lost their disks and the operator types the loss.
+
 import { choose, type Part, phase } from '../../engine/step.ts'
-import { doubtful } from '../../judgement/plans/crashed.ts'
 import { awaitReplicas } from '../../steps/brokers/await-replicas.ts'
 import { lookAtDisks } from '../../steps/brokers/look-at-disks.ts'
 import { checkOrder } from '../../steps/brokers/ordinals.ts'
@@ -10,13 +10,14 @@ import { checkOutage } from '../../steps/brokers/outage.ts'
 import { freeOrdinals, orderOrdinals } from '../../steps/brokers/recreate-sets.ts'
 import { demandRest, planStarts, reviveEach } from '../../steps/brokers/revive.ts'
 import { noteBefore } from '../../steps/checks/found-before.ts'
-import { keptEnds, typedLoss } from '../../steps/checks/kept.ts'
+import { keptEnds, unboundedLoss } from '../../steps/checks/kept.ts'
+import { lossMeter, staleLeaders } from '../../steps/checks/loss-meter.ts'
 import { awaitMoves } from '../../steps/partitions/await-moves.ts'
 import { cancelMoves } from '../../steps/partitions/cancel-moves.ts'
-import { compareCrashed } from '../../steps/partitions/crashed.ts'
 import { electEachLost } from '../../steps/partitions/elect-lost.ts'
 import { demandLed, electBesideLost, judgeLost } from '../../steps/partitions/judge-lost.ts'
 import { moveReplicas, planMoves, withoutGone } from '../../steps/partitions/reassign.ts'
+import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { takeSnapshot } from '../../steps/partitions/snapshot.ts'
 import { layThrottle, liftThrottle } from '../../steps/partitions/throttle.ts'
 import { nameOverrides } from '../../steps/topics/overrides.ts'
@@ -29,38 +30,43 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
   const outage = checkOutage({ gone })
   const snapshot = takeSnapshot(outage)
   const order = checkOrder(outage)
-  const crashed = compareCrashed()
-  const starts = planStarts(outage, 'plan-starts', crashed)
-  const grounds = { snapshot, outage, crashed }
+  const disks = readReplicaDisks(() => outage.value().dead, gone)
+  const recorded = disks.record('record-replicas')
+  const starts = planStarts(outage, 'plan-starts', disks)
+  const grounds = { snapshot, outage }
   const judged = judgeLost(grounds)
-  const rest = planStarts(outage, 'plan-rest')
+  const rest = planStarts(outage, 'plan-rest', disks)
   const moves = planMoves(outage)
   const switched = seeUnclean()
-  const revived = reviveEach(outage, starts, 'revive', crashed)
-  const others = reviveEach(outage, rest, 'rest', crashed)
+  const revived = reviveEach(outage, starts, 'revive', disks)
+  const others = reviveEach(outage, rest, 'rest', disks)
   const inDoubt = () => [
     ...(outage.taken()?.inDoubt ?? []),
-    ...doubtful(crashed.taken()),
+    ...(switched.taken()?.on ?? []),
     ...(moves.taken()?.lost ?? []),
     ...revived.uncleanSeen(),
     ...others.uncleanSeen(),
   ]
+  const isUnelected = (name: string) => judged.taken()?.elections.some((election) => election.name === name) !== true
   const overrides = () => [...(switched.taken()?.on ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()]
   const proof = {
     through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
     before: () => outage.before(),
-    inDoubt,
     thresholds,
     also: keptEnds(snapshot, judged),
     alsoLooks: ['logs'] as const,
     scope: withoutGone(outage),
-    lost: typedLoss(judged, inDoubt),
+    loss: lossMeter(
+      disks,
+      () => unboundedLoss(judged) ?? staleLeaders(inDoubt().filter(isUnelected)),
+      () => rest.taken()?.atRisk ?? [],
+    ),
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const noted = noteBefore({ ...proof, through: () => [...proof.through(), ...gone] })
   const proven = { ...proof, noted }
   return [
-    phase('look', 'Look before touching anything', lookAtDisks(), outage.step, snapshot.step, noted.step, order.step, crashed.step),
+    phase('look', 'Look before touching anything', lookAtDisks(), outage.step, snapshot.step, noted.step, order.step, recorded.step),
     phase(
       'revive',
       'Bring the dead brokers back in place',

@@ -1,11 +1,14 @@
 // Runbook page 5: the Schema Registry fails. This list follows the registry's source code where the runbook does not: kdr checks
 // dependencies first, restarts only where that helps, and never registers schemas with new ids, because old records have old ids.
+
 import { type Part, phase } from '../../engine/step.ts'
 import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
 import type { Survey } from '../../model/survey.ts'
 import { canaryRoundTrip } from '../../steps/checks/canary.ts'
 import { noteBefore } from '../../steps/checks/found-before.ts'
+import { lossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
+import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { checkRegistry } from '../../steps/registry/case.ts'
 import { checkDependencies, checkUrls } from '../../steps/registry/dependencies.ts'
 import { captureRegistry } from '../../steps/registry/evidence.ts'
@@ -21,17 +24,28 @@ export const steps = (options: Options): readonly Part[] => {
   const from = checkRegistry(options)
   const loss = proveLoss(from)
   const { thresholds, stability } = options
+  const disks = readReplicaDisks(() => [])
   const proof = {
     through: () => [],
     before: from.before,
-    inDoubt: () => [],
+    loss: lossMeter(disks),
     thresholds,
     also: (now: Survey) => checkRegistryHealth(now, from.value().expected),
     alsoLooks: ['registry', 'schemas'] as const,
   }
   const noted = noteBefore(proof)
   return [
-    phase('look', 'Look before touching anything', from.step, noted.step, captureRegistry(from).step, checkDependencies(), checkUrls(), loss.step),
+    phase(
+      'look',
+      'Look before touching anything',
+      from.step,
+      noted.step,
+      disks.record('record-replicas').step,
+      captureRegistry(from).step,
+      checkDependencies(),
+      checkUrls(),
+      loss.step,
+    ),
     phase(
       'restore',
       'Bring the registry back',

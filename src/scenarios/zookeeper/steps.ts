@@ -1,20 +1,21 @@
 // Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other than in the
 // runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes with data start before
 // empty ones, and empty ones start one at a time.
+
 import { choose, forEach, type Part, phase } from '../../engine/step.ts'
 import { quorumChecks } from '../../judgement/quorum/quorum.ts'
 import { lookAtDisks } from '../../steps/brokers/look-at-disks.ts'
 import { canaryRoundTrip } from '../../steps/checks/canary.ts'
 import { noteBefore } from '../../steps/checks/found-before.ts'
+import { lossMeter, staleLeaders } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
+import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { awaitBrokers, checkClusterId } from '../../steps/quorum/brokers.ts'
-import { compareEnds } from '../../steps/quorum/compare-ends.ts'
 import { findDead, reviveDead } from '../../steps/quorum/dead-brokers.ts'
-import { recordDiskEnds } from '../../steps/quorum/disk-ends.ts'
 import { compareEpochs, keepEpochs } from '../../steps/quorum/epochs.ts'
 import { captureQuorum, copyRunning, copySurvivors } from '../../steps/quorum/evidence.ts'
 import { repairExited } from '../../steps/quorum/exited.ts'
-import { checkQuorum, emptyOf, type From, survivorsOf } from '../../steps/quorum/failed-quorum.ts'
+import { checkQuorum, emptyOf, type From, inStartOrder, survivorsOf } from '../../steps/quorum/failed-quorum.ts'
 import { emptyForeign } from '../../steps/quorum/foreign.ts'
 import { handOver } from '../../steps/quorum/hand-over.ts'
 import { awaitQuorum, repairMember } from '../../steps/quorum/members.ts'
@@ -26,11 +27,12 @@ import { findBrokers, stopBrokers, stopEmptyMembers } from '../../steps/quorum/s
 import { moveVotes } from '../../steps/quorum/votes.ts'
 import type { Options } from '../options.ts'
 
-const each = (id: string, title: string, { from }: From, which: typeof emptyOf, after: readonly Part[] = []): Part =>
+const each = (id: string, title: string, from: From, which: typeof emptyOf, after: readonly Part[] = []): Part =>
   forEach({
     id,
     title,
-    items: () => which(from.taken()).map((member) => ({ key: member, title: member, parts: [...repairMember({ from, member }), ...after] })),
+    items: () =>
+      inStartOrder(from, which(from.from.taken())).map((member) => ({ key: member, title: member, parts: [...repairMember({ ...from, member }), ...after] })),
   })
 
 const repairAll = (id: string, from: From): readonly Part[] => [
@@ -64,6 +66,7 @@ const restore = (from: From, snapshot: SnapshotFiles | null, plan: ReturnType<ty
     stopBrokers(found),
     stopSets(found),
     lookAtStopped(found),
+    from.disks.record('compare-stopped-replicas').step,
     plan.step,
     placeSnapshot(from, snapshot, plan),
     each('restore-first', 'the ZooKeeper node that has the snapshot: start it, wait', from, firstOf(from)),
@@ -115,50 +118,47 @@ const repair = (from: From, { kept, compared }: Epochs, snapshot: SnapshotFiles 
 
 export const steps = ({ thresholds, stability, snapshot }: Options): readonly Part[] => {
   const quorum = checkQuorum(snapshot !== null)
-  const from = { from: quorum }
   const outage = findDead()
+  const disks = readReplicaDisks(() => outage.taken()?.dead ?? [])
+  const recorded = disks.record('record-replicas')
+  const from = { from: quorum, disks }
   const brokers = () => {
     const { dead, survivors } = outage.value()
     return [...survivors, ...dead.map(({ broker }) => broker)].sort((a, b) => a - b)
   }
   // Only with a quorum can kdr see what else is wrong, so this is recorded once the quorum is back.
   const noted = noteBefore({ through: brokers, restarted: () => outage.value().dead.map(({ broker }) => broker), before: () => null })
-  const revived = reviveDead(outage, noted)
   const kept = keepEpochs()
   const compared = compareEpochs(kept)
   // The data of a single surviving node is known to be complete only after the comparison.
   const plan = compareDisks('compare-stopped', snapshot, from)
-  const recorded = recordDiskEnds(from)
-  const ends = compareEnds(plan, recorded)
-  const inDoubt = () => {
-    const which = quorum.value().case
-    const taken =
-      which === '4b' ? compared.taken() : which === '4c' ? ends.taken() : { inDoubt: recorded.taken() === null ? [] : (ends.taken()?.inDoubt ?? []) }
-    return [...(taken?.inDoubt ?? ['every partition']), ...revived.inDoubt()]
+  const repairing = repair(from, { kept, compared }, snapshot, plan)
+  const again = disks.record('compare-replicas')
+  const revived = reviveDead(outage, noted, disks)
+  const inDoubt = () => [...(quorum.value().case === '4b' ? (compared.taken()?.inDoubt ?? ['every partition']) : []), ...revived.inDoubt()]
+  const proof = {
+    through: brokers,
+    before: () => null,
+    noted,
+    loss: lossMeter(disks, () => staleLeaders(inDoubt()), revived.atRisk),
+    thresholds,
+    also: quorumChecks,
   }
-  const proof = { through: brokers, before: () => null, noted, inDoubt, thresholds, also: quorumChecks }
   return [
     phase('look', 'Look before touching anything', quorum.step, captureQuorum(from).step, recorded.step),
-    phase(
-      'restore',
-      'Bring the quorum back; the brokers stay up',
-      repair(from, { kept, compared }, snapshot, plan),
-      repairExited(from),
-      ...moveVotes(from),
-      awaitQuorum(from),
-    ),
+    phase('restore', 'Bring the quorum back; the brokers stay up', repairing, repairExited(from), ...moveVotes(from), awaitQuorum(from)),
     phase(
       'brokers',
       'Bring the brokers back',
       checkClusterId(from),
       awaitExpired(plan),
-      startInOrder(plan),
+      startInOrder(plan, disks),
       awaitBrokers(from),
       lookAtDisks(),
       outage.step,
       noted.step,
+      again.step,
       revived.each,
-      ends.step,
     ),
     phase('verify', 'Verify', canaryRoundTrip(proof), verifyRecovery(proof), checkStability({ ...proof, interval: stability })),
   ]

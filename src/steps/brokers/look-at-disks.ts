@@ -1,5 +1,6 @@
 // Looks at the disks of brokers whose pods do not run, before anything is decided: which broker each claim belongs to, and
 // whether it still has its data. kdr starts no broker on a disk that it has not seen (G2).
+
 import { act, type Step } from '../../engine/step.ts'
 import { wordsOf } from '../../errors.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
@@ -10,6 +11,7 @@ import { type Aspect, memberOf, memberOfBroker, type Survey, unmatchedBrokers } 
 import type { ReadWorld } from '../../ports/world.ts'
 import { withDisksSeen } from '../../survey/project.ts'
 import { minutes, seconds } from '../../units.ts'
+import { disksToList } from '../partitions/replica-disks.ts'
 import { lookAtEach } from './look-at-claims.ts'
 import { EVERYTHING } from './outage.ts'
 import type { From } from './restart.ts'
@@ -17,6 +19,8 @@ import { comesByItself } from './start-broker.ts'
 
 interface Unlooked {
   readonly members: readonly string[]
+  /** kdr also lists the replicas on them. */
+  readonly replicas: boolean
 }
 
 const LOOKS: readonly Aspect[] = ['members', 'brokers', 'coordination', 'partitions']
@@ -52,6 +56,11 @@ const words = (member: Member | undefined, missed: string | undefined): string =
   return `${member.name}: ${state}${member.id.known ? `, broker ${member.id.value}` : ''}`
 }
 
+const needsReplicas = (now: Survey): boolean => {
+  const down = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => brokerStatus(now, id).status !== 'up')
+  return !now.partitions.known || disksToList(now, down).length > 0
+}
+
 const LOOKS_AGAIN = 5
 
 /** One slow answer must not decide the diagnosis. A dry run has only one survey. */
@@ -84,7 +93,7 @@ export const lookAtDisks = (one?: From): Step => {
       if (one === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
         return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
       const members = wanted(now).map(({ name }) => name)
-      return members.length === 0 ? { nothing: 'kdr has already seen every disk that it needs' } : { target: { members } }
+      return members.length === 0 ? { nothing: 'kdr has already seen every disk that it needs' } : { target: { members, replicas: needsReplicas(now) } }
     },
     preview: ({ members }) => ({
       sentence: `look at the disks of ${few(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
@@ -92,9 +101,18 @@ export const lookAtDisks = (one?: From): Step => {
       commands: [],
     }),
     // A disk that cannot be read does not stop the look at the others: the guard refuses the start of its broker later.
-    act: async (world, { members }, signal) => {
-      const nodes = members.map((name) => ({ name, replicas: false }))
-      await lookAtEach(world, nodes, signal, (name, thrown) => missed.set(name, wordsOf(thrown)))
+    act: async (world, { members, replicas }, signal) => {
+      const inspect = (names: readonly string[], withReplicas: boolean, failed: (name: string, error: unknown) => void) =>
+        lookAtEach(
+          world,
+          names.map((name) => ({ name, replicas: withReplicas })),
+          signal,
+          failed,
+        )
+      // A disk whose replicas cannot be listed may still say whose it is.
+      const left: string[] = replicas ? [] : [...members]
+      if (replicas) await inspect(members, true, (name) => left.push(name))
+      await inspect(left, false, (name, error) => missed.set(name, wordsOf(error)))
       if (one === undefined && missed.size === members.length) throw new Error([...missed.values()][0])
       return undefined
     },

@@ -1,11 +1,14 @@
 // Reconnects a broker that runs without its network. This happens to Docker containers.
-import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
+
+import { act, type Step } from '../../engine/step.ts'
 import { brokerStatus } from '../../judgement/diagnosis/status.ts'
 import { startGuards } from '../../judgement/guards/guards.ts'
+import { recordsKeptAtStart } from '../../judgement/guards/replica-guards.ts'
 import { memberOf } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type FailedBroker, movedTo } from './failed-broker.ts'
+import { movedTo } from './failed-broker.ts'
 import { rejoined, withRejoined } from './rejoined.ts'
+import type { Starting } from './restart.ts'
 
 interface CutOff {
   readonly broker: number
@@ -14,9 +17,7 @@ interface CutOff {
   readonly status: string
 }
 
-type From = { readonly from: Decision<FailedBroker>; readonly guards?: readonly Guard<{ readonly broker: number }>[] }
-
-export const reconnectBroker = ({ from, guards = startGuards() }: From): Step =>
+export const reconnectBroker = ({ from, disks, guards = startGuards() }: Starting): Step =>
   act<CutOff>({
     id: 'reconnect-broker',
     title: 'Reconnect the broker to its network',
@@ -24,7 +25,7 @@ export const reconnectBroker = ({ from, guards = startGuards() }: From): Step =>
     effect: 'change',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
-    guards,
+    guards: [...guards, recordsKeptAtStart(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member: name } = from.value()
@@ -33,6 +34,7 @@ export const reconnectBroker = ({ from, guards = startGuards() }: From): Step =>
       const member = memberOf(now, name)
       if (member === undefined || !member.waiting.known || !member.uid.known) return { unknown: `kdr cannot see whether ${name} is on its network` }
       if (member.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
+      await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: member.uid.value, status: brokerStatus(now, broker).status } }
     },
     preview: ({ broker, member }, commands) => ({

@@ -1,8 +1,10 @@
 // Steps that stop the failed broker and start it again. An earlier step decided which broker that is.
+
 import { act, type Decision, type Guard, look, type Progress, type Step } from '../../engine/step.ts'
 import { brokerStatus, quorumHeld } from '../../judgement/diagnosis/status.ts'
 import { classifyFailure } from '../../judgement/failures/classify.ts'
 import { startOf, stopGuards } from '../../judgement/guards/guards.ts'
+import { recordsKeptIfRevived } from '../../judgement/guards/replica-guards.ts'
 import { sessionsOver } from '../../judgement/plans/sessions.ts'
 import { known } from '../../model/known.ts'
 import { brokerOf, memberOf, type Survey } from '../../model/survey.ts'
@@ -10,12 +12,16 @@ import { GRACEFUL_STOP } from '../../ports/platform.ts'
 import { withBroker, withMember } from '../../survey/project.ts'
 import { withBrokerOut } from '../../survey/project-partitions.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { type FailedBroker, incarnationGone, movedTo, runsAnew } from './failed-broker.ts'
 
 export type From = {
   readonly from: Decision<FailedBroker>
   readonly guards?: readonly Guard<{ readonly broker: number }>[]
 }
+
+/** For a step that may start the broker. */
+export type Starting = From & { readonly disks: ReplicaDisks }
 
 /** The node as it is now. kdr refuses to stop or start it when it has another incarnation by then. */
 interface MemberNow {
@@ -37,7 +43,7 @@ const ableToStart: Guard<{ readonly broker: number }> = {
   },
 }
 
-export const stopRemains = ({ from, guards = [...stopGuards(), ableToStart] }: From): Step =>
+export const stopRemains = ({ from, disks, guards = [...stopGuards(), ableToStart] }: Starting): Step =>
   act<MemberNow>({
     id: 'stop-remains',
     title: 'Stop the remains of the failed broker',
@@ -46,7 +52,7 @@ export const stopRemains = ({ from, guards = [...stopGuards(), ableToStart] }: F
     aspects: ['members'],
     // A pod's own terminationGracePeriodSeconds may be longer than 120 s.
     budget: { expected: seconds(30), deadline: minutes(10) },
-    guards,
+    guards: [...guards, recordsKeptIfRevived(disks.facts)],
     challenge: ({ member }) => member,
     resolve: async (world) => {
       const now = await world.survey()
@@ -62,6 +68,7 @@ export const stopRemains = ({ from, guards = [...stopGuards(), ableToStart] }: F
       const failure = classifyFailure(now, broker)
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
       if (failure.restart === 'no') return { blocked: `${failure.kind}: ${failure.because}`, ...(failure.instead === null ? {} : { hint: failure.instead }) }
+      if (member.revives === 'always') await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: member.uid.value, status, revives: member.revives === 'always' } }
     },
     preview: ({ broker, member, status, revives }, commands) => ({

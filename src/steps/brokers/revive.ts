@@ -1,15 +1,17 @@
 // Brings dead brokers back in place, in the order that their partitions need: the plan of that order, and the steps for each
 // broker.
+
 import { type Decision, decide, type ForEach, forEach, look, type Part, type Step } from '../../engine/step.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
 import { brokerStatus } from '../../judgement/diagnosis/status.ts'
 import { remainsGuards, reviveGuards } from '../../judgement/guards/guards.ts'
-import { type Crashed, heldBack, keepsRecords, lackingWords } from '../../judgement/plans/crashed.ts'
-import { startOrder, type ToStart } from '../../judgement/plans/start-order.ts'
+import { type StartOrder, startOrder, type ToStart } from '../../judgement/plans/start-order.ts'
+import { compareExposed } from '../../judgement/replicas/compare.ts'
 import { memberOfBroker, type Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/project.ts'
 import { withBrokerBack } from '../../survey/project-partitions.ts'
 import { minutes, seconds } from '../../units.ts'
+import { electBeforeStart } from '../partitions/elect-whole.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { disableUnclean, seeUnclean, type UncleanSeen } from '../topics/unclean-off.ts'
 import type { Outage } from './find-outage.ts'
 import { oneOf } from './outage.ts'
@@ -18,36 +20,29 @@ import { awaitRejoin } from './rejoined.ts'
 import { awaitExpiry, stopRemains } from './restart.ts'
 import { startBroker } from './start-broker.ts'
 
-export interface StartPlan {
-  readonly order: readonly ToStart[]
-  readonly held: readonly ToStart[]
-}
+export type StartPlan = StartOrder
 
 const line = ({ broker, because }: ToStart): string => `broker ${broker}: ${because}`
 
 /** `plan-starts` is the first plan. `plan-rest` follows after elections, when brokers on empty disks may start too. */
-export const planStarts = (outage: Decision<Outage>, id: 'plan-starts' | 'plan-rest', crashed?: Decision<Crashed>): Decision<StartPlan> =>
+export const planStarts = (outage: Decision<Outage>, id: 'plan-starts' | 'plan-rest', disks: ReplicaDisks): Decision<StartPlan> =>
   decide<StartPlan>({
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
     why: 'Only a live broker of the last known ISR may lead. The broker that most partitions wait for starts first, brokers on empty disks last.',
     effect: 'read',
     aspects: [],
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await world.survey()
       const { dead, gone } = outage.value()
       const wanted = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && brokerStatus(now, broker).status !== 'up')
-      const lacking = crashed?.taken() ?? null
-      const late = lacking === null || id === 'plan-rest' ? [] : heldBack(lacking).filter((broker) => wanted.includes(broker))
-      const { order, held } = startOrder(
-        now,
-        wanted.filter((broker) => !late.includes(broker)),
-        id === 'plan-starts' ? 'held' : 'too',
-      )
-      const why = (broker: number) => few((lacking?.lacking ?? []).filter(({ leader }) => leader === broker).map(lackingWords), 3)
-      return { target: { order, held: [...held, ...late.map((broker) => ({ broker, because: `it starts once another broker leads: ${why(broker)}` }))] } }
+      await disks.refresh(world, now, wanted)
+      const compared = now.partitions.known ? compareExposed(now, disks.facts(), wanted) : []
+      return { target: startOrder(now, wanted, id === 'plan-starts' ? 'held' : 'too', compared) }
     },
+    // Journals of older runs have no `atRisk`.
+    revise: (journalled) => ({ atRisk: [], ...journalled }),
     preview: ({ order, held }) => ({
       sentence: order.length === 0 ? 'start no broker' : `start ${order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
       changes: [...order.map((each, at) => `${at + 1}. ${line(each)}`), ...held.map((each) => `not now: ${line(each)}`)],
@@ -60,16 +55,17 @@ export const planStarts = (outage: Decision<Outage>, id: 'plan-starts' | 'plan-r
     },
   })
 
-const partsFor = (outage: Decision<Outage>, unclean: Decision<UncleanSeen>, broker: number, crashed?: Decision<Crashed>): readonly Part[] => {
+const partsFor = (outage: Decision<Outage>, unclean: Decision<UncleanSeen>, broker: number, disks: ReplicaDisks): readonly Part[] => {
   const from = oneOf(outage, broker)
-  const guards = [...reviveGuards<{ readonly broker: number }>(), keepsRecords(() => crashed?.taken() ?? null)]
+  const guards = reviveGuards()
   return [
     unclean.step,
     disableUnclean(),
-    reconnectBroker({ from, guards }),
-    stopRemains({ from, guards: remainsGuards() }),
+    ...electBeforeStart(disks, broker),
+    reconnectBroker({ from, guards, disks }),
+    stopRemains({ from, guards: remainsGuards(), disks }),
     awaitExpiry({ from }),
-    startBroker({ from, guards, goOn: true }),
+    startBroker({ from, guards, disks, goOn: true }),
     awaitRejoin({ from, goOn: true }),
   ]
 }
@@ -81,7 +77,7 @@ export interface Revival {
 }
 
 /** The items depend on the plan only, so a resumed run has the same ones. */
-export const reviveEach = (outage: Decision<Outage>, plan: Decision<StartPlan>, id: 'revive' | 'rest', crashed?: Decision<Crashed>): Revival => {
+export const reviveEach = (outage: Decision<Outage>, plan: Decision<StartPlan>, id: 'revive' | 'rest', disks: ReplicaDisks): Revival => {
   const looks = new Map<number, Decision<UncleanSeen>>()
   const lookFor = (broker: number): Decision<UncleanSeen> => {
     const found = looks.get(broker) ?? seeUnclean()
@@ -95,7 +91,7 @@ export const reviveEach = (outage: Decision<Outage>, plan: Decision<StartPlan>, 
       (plan.taken()?.order ?? []).map(({ broker }) => ({
         key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
         title: `broker ${broker}`,
-        parts: partsFor(outage, lookFor(broker), broker, crashed),
+        parts: partsFor(outage, lookFor(broker), broker, disks),
       })),
   })
   return { each, uncleanSeen: () => [...looks.values()].flatMap((look) => look.taken()?.on ?? []) }

@@ -1,15 +1,17 @@
 // Starts the failed broker, unless its platform does, and waits until it has rejoined.
+
 import { act, type Step } from '../../engine/step.ts'
 import { brokerStatus } from '../../judgement/diagnosis/status.ts'
 import { classifyFailure } from '../../judgement/failures/classify.ts'
 import { startGuards } from '../../judgement/guards/guards.ts'
+import { foreignFolders, recordsKeptAtStart, startingWith } from '../../judgement/guards/replica-guards.ts'
 import type { Member } from '../../model/member.ts'
 import { memberOf } from '../../model/survey.ts'
 import { minutes } from '../../units.ts'
 import { movedTo, runsAnew } from './failed-broker.ts'
 import { orLeft, rejoined, withRejoined } from './rejoined.ts'
 import { diedAgain, noteStart, type Question, questionLines, questionOf } from './repaired.ts'
-import type { From } from './restart.ts'
+import type { Starting } from './restart.ts'
 
 interface GoOn {
   /** Other brokers start after this one. If it keeps exiting, the recovery continues and asks for it at the end. */
@@ -40,7 +42,7 @@ export const comesByItself = ({ revives, state, waiting }: Member): boolean => {
 
 const DISK: Readonly<Record<ToStart['disk'], string>> = { intact: 'its own disk', blank: 'a BLANK disk', unknown: 'a disk that kdr could not read' }
 
-export const startBroker = ({ from, guards = startGuards(), goOn }: From & GoOn): Step => {
+export const startBroker = ({ from, disks, guards = startGuards(), goOn }: Starting & GoOn): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the broker. */
   let tried = false
   return act<ToStart>({
@@ -50,7 +52,7 @@ export const startBroker = ({ from, guards = startGuards(), goOn }: From & GoOn)
     effect: 'restart',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(15) },
-    guards,
+    guards: [...guards, recordsKeptAtStart(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member: name } = from.value()
@@ -63,7 +65,8 @@ export const startBroker = ({ from, guards = startGuards(), goOn }: From & GoOn)
         const question = questionOf(now, broker)
         if (goOn === true && question !== null && diedAgain(from, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
-        return { target: { broker, member: name, uid: null, disk: diskOf(member), question } }
+        await disks.refresh(world, now, startingWith(now, broker))
+        return foreignFolders(now, disks.facts(), broker) ?? { target: { broker, member: name, uid: null, disk: diskOf(member), question } }
       }
       if (brokerStatus(now, broker).status === 'up') return { nothing: `${name} runs and serves` }
       if (runsAnew(now, from.value()) || classifyFailure(now, broker).restart === 'wait') return { nothing: `${name} runs` }

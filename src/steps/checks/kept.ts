@@ -5,7 +5,6 @@ import type { Decision } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { type Check, notChecked, passed } from '../../judgement/health/check.ts'
 import { examined } from '../../model/evidence.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import type { Judged } from '../partitions/judge-lost.ts'
@@ -39,25 +38,11 @@ export const keptEnds =
     return [{ ...check, ...passed(examined(compared, 'partition'), words, notChecked('the snapshot has no committed offsets')), source: now.logs.by }]
   }
 
-/**
- * At most the records that the operator accepted are lost. All other partitions elected leaders from the last known ISR, unless
- * unclean election was on at any time.
- */
-export const typedLoss =
-  (judged: Decision<Judged>, inDoubt: () => readonly string[]) =>
-  (now: Survey): Known<number> => {
-    const elections = judged.taken()?.elections ?? []
-    const by = 'journal and survey'
-    const open = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
-    if (open.length > 0) {
-      const least = elections.reduce((sum, { acknowledged }) => sum + acknowledged.atLeast, 0)
-      return unknown(`at least ${least} acknowledged records, possibly more, of ${few(open.map(({ name }) => name))}: the operator accepted this loss`, by)
-    }
-    const doubts = inDoubt().filter((name) => !elections.some((election) => election.name === name))
-    if (doubts.length > 0) return unknown(`a stale replica may have led ${few([...new Set(doubts)], 3)}`, by)
-    if (!now.partitions.known) return unknown(now.partitions.why, now.partitions.by)
-    const unclean = now.partitions.value.topics.find(({ uncleanElection }) => !uncleanElection.known || uncleanElection.value)
-    if (unclean !== undefined) return unknown(`unclean election may be on for ${unclean.name}`, by)
-    const lost = elections.reduce((sum, { acknowledged }) => sum + (acknowledged.atMost ?? 0), 0)
-    return known(lost, by)
-  }
+/** An election after lost disks has no upper limit for its loss, unless min.insync.replicas gives one. null: all have one. */
+export const unboundedLoss = (judged: Decision<Judged>): string | null => {
+  const elections = judged.taken()?.elections ?? []
+  const open = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
+  if (open.length === 0) return null
+  const least = elections.reduce((sum, { acknowledged }) => sum + acknowledged.atLeast, 0)
+  return `at least ${least} acknowledged records, possibly more, of ${few(open.map(({ name }) => name))}: the operator accepted this loss`
+}

@@ -7,7 +7,7 @@ import type { WriteWorld } from '../../ports/world.ts'
 import { hours, type Millis, seconds } from '../../units.ts'
 import { type Awaited, type CanaryTarget, Count, countOf, PER_PARTITION, patiently, type Round, sendRound, type World } from './canary-round.ts'
 
-const CANARY_PREFIX = '__kdr_canary_'
+export const CANARY_PREFIX = '__kdr_canary_'
 /** A verification takes no lock, so other runs may have canaries too. The names of its own have their time in seconds. */
 const TIMED = /^__kdr_canary_at(\d+)_/
 /** No verification takes so long. */

@@ -1,16 +1,16 @@
 // Verification: the RTO clock stops here, and only here. Unknown never becomes PASS.
+
 import { type Decision, look, type Progress, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { type Check, isOpen, type Thresholds } from '../../judgement/health/check.ts'
 import { type FoundBefore, foundBefore, NOTHING_BEFORE } from '../../judgement/health/found-before.ts'
 import { checkHealth } from '../../judgement/health/health.ts'
-import { lossBound } from '../../judgement/health/loss-bound.ts'
 import { examined } from '../../model/evidence.ts'
-import { isKnownFalse, type Known, known, unknown } from '../../model/known.ts'
 import { type Aspect, brokerOf, type Survey } from '../../model/survey.ts'
 import { isProjected } from '../../survey/project.ts'
-import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
+import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { canaryThrough } from './canary.ts'
+import type { LossMeter } from './loss-meter.ts'
 
 /** These checks are reported, but the recovery does not depend on them. */
 const BESIDES: ReadonlySet<string> = new Set(['disk', 'leader-balance', 'canary-time'])
@@ -39,8 +39,6 @@ export interface Proof {
   readonly before: () => Survey | null
   /** Other problems when the run began, from its journal. If omitted, kdr finds them in `before`. */
   readonly noted?: Decision<FoundBefore>
-  /** Partitions that may have elected a stale replica since the run began. */
-  readonly inDoubt: () => readonly string[]
   readonly thresholds: Thresholds
   /** Checks of the scenario, in addition to those of every cluster. */
   readonly also?: (now: Survey) => readonly Check[]
@@ -48,19 +46,17 @@ export interface Proof {
   readonly alsoLooks?: readonly Aspect[]
   /** The part of the survey that must be healthy; all of it if omitted. */
   readonly scope?: (now: Survey) => Survey
-  /** Lost acknowledged records, where the scenario can tell better than the last known ISRs. */
-  readonly lost?: (now: Survey) => Known<number>
+  readonly loss: LossMeter
 }
 
 interface Proven {
   readonly brokers: readonly number[]
-  readonly inDoubt: readonly string[]
 }
 
 const all = (survey: Survey): Survey => survey
 
 /** Runs every check against what the run changed. */
-const judging = ({ through, before, noted, thresholds, also, scope = all }: Omit<Proof, 'inDoubt' | 'lost'>) => {
+const judging = ({ through, before, noted, thresholds, also, scope = all }: Omit<Proof, 'loss'>) => {
   let found: FoundBefore | null = null
   return (now: Survey): readonly Check[] => {
     const then = before()
@@ -70,7 +66,7 @@ const judging = ({ through, before, noted, thresholds, also, scope = all }: Omit
 }
 
 export const verifyRecovery = (proof: Proof): Step => {
-  const { through, before, inDoubt, alsoLooks = [], lost } = proof
+  const { through, alsoLooks = [], loss } = proof
   const checks = judging(proof)
   return look<Proven>({
     id: 'verify-recovery',
@@ -80,7 +76,10 @@ export const verifyRecovery = (proof: Proof): Step => {
     proves: 'recovery',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...alsoLooks],
     budget: { expected: seconds(5), deadline: minutes(5), grows: true },
-    resolve: async () => ({ target: { brokers: through(), inDoubt: inDoubt() } }),
+    resolve: async (world) => {
+      await loss.read(world)
+      return { target: { brokers: through() } }
+    },
     preview: ({ brokers }, commands) => ({
       sentence: `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ${brokers.length === 0 ? 'is' : 'are'} healthy`,
       changes: [],
@@ -90,13 +89,13 @@ export const verifyRecovery = (proof: Proof): Step => {
       ],
     }),
     expect: (now) => now,
-    done: (now, { brokers }) => verified(now, brokers, checks(now)),
     examined: (now) => examined(checks(now).filter(({ id, result }) => !BESIDES.has(id) && result === 'PASS').length, 'check'),
-    loss: (now, target) => {
-      if (lost !== undefined) return lost(now)
-      const then = before()
-      return then === null ? lossSince(now, target.inDoubt) : lossBound(then, now)
+    done: (now, { brokers }) => {
+      const progress = verified(now, brokers, checks(now))
+      const lost = progress.state === 'done' ? loss.judge(now) : null
+      return lost?.known === true ? { ...progress, detail: `${progress.detail}; ${plural(lost.value, 'record')} lost (${lost.by})` } : progress
     },
+    loss: loss.judge,
   })
 }
 
@@ -116,16 +115,6 @@ const verified = (now: Survey, brokers: readonly number[], all: readonly Check[]
     : { state: 'under-way', detail: wrong.join('; '), measure }
 }
 
-/** A resumed run has lost the first survey, but its journal names the partitions that may have elected a stale replica. */
-const lossSince = (now: Survey, inDoubt: readonly string[]): Known<number> => {
-  const by = 'journal and survey'
-  if (inDoubt.length > 0) return unknown(`a stale replica may have led ${inDoubt.slice(0, 3).join(', ')}`, by)
-  if (!now.partitions.known) return unknown(now.partitions.why, now.partitions.by)
-  const { topics } = now.partitions.value
-  const unclean = topics.find(({ uncleanElection }) => !isKnownFalse(uncleanElection))
-  return unclean === undefined ? known(0, by) : unknown(`unclean election may be on for ${unclean.name}`, by)
-}
-
 interface Sample {
   readonly since: Instant
   /** null: the incarnation could not be read. */
@@ -136,7 +125,7 @@ interface Sample {
 const LOOKS = 10
 
 /** Compares two samples an interval apart, and every survey between them. The result is reported separately, outside the RTO. */
-export const checkStability = (proof: Omit<Proof, 'inDoubt' | 'lost'> & { readonly interval: Millis }): Step => {
+export const checkStability = (proof: Omit<Proof, 'loss'> & { readonly interval: Millis }): Step => {
   const { through, alsoLooks = [], interval } = proof
   const judged = judging(proof)
   return look<Sample>({

@@ -2,23 +2,16 @@
 // most records (KIP-460: a one-time election; the topic's setting stays off).
 
 import { act, type Decision, type ForEach, forEach, type Guard, type Step } from '../../engine/step.ts'
-import { KdrError } from '../../errors.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { governed } from '../../judgement/guards/guards.ts'
 import { blind, refusal } from '../../judgement/guards/refusals.ts'
 import { liveReplicas, provenGone, rangeWords, type UncleanElection } from '../../judgement/plans/unclean.ts'
-import { heirOf, mayLead } from '../../model/may-lead.ts'
-import type { PartitionRow } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
-import type { WriteWorld } from '../../ports/world.ts'
-import { withElected, withOrder } from '../../survey/project-partitions.ts'
+import { mayLead } from '../../model/may-lead.ts'
+import { withElected } from '../../survey/project-partitions.ts'
 import { minutes, seconds } from '../../units.ts'
+import { electChosen, electionCommands, restoreOrders, rowOf } from './elect-chosen.ts'
 import { type Grounds, type Judged, judgeNow, LOOKS, words } from './judge-lost.ts'
 import { nobodyMoves } from './reassign.ts'
-import { reassigning } from './typed-commands.ts'
-
-const rowOf = ({ partitions }: Survey, at: { readonly topic: string; readonly partition: number }): PartitionRow | undefined =>
-  partitions.known ? partitions.value.find(at) : undefined
 
 /** The judgement still holds: the partition has no leader, the disks of its last known ISR are gone, and the candidate is alive. Cannot be forced. */
 const stillLost = (grounds: Grounds): Guard<UncleanElection> => ({
@@ -30,9 +23,7 @@ const stillLost = (grounds: Grounds): Guard<UncleanElection> => ({
     if (row.leader >= 0) return refuse('it has a leader', 'kdr diagnose')
     const record = mayLead(row)
     if (record === null) return blind('G2', 'its last known ISR could not be read', [target.name])
-    // An empty record means that the last leader lacks records: kdr does not wait for that broker, but for every other one.
-    const passedOver = target.record.length === 0 ? heirOf(row) : null
-    const back = record.filter((id) => id !== passedOver && !provenGone(now, id, grounds.outage.value().gone))
+    const back = record.filter((id) => !provenGone(now, id, grounds.outage.value().gone))
     if (back.length > 0)
       return refuse(
         `broker ${few(back)} may lead the partition without loss, and its disk may still exist`,
@@ -47,25 +38,6 @@ const stillLost = (grounds: Grounds): Guard<UncleanElection> => ({
     )
   },
 })
-
-/** How often kdr checks the replica order before it gives up an election that depends on it. */
-const ORDER_LOOKS = 50
-
-/**
- * The controller elects the first live replica, so the one with the most records must be first. A new order of the same replicas
- * takes effect at once, without any ISR (KIP-455; ReplicationControlManager.changePartitionReassignment, KafkaController.isReassignmentComplete).
- */
-const putFirst = async (world: WriteWorld, { topic, partition, name, reordered }: UncleanElection, signal: AbortSignal): Promise<void> => {
-  if (reordered === null) return
-  const refused = await world.change.kafka.reassign([{ topic, partition, replicas: reordered }], signal)
-  if (refused.size > 0) throw new KdrError(`Kafka refused the new replica order of ${name}: ${[...refused.values()].join()}`, { code: 'not-reordered' })
-  for (let looks = 0; looks < ORDER_LOOKS; looks += 1) {
-    const row = (await world.kafka.metadata(signal)).partitions.find({ topic, partition })
-    if (row?.replicas.join() === reordered.join()) return
-    await world.clock.sleep(200, signal)
-  }
-  throw new KdrError(`the replicas of ${name} did not get the order ${reordered.join()}: kdr has elected no leader`, { code: 'not-reordered' })
-}
 
 /** Only a leader knows where an epoch ends. A follower tells only the epoch of its record with the latest timestamp. */
 const epochWords = (name: string, candidate: number, longer: readonly number[]): string => {
@@ -88,9 +60,7 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
       partitions: [name],
       statement: [
         `${name}: lost records that were acknowledged with acks=all: ${rangeWords(acknowledged)}`,
-        ...(acknowledged.atMost === null && record.length > 0
-          ? [`${name}: records that were only on the lost disks of broker ${few(record)} cannot be counted`]
-          : []),
+        ...(acknowledged.atMost === null ? [`${name}: records that were only on the lost disks of broker ${few(record)} cannot be counted`] : []),
         ...(others.length === 0 ? [] : [epochWords(name, candidate.broker, longer)]),
         `${name}: other lost records: ${rangeWords(unacknowledged)}, possibly with transaction markers`,
         `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. This assumes that no replica lost unflushed records and that min.insync.replicas was never lower`,
@@ -117,19 +87,9 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
               `kdr first changes the replica order to [${target.reordered.join(',')}]: otherwise the controller would elect broker ${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, which has fewer records`,
             ]),
       ],
-      commands: [
-        ...(target.reordered === null ? [] : [reassigning(commands, [{ topic: target.topic, partition: target.partition, replicas: target.reordered }])]),
-        commands.kafka('kafka-leader-election', ['--election-type', 'unclean', '--topic', target.topic, '--partition', `${target.partition}`]),
-      ],
+      commands: electionCommands(commands, [target]),
     }),
-    act: async (world, target, signal) => {
-      const { topic, partition, name } = target
-      await putFirst(world, target, signal)
-      const refused = await world.change.kafka.electLeaders('unclean', [{ topic, partition }], signal)
-      const error = refused.get(name)
-      if (error !== undefined) throw new KdrError(`Kafka elected no leader for ${name}: ${error}`, { code: 'not-elected' })
-      return undefined
-    },
+    act: (world, target, signal) => electChosen(world, [target], signal),
     expect: (now, target) => withElected(now, target, target.candidate.broker),
     done: (now, target) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
@@ -137,43 +97,6 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
       if (row === undefined) return { state: 'unknown', detail: `${target.name} could not be read` }
       if (row.leader < 0 || row.leaderEpoch <= target.leaderEpoch) return { state: 'not-started', detail: `${target.name} has no leader` }
       return { state: 'done', detail: `broker ${row.leader} leads ${target.name}; acknowledged records lost: ${rangeWords(target.acknowledged)}` }
-    },
-  })
-
-const sameMembers = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id) => b.includes(id))
-
-/** The first replica is the preferred leader. The order was changed for one election only. */
-const putBack = ({ topic, partition, name, assigned }: UncleanElection): Step =>
-  act<{ readonly name: string; readonly replicas: readonly number[] }>({
-    id: 'restore-order',
-    title: 'Restore the replica order of the partition',
-    why: 'The first replica is the preferred leader. The order was changed only to elect the replica with the most records.',
-    effect: 'change',
-    aspects: ['partitions'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
-    guards: [governed(), nobodyMoves(({ name: each }) => [each])],
-    resolve: async (world) => {
-      const now = await world.survey()
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
-      const order = rowOf(now, { topic, partition })?.replicas
-      if (order === undefined || !sameMembers(order, assigned)) return { nothing: `${name} is now assigned to other brokers` }
-      return order.join() === assigned.join() ? { nothing: 'the replicas already have their own order' } : { target: { name, replicas: assigned } }
-    },
-    preview: (_, commands) => ({
-      sentence: `assign ${name} to [${assigned.join(',')}] again, in this order`,
-      changes: ['no data is copied or moved'],
-      commands: [reassigning(commands, [{ topic, partition, replicas: assigned }])],
-    }),
-    act: async (world, { replicas }, signal) => {
-      const refused = await world.change.kafka.reassign([{ topic, partition, replicas }], signal)
-      if (refused.size > 0) throw new KdrError(`Kafka refused the replica order of ${name}: ${[...refused.values()].join()}`, { code: 'reassignment-refused' })
-      return undefined
-    },
-    expect: (now) => withOrder(now, { topic, partition }, assigned),
-    done: (now) => {
-      const order = rowOf(now, { topic, partition })?.replicas
-      if (order === undefined) return { state: 'unknown', detail: `${name} could not be read` }
-      return { state: order.join() === assigned.join() ? 'done' : 'not-started', detail: `${name} is assigned to [${order.join(',')}]` }
     },
   })
 
@@ -185,6 +108,6 @@ export const electEachLost = (judged: Decision<Judged>, grounds: Grounds): ForEa
       (judged.taken()?.elections ?? []).map((election) => ({
         key: election.name,
         title: election.name,
-        parts: [electLost(() => election, grounds), putBack(election)],
+        parts: [electLost(() => election, grounds), restoreOrders([election])],
       })),
   })

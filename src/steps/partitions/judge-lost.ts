@@ -2,7 +2,6 @@
 // the rest is back, so that no partition without a leader goes unreported.
 import { type Decision, decide, look, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
-import type { Crashed } from '../../judgement/plans/crashed.ts'
 import { judgeLeaderless, type Leaderless, type UncleanElection } from '../../judgement/plans/unclean.ts'
 import { partitionName } from '../../model/partitions.ts'
 import type { Aspect, Survey } from '../../model/survey.ts'
@@ -23,13 +22,12 @@ export interface Judged {
 export interface Grounds {
   readonly snapshot: Decision<Snapshot>
   readonly outage: Decision<Outage>
-  readonly crashed: Decision<Crashed>
 }
 
 export const LOOKS: readonly Aspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
 
-export const judgeNow = (now: Survey, { snapshot, outage, crashed }: Grounds): readonly Leaderless[] =>
-  judgeLeaderless(now, (name) => snapshot.value().ends[name], outage.value().gone, crashed.taken()?.lacking)
+export const judgeNow = (now: Survey, { snapshot, outage }: Grounds): readonly Leaderless[] =>
+  judgeLeaderless(now, (name) => snapshot.value().ends[name], outage.value().gone)
 
 /** A broker that has just started is asked again until it knows its partitions. */
 const seenLogs = async (world: ReadWorld, grounds: Grounds): Promise<Survey> => {
@@ -79,11 +77,8 @@ const stuckOf = (all: readonly Leaderless[]): readonly string[] => all.flatMap((
 const end = ({ candidate }: UncleanElection): string =>
   candidate.end === null ? 'its log end offset is read once it is back' : `log end offset ${candidate.end}`
 
-const whyOf = ({ record }: UncleanElection): string =>
-  record.length === 0 ? 'its last leader lacks records that other replicas have' : `all brokers of the last known ISR (${record.join(', ')}) lost their disks`
-
 export const words = (election: UncleanElection): string =>
-  `${election.name}: ${whyOf(election)}; broker ${election.candidate.broker} has the most records (${end(election)})`
+  `${election.name}: all brokers of the last known ISR (${election.record.join(', ')}) lost their disks; broker ${election.candidate.broker} has the most records (${end(election)})`
 
 const END = {
   'demand-led': {

@@ -1,10 +1,10 @@
 // Starts brokers that are down although the quorum is back: a power cut takes both. They start as in a multi-broker recovery,
 // in the order that their partitions need.
+
 import { type Decision, decide, forEach, look, type Part, type Resolution, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { brokerStatus, nobodyRuns, quorumHeld } from '../../judgement/diagnosis/status.ts'
 import type { FoundBefore } from '../../judgement/health/found-before.ts'
-import { doubtful } from '../../judgement/plans/crashed.ts'
 import { memberOfBroker, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/project.ts'
@@ -15,7 +15,7 @@ import { type FailedBroker, targetOf } from '../brokers/failed-broker.ts'
 import type { Outage } from '../brokers/find-outage.ts'
 import { inDoubt } from '../brokers/find-outage.ts'
 import { planStarts, reviveEach, type StartPlan } from '../brokers/revive.ts'
-import { compareCrashed } from '../partitions/crashed.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 
 /** How long ZooKeeper sessions may outlive the last broker. Until they end, the last known ISRs cannot be read. */
 const SESSIONS = seconds(40)
@@ -116,17 +116,17 @@ export interface Revived {
   readonly each: Part
   /** Topics that may have elected a stale replica during the recovery. */
   readonly inDoubt: () => readonly string[]
+  /** Partitions for which no start order keeps every record. */
+  readonly atRisk: () => readonly string[]
 }
 
 /** Brokers whose disks lost their data start last, when the others lead. */
-export const reviveDead = (outage: Decision<Outage>, noted: Decision<FoundBefore>): Revived => {
-  const crashed = compareCrashed()
-  const starts = planStarts(outage, 'plan-starts', crashed)
-  const rest = planStarts(outage, 'plan-rest')
-  const revived = reviveEach(outage, starts, 'revive', crashed)
-  const others = reviveEach(outage, rest, 'rest', crashed)
+export const reviveDead = (outage: Decision<Outage>, noted: Decision<FoundBefore>, disks: ReplicaDisks): Revived => {
+  const starts = planStarts(outage, 'plan-starts', disks)
+  const rest = planStarts(outage, 'plan-rest', disks)
+  const revived = reviveEach(outage, starts, 'revive', disks)
+  const others = reviveEach(outage, rest, 'rest', disks)
   const parts = [
-    crashed.step,
     starts.step,
     revived.each,
     awaitReplicas(outage, 'await-replicas', noted),
@@ -142,6 +142,7 @@ export const reviveDead = (outage: Decision<Outage>, noted: Decision<FoundBefore
   })
   return {
     each,
-    inDoubt: () => [...(outage.taken()?.inDoubt ?? []), ...doubtful(crashed.taken()), ...revived.uncleanSeen(), ...others.uncleanSeen()],
+    atRisk: () => rest.taken()?.atRisk ?? [],
+    inDoubt: () => [...(outage.taken()?.inDoubt ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()],
   }
 }

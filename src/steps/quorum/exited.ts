@@ -15,7 +15,7 @@ import { recognise } from '../../survey/log-signals.ts'
 import { minutes, seconds } from '../../units.ts'
 import { comesByItself } from '../brokers/start-broker.ts'
 import { type From, QUORUM, survivorsOf } from './failed-quorum.ts'
-import { type Of, seen, targetOf, unseen } from './member-now.ts'
+import { type Of, seen, startsAsBroker, targetOf, unseen } from './member-now.ts'
 import { dataAside } from './standstill.ts'
 import { awaitMember, startMember } from './start-member.ts'
 
@@ -114,6 +114,9 @@ const setAside = (of: Of): Step =>
     },
   })
 
+/** Such a node may not have been started yet. The quorum needs it now, because another one has exited. */
+const isLate = ({ disks }: From, member: string): boolean => disks.lateNodes().includes(member)
+
 /** Runs after every node that has its data was started. */
 export const repairExited = (from: From): Part =>
   forEach({
@@ -123,10 +126,15 @@ export const repairExited = (from: From): Part =>
       survivorsOf(from.from.taken())
         .filter((name) => {
           const it = seen(now, name)
-          return it?.state === 'stopped' && !comesByItself(it.member) && !leftBehind(now).has(name)
+          return it?.state === 'stopped' && !comesByItself(it.member) && !leftBehind(now).has(name) && !startsAsBroker(now, { ...from, member: name })
         })
+        .sort((a, b) => Number(isLate(from, b)) - Number(isLate(from, a)))
         .map((member) => {
           const of = { ...from, member }
-          return { key: member, title: member, parts: [setAside(of), startMember(of, 'start-member-again'), awaitMember(of)] }
+          return {
+            key: member,
+            title: member,
+            parts: [...(isLate(from, member) ? [] : [setAside(of)]), startMember(of, 'start-member-again'), awaitMember(of)],
+          }
         }),
   })

@@ -1,4 +1,5 @@
 // Decides once, from a survey, which quorum a recovery is about and which case it is. Later steps get that decision.
+
 import { type Decision, decide, type Resolution } from '../../engine/step.ts'
 import { nameOfQuorum } from '../../judgement/quorum/quorum.ts'
 import { judgeQuorum, type QuorumCase } from '../../judgement/quorum/quorum-case.ts'
@@ -6,6 +7,7 @@ import type { Aspect, Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { lookUntilTold } from '../checks/look-until-told.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 
 interface BrokenMember {
   readonly name: string
@@ -28,11 +30,14 @@ export interface FailedQuorum {
   readonly brokers: readonly number[]
 }
 
-export type From = { readonly from: Decision<FailedQuorum> }
+export type From = { readonly from: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
 
 /** Nodes with their data, or whose disks could not be read yet. Empty before the decision. */
 export const survivorsOf = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk }) => disk !== 'blank').map(({ name }) => name)
+/** Combined nodes that lack records come last. */
+export const inStartOrder = ({ disks }: From, names: readonly string[]): readonly string[] =>
+  [...names].sort((a, b) => disks.lateNodes().indexOf(a) - disks.lateNodes().indexOf(b))
 /** Empty nodes of the quorum. An empty combined node starts later as a broker, once others lead its partitions. */
 export const emptyOf = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk, combined }) => disk === 'blank' && !combined).map(({ name }) => name)

@@ -36,16 +36,25 @@ export const seen = (now: Survey, name: string): Seen | null => {
   return member?.state.known === true && member.uid.known ? { member, state: member.state.value, uid: member.uid.value } : null
 }
 
+/** A combined node that lacks records could be elected as soon as there is a quorum. If the others are a majority, it starts later, when the ISRs are known. */
+export const startsAsBroker = (now: Survey, { disks, member }: Pick<Of, 'disks' | 'member'>): boolean => {
+  const quorum = quorumOf(now)
+  if (!quorum.known || !disks.lateNodes().includes(member) || seen(now, member)?.state !== 'stopped') return false
+  return quorum.value.members.filter(({ state, disk }) => state === 'running' && disk === 'intact').length >= quorum.value.majority
+}
+
 export const unseen = (name: string) => ({ unknown: `kdr cannot tell whether ${name} runs` })
 
 /**
  * kdr starts every node that has its data before it waits for one of them. It may not know how many a majority needs. And the earlier
  * all replicas of combined nodes are up, the fewer leaders are elected without them.
  */
-export const startedOf = (now: Survey, { from, member }: Of): Progress => {
+export const startedOf = (now: Survey, { from, disks, member }: Of): Progress => {
   const it = seen(now, member)
   const quorum = quorumOf(now)
-  const left = (from.taken()?.broken ?? []).filter(({ name, disk }) => disk === 'intact' && seen(now, name)?.state === 'stopped')
+  const left = (from.taken()?.broken ?? []).filter(
+    ({ name, disk }) => disk === 'intact' && seen(now, name)?.state === 'stopped' && !startsAsBroker(now, { disks, member: name }),
+  )
   if (it?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.held === true) return standing(now, member)
   return { state: 'done', detail: `${member} runs; kdr starts ${few(left.map(({ name }) => name))} next, then waits for all of them` }
 }

@@ -1,5 +1,6 @@
 // Steps that bring back one node of the quorum. kdr refuses to stop or start a node that has another incarnation by then. These
 // steps do not touch brokers.
+
 import { act, look, type Part, type Step } from '../../engine/step.ts'
 import { START_UP } from '../../judgement/diagnosis/status.ts'
 import { memberStartGuards, memberStopGuards } from '../../judgement/guards/quorum-guards.ts'
@@ -10,7 +11,7 @@ import { GRACEFUL_STOP } from '../../ports/platform.ts'
 import { withMember, withQuorumMember } from '../../survey/project.ts'
 import { minutes, seconds } from '../../units.ts'
 import { type From, lookAtQuorum, QUORUM } from './failed-quorum.ts'
-import { type MemberNow, type Of, type Seen, seen, standing, targetOf, unseen } from './member-now.ts'
+import { type MemberNow, type Of, type Seen, seen, standing, startsAsBroker, targetOf, unseen } from './member-now.ts'
 import { awaitMember, startMember } from './start-member.ts'
 
 /** Docker containers can lose their network. */
@@ -94,7 +95,7 @@ const stopStuck = (of: Of): Step =>
 export const repairMember = (of: Of): readonly Part[] => [reconnectMember(of), stopStuck(of), startMember(of), awaitMember(of)]
 
 /** Runs when every node is back: a majority must follow a leader. The answers of single nodes do not prove that. */
-export const awaitQuorum = ({ from }: From): Step =>
+export const awaitQuorum = ({ from, disks }: From): Step =>
   look<{ readonly kind: 'zookeeper' | 'kraft' }>({
     id: 'await-quorum',
     title: 'Wait until there is a quorum',
@@ -114,7 +115,9 @@ export const awaitQuorum = ({ from }: From): Step =>
       if (!quorum.known) return { state: 'unknown', detail: quorum.why }
       // An empty combined node starts later, as a broker.
       const later = new Set((from.taken()?.broken ?? []).flatMap(({ name, disk, combined }) => (combined && disk === 'blank' ? [name] : [])))
-      const out = quorum.value.members.filter(({ serves, name }) => serves !== true && !later.has(name)).map(({ name }) => name)
+      const out = quorum.value.members
+        .filter(({ serves, name }) => serves !== true && !later.has(name) && !startsAsBroker(now, { disks, member: name }))
+        .map(({ name }) => name)
       if (quorum.value.held !== true) return { state: 'under-way', detail: 'no majority has a leader yet' }
       return out.length > 0 || !quorum.value.synced
         ? { state: 'under-way', detail: `there is a quorum, but ${out.join(', ') || 'a follower'} is not in sync yet` }

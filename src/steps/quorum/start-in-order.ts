@@ -1,8 +1,10 @@
 // Starts the stopped brokers in the order of the comparison, each when the one before serves: the first one that is up may become leader.
+
 import { act, type Decision, forEach, look, type Part, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { brokerStatus } from '../../judgement/diagnosis/status.ts'
 import { reviveGuards } from '../../judgement/guards/guards.ts'
+import { recordsKeptAtStart, startingWith } from '../../judgement/guards/replica-guards.ts'
 import { sessionsOver } from '../../judgement/plans/sessions.ts'
 import { isKnownFalse, known } from '../../model/known.ts'
 import { brokerOf, memberOf, memberOfBroker, type Survey } from '../../model/survey.ts'
@@ -11,11 +13,11 @@ import { withBrokerBack, withBrokerOut } from '../../survey/project-partitions.t
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { recoveryOf } from '../brokers/rejoined.ts'
 import { comesByItself } from '../brokers/start-broker.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { seenRunning } from './standstill.ts'
 
 export interface Order {
   readonly order: readonly number[]
-  readonly committed: Readonly<Record<string, number>>
 }
 
 /** The snapshot also contains sessions. The registrations in it last until these sessions expire. */
@@ -54,7 +56,7 @@ interface Starting {
   readonly member: string
 }
 
-const startOne = (broker: number): Step =>
+const startOne = (broker: number, disks: ReplicaDisks): Step =>
   act<Starting>({
     id: 'start-stopped-broker',
     title: 'Start the broker again and wait until it serves',
@@ -62,14 +64,16 @@ const startOne = (broker: number): Step =>
     effect: 'restart',
     aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
     budget: { expected: minutes(1), deadline: minutes(15) },
-    guards: reviveGuards(),
+    guards: [...reviveGuards(), recordsKeptAtStart(disks.facts)],
     lasting: true,
     resolve: async (world) => {
       const now = await world.survey()
       const member = memberOfBroker(now, broker)
       if (member === undefined || !member.state.known) return { unknown: `kdr cannot tell whether broker ${broker} runs` }
       if (member.state.value !== 'stopped') return { nothing: `${member.name} is ${member.state.value}` }
-      return comesByItself(member) ? { nothing: `the platform is starting ${member.name}` } : { target: { broker, member: member.name } }
+      if (comesByItself(member)) return { nothing: `the platform is starting ${member.name}` }
+      await disks.refresh(world, now, startingWith(now, broker))
+      return { target: { broker, member: member.name } }
     },
     preview: ({ member }, commands) => ({
       sentence: `start ${member} (broker ${broker})`,
@@ -107,9 +111,9 @@ const startOne = (broker: number): Step =>
 const leaderlessOf = (now: Survey, broker: number): number =>
   now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length : 0
 
-export const startInOrder = (plan: Decision<Order>): Part =>
+export const startInOrder = (plan: Decision<Order>, disks: ReplicaDisks): Part =>
   forEach({
     id: 'start-brokers',
     title: 'each stopped broker, in the order of the comparison: start it, wait until it serves',
-    items: () => (plan.taken()?.order ?? []).map((broker) => ({ key: String(broker), title: `broker ${broker}`, parts: [startOne(broker)] })),
+    items: () => (plan.taken()?.order ?? []).map((broker) => ({ key: String(broker), title: `broker ${broker}`, parts: [startOne(broker, disks)] })),
   })

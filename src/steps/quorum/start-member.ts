@@ -1,7 +1,9 @@
 // Starts one node of the quorum. kdr never formats the disk of a controller: it says when that is safe, and how to do it.
+
 import { act, look, type Step } from '../../engine/step.ts'
 import { leftBehind } from '../../judgement/diagnosis/left-behind.ts'
 import { memberStartGuards } from '../../judgement/guards/quorum-guards.ts'
+import { brokersOn, recordsKept } from '../../judgement/guards/replica-guards.ts'
 import { quorumOf } from '../../judgement/quorum/quorum.ts'
 import type { Member } from '../../model/member.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -9,7 +11,7 @@ import { withQuorumMember } from '../../survey/project.ts'
 import { minutes, seconds } from '../../units.ts'
 import { comesByItself } from '../brokers/start-broker.ts'
 import { lookAtQuorum, QUORUM } from './failed-quorum.ts'
-import { type MemberNow, noVote, type Of, seen, startedOf, targetOf, unseen } from './member-now.ts'
+import { type MemberNow, noVote, type Of, seen, startedOf, startsAsBroker, targetOf, unseen } from './member-now.ts'
 
 /** The disk is empty and not formatted for any cluster. A controller exits on such a disk (kafka.server.KafkaRaftServer). */
 const isUnformatted = ({ volumes }: Member): boolean => !volumes.some(({ clusterId }) => clusterId.known && clusterId.value !== null)
@@ -29,6 +31,8 @@ const isDynamic = ({ members, coordination }: Survey): boolean => {
 
 const DISK: Readonly<Record<MemberNow['disk'], string>> = { intact: 'its own disk', unknown: 'a disk that could not be read', blank: 'an EMPTY disk' }
 
+const startsLater = (member: string): string => `${member} lacks records of other brokers: it starts once the others have a quorum`
+
 /** `again`: after the cause of its exit was repaired. */
 export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 'start-member'): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the node. */
@@ -40,16 +44,17 @@ export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 
     effect: 'restart',
     aspects: QUORUM,
     budget: { expected: seconds(30), deadline: minutes(6) },
-    guards: memberStartGuards(),
+    guards: [...memberStartGuards<MemberNow>(), recordsKept(of.disks.facts, (now, { member, besides }) => brokersOn(now, [member, ...besides]))],
     lasting: true,
     raise: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
-    resolve: (world) =>
-      lookAtQuorum(world, (now) => {
+    resolve: async (world) => {
+      const resolution = await lookAtQuorum<MemberNow>(world, (now) => {
         const it = seen(now, of.member)
         if (it === null) return unseen(of.member)
         if (it.state !== 'stopped') return { nothing: `${of.member} is ${it.state}` }
         if (comesByItself(it.member)) return { nothing: `the platform is starting ${of.member}` }
         if (leftBehind(now).has(of.member)) return { nothing: noVote(of.member) }
+        if (startsAsBroker(now, of)) return { nothing: startsLater(of.member) }
         const target = targetOf(now, of, null)
         const { kind } = of.from.value()
         const bare = kind === 'kraft' && target.disk === 'blank' && isUnformatted(it.member)
@@ -65,7 +70,13 @@ export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 
           blocked: `${of.member} has an empty disk, which must be formatted first. A majority has the committed log, so this is safe now`,
           hint: `${format}${isDynamic(now) ? ' --no-initial-controllers' : ''}; then run this again`,
         }
-      }),
+      })
+      if ('target' in resolution && of.from.value().broken.some(({ combined }) => combined)) {
+        const now = await world.survey()
+        await of.disks.refresh(world, now, brokersOn(now, [of.member, ...resolution.target.besides]))
+      }
+      return resolution
+    },
     preview: ({ member, disk, besides }, commands) => ({
       sentence: `start ${member} on ${DISK[disk]}`,
       changes: [
@@ -98,7 +109,9 @@ export const awaitMember = (of: Of): Step => {
     aspects: QUORUM,
     budget: { expected: seconds(20), deadline: minutes(6) },
     resolve: async (world) => {
-      const { state, hopeless } = startedOf(await world.survey(QUORUM), of)
+      const now = await world.survey(QUORUM)
+      if (startsAsBroker(now, of)) return { nothing: startsLater(member) }
+      const { state, hopeless } = startedOf(now, of)
       if (state === 'done') return { nothing: `${member} runs` }
       return hopeless === undefined ? { target: { member } } : { nothing: `${hopeless}: kdr finds out why once the others run` }
     },

@@ -1,4 +1,5 @@
 // Deadlines of steps where surveys are slow, the cluster is large, or the operator gives more time.
+
 import { expect, it } from 'vitest'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { startRun } from '../../../src/engine/runner.ts'
@@ -6,6 +7,7 @@ import type { Step } from '../../../src/engine/step.ts'
 import { DEFAULT_THRESHOLDS } from '../../../src/judgement/health/check.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { canaryRoundTrip } from '../../../src/steps/checks/canary.ts'
+import { uncountable } from '../../../src/steps/checks/loss-meter.ts'
 import { verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
 import { type Millis, minutes, seconds } from '../../../src/units.ts'
 import { room, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
@@ -32,7 +34,7 @@ it('still gives up a step that is too slow after its survey', async () => {
   expect((await surveyedSlowly(seconds(11))).why).toContain('no answer within 10 s')
 })
 
-const PROOF = { through: () => [1], before: () => null, inDoubt: () => [], thresholds: DEFAULT_THRESHOLDS }
+const PROOF = { through: () => [1], before: () => null, loss: uncountable('not measured here', 'test'), thresholds: DEFAULT_THRESHOLDS }
 const SIZES = [
   { name: 'a small cluster', partitions: 3, given: {}, waits: false },
   { name: 'a small cluster with a timeout of 2 min', partitions: 3, given: { timeout: minutes(2) }, waits: true },

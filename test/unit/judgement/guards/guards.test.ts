@@ -194,21 +194,6 @@ const cutOff = (survey: Survey, id: number): Survey =>
   changeBroker(changeMember(survey, `kafka${id}`, { waiting: seen({ reason: 'NoNetwork', message: 'no network' }) }), id, { reachable: blind })
 const onlyInSync = (id: number): Survey => changeRows(dead(healthy(), id), (one) => ({ ...one, leader: -1, isr: [id] }))
 
-describe('the last leader of partitions whose replicas all crashed', () => {
-  const crashed = changeRows(dead(healthy('kraft'), 2), (one) => (one.partition === 0 ? { ...one, leader: -1, isr: [], elr: [], lastKnownElr: [2] } : one))
-  const check = (survey: Survey, guards: readonly Guard<BrokerTarget>[]) => guards.flatMap((guard) => guard.check(survey, { broker: 2 }) ?? [])
-
-  it('does not start before kdr has compared the replicas', () => {
-    expect(check(crashed, startGuards())).toMatchObject([{ guard: 'UNCLEAN', instead: expect.stringContaining('kdr recover multi-broker') }])
-    expect(check(crashed, reviveGuards())).toEqual([])
-  })
-
-  it('is started where it has the only copy', () => {
-    const alone = changeRows(crashed, (one) => ({ ...one, replicas: one.leader < 0 ? [2] : one.replicas }))
-    expect(check(alone, startGuards())).toEqual([])
-  })
-})
-
 describe('UNCLEAN', () => {
   const UNCLEAN = of(reviveGuards(), 'UNCLEAN')
   /** Nobody lives; two partitions, ISRs apart. */
@@ -389,6 +374,6 @@ describe('values that could not be read', () => {
 
   it('is guarded in this order', () => {
     expect(stopGuards().map((guard) => guard.name)).toEqual(['OWNER', 'PDB', 'RETURN', 'G1', 'UNCLEAN', 'G2', 'G5'])
-    expect(startGuards().map((guard) => guard.name)).toEqual(['OWNER', 'G1', 'UNCLEAN', 'G2', 'G2', 'G5', 'UNCLEAN'])
+    expect(startGuards().map((guard) => guard.name)).toEqual(['OWNER', 'G1', 'UNCLEAN', 'G2', 'G2', 'G5'])
   })
 })

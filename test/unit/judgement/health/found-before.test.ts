@@ -1,4 +1,5 @@
 // A recovery is judged by what it changed: earlier problems are reported but do not fail it. Missing information is no problem.
+
 import { describe, expect, it } from 'vitest'
 import { decode, encode } from '../../../../src/engine/codec.ts'
 import type { Step } from '../../../../src/engine/step.ts'
@@ -9,6 +10,7 @@ import { checkHealth } from '../../../../src/judgement/health/health.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld } from '../../../../src/ports/world.ts'
 import { noteBefore } from '../../../../src/steps/checks/found-before.ts'
+import { uncountable } from '../../../../src/steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../../../src/steps/checks/verify-recovery.ts'
 import { awaitIsr } from '../../../../src/steps/partitions/replicas.ts'
 import { blind, changeBroker, changeRows, dead, healthy, row, seen, table, topic } from '../../../helpers/survey.ts'
@@ -86,9 +88,9 @@ describe('what was wrong before', () => {
 })
 
 describe('a resumed run', () => {
-  const proof = { through: () => [2], inDoubt: () => [], thresholds: DEFAULT_THRESHOLDS }
+  const proof = { through: () => [2], loss: uncountable('not measured here', 'test'), thresholds: DEFAULT_THRESHOLDS }
   const world = (survey: Survey): ReadWorld => ({ survey: async () => survey }) as unknown as ReadWorld
-  const verify = (step: Step, now: Survey) => step.done(now, { brokers: [2], inDoubt: [], since: now.takenAt - 10_000 })
+  const verify = (step: Step, now: Survey) => step.done(now, { brokers: [2], since: now.takenAt - 10_000 })
 
   it('is judged by what its journal has of the cluster before', async () => {
     const before = lagging(dead(healthy(), 2), 2, 3)

@@ -38,7 +38,6 @@ describe('a record put back', () => {
       problems: [],
       order: [1, 2, 3],
       late: [],
-      committed: { 'orders-0': 10 },
     })
   })
 
@@ -94,12 +93,12 @@ describe('a record put back', () => {
     const isrs = fc.array(fc.subarray([1, 2, 3], { minLength: 1 }), { minLength: 3, maxLength: 3 })
     fc.assert(
       fc.property(ends, isrs, (of, isr) => {
-        const { problems, order, committed } = judgeRestore(record(isr), disks(...of))
+        const { problems, order } = judgeRestore(record(isr), disks(...of))
         if (problems.length > 0) return
         expect([...order].sort()).toEqual([1, 2, 3])
         for (const [partition, own] of isr.entries()) {
           const first = order.find((broker) => own.includes(broker)) ?? 0
-          expect(of[first - 1]?.[partition]).toBeGreaterThanOrEqual(committed[`orders-${partition}`] ?? 0)
+          expect(of[first - 1]?.[partition]).toBeGreaterThanOrEqual(Math.max(...of.map((disk) => disk[partition] ?? 0)))
         }
       }),
     )

@@ -1,4 +1,5 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
+
 import { describe, expect, it } from 'vitest'
 import type { Act, Step } from '../../../../src/engine/step.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -9,6 +10,7 @@ import { awaitRejoin, rejoined } from '../../../../src/steps/brokers/rejoined.ts
 import { questionOf } from '../../../../src/steps/brokers/repaired.ts'
 import { awaitExpiry, stopRemains } from '../../../../src/steps/brokers/restart.ts'
 import { startBroker } from '../../../../src/steps/brokers/start-broker.ts'
+import { readReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
 import { changeBroker, changeMember, changeVolume, dead, healthy, killed, seen } from '../../../helpers/survey.ts'
 
 const decided: FailedBroker = {
@@ -21,7 +23,7 @@ const decided: FailedBroker = {
   verdict: 'single-broker',
   inDoubt: [],
 }
-const from = { from: { step: {} as Step, value: () => decided, taken: () => decided } }
+const from = { from: { step: {} as Step, value: () => decided, taken: () => decided }, disks: readReplicaDisks(() => [decided]) }
 
 const resolve = (step: Step, survey: Survey) => step.resolve({ survey: async () => survey } as unknown as ReadWorld)
 const paused = (survey: Survey): Survey => changeMember(survey, 'kafka2', { state: seen('paused') })
@@ -84,14 +86,14 @@ describe('starting it', () => {
   })
 
   it('happens once for an answer: a run of several brokers goes on without one that died of the same line again', async () => {
-    const own = { from: { ...from.from, step: {} as Step } }
+    const own = { ...from, from: { ...from.from, step: {} as Step } }
     const step = startBroker({ ...own, goOn: true }) as Act<unknown> & Step
     const found = await resolve(step, died)
     if ('target' in found) await step.act(world, found.target, new AbortController().signal)
     expect(await resolve(startBroker({ ...own, goOn: true }), later)).toMatchObject({ nothing: expect.stringContaining('died again') })
     // Alone, or in the next run, it is asked again.
     expect(await resolve(startBroker(own), later)).toHaveProperty('target')
-    expect(await resolve(startBroker({ from: { ...from.from, step: {} as Step }, goOn: true }), later)).toHaveProperty('target')
+    expect(await resolve(startBroker({ ...from, from: { ...from.from, step: {} as Step }, goOn: true }), later)).toHaveProperty('target')
   })
 
   it('is not possible beside one that is paused', async () => {

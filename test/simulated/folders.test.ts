@@ -1,0 +1,175 @@
+// A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed, cut or replaced.
+import { describe, expect, it } from 'vitest'
+import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
+import type { FolderDamage } from '../../src/adapters/simulated/replica-log.ts'
+import { drillApprover } from '../../src/engine/gate.ts'
+import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { seconds } from '../../src/units.ts'
+import { multiBroker, singleBroker, zookeeper } from '../helpers/runbooks.ts'
+import { compose, open } from './stage.ts'
+
+const never = new AbortController().signal
+const AT = { topic: 'orders', partition: 0 }
+const PACE = { poll: seconds(2), heartbeat: seconds(60) }
+
+const write = async (simulation: Simulation, count: number): Promise<void> => {
+  const records = Array.from({ length: count }, (_, at) => ({ key: null, value: Buffer.from(`${at}`) }))
+  await simulation.write.kafka.append(AT, records, never)
+}
+
+const withRecords = async (options: Partial<SimulationOptions>, minIsr = 2, replicas = [1, 2, 3]): Promise<Simulation> => {
+  const simulation = open({ ...options, topics: [{ name: 'orders', partitions: 1, assignments: [replicas], configs: { 'min.insync.replicas': `${minIsr}` } }] })
+  await write(simulation, 10)
+  return simulation
+}
+
+const kill = async (simulation: Simulation, ...brokers: readonly number[]): Promise<void> => {
+  for (const broker of brokers) {
+    await simulation.faults.inject('kill-broker', { broker }, never)
+    await simulation.clock.sleep(seconds(15))
+  }
+}
+
+const run = async (simulation: Simulation, given: Parameters<typeof compose>[1] = {}) => {
+  const { deps, events } = compose(simulation, { scenario: multiBroker, pace: PACE, ...given })
+  const result = await startRun(deps)
+  const gates = events.flatMap((event) => (event.type === 'gate.asked' ? [`${event.step} ${event.gate.effect}`] : []))
+  return { result, gates }
+}
+
+const copies = ({ world }: Simulation): readonly number[] => [1, 2, 3].map((broker) => world.log(broker, AT.topic, AT.partition).end)
+
+describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s', (mode) => {
+  const damaged = async (kind: FolderDamage, minIsr = 2): Promise<Simulation> => {
+    const simulation = await withRecords({ mode }, minIsr)
+    await kill(simulation, 3, 2, 1)
+    simulation.disasters.damageFolder('kafka1', AT, kind)
+    return simulation
+  }
+
+  it('is started with no further question if its disk is intact, and each disk is listed once', async () => {
+    const simulation = await withRecords({ mode })
+    await kill(simulation, 3, 2, 1)
+    const listed: string[] = []
+    const { platform } = simulation.ports
+    const replicas: typeof platform.replicas = (member, signal) => {
+      listed.push(member)
+      return platform.replicas(member, signal)
+    }
+    const { result, gates } = await run(simulation, { ports: { ...simulation.ports, platform: { ...platform, replicas } } })
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(gates.filter((gate) => !gate.startsWith('elect-preferred'))).toEqual(Array(3).fill('start-broker restart'))
+    expect(listed.sort()).toEqual(['kafka1', 'kafka2', 'kafka3'])
+  })
+
+  it.each<FolderDamage>(mode === 'kraft' ? ['missing', 'shortened', 'foreign'] : ['missing', 'shortened'])(
+    'follows another broker if its folder is %s, without a typed loss',
+    async (kind) => {
+      const simulation = await damaged(kind)
+      const { result, gates } = await run(simulation)
+      expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+      expect(gates).toContain('elect-whole change')
+      expect(copies(simulation)).toEqual([10, 10, 10])
+      expect(simulation.world.partitions()[0]?.replicas).toEqual([1, 2, 3])
+    },
+  )
+
+  it('keeps the records but does not say 0 where one disk was enough to acknowledge', async () => {
+    const simulation = await damaged('missing', 1)
+    const { result } = await run(simulation)
+    expect(result).toMatchObject({ outcome: 'unverified', rpoRecords: null, why: expect.stringContaining('only on a replica that lost them') })
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  })
+
+  it('asks for the loss of the records that only it had, with their number', async () => {
+    const simulation = await withRecords({ mode }, 1)
+    await kill(simulation, 3, 2)
+    await write(simulation, 4)
+    await kill(simulation, 1)
+    simulation.disasters.damageFolder('kafka1', AT, 'missing')
+    const declined = await run(simulation)
+    expect(declined.gates.at(-1)).toBe('elect-furthest lose-data')
+    expect(copies(simulation)).toEqual([0, 10, 10])
+    const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE, approver: drillApprover(true) }).deps, declined.result.run)
+    expect(resumed).toMatchObject({ exit: 'breached', lossAccepted: ['orders-0'], why: expect.stringContaining('at least 4 acknowledged records are lost') })
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  })
+
+  it('is recovered by single-broker too, where the others run already', async () => {
+    const simulation = await damaged('missing')
+    for (const name of ['kafka2', 'kafka3']) simulation.disasters.revive(name)
+    await simulation.clock.sleep(seconds(30))
+    const { result } = await run(simulation, { scenario: singleBroker })
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  })
+
+  it('is recovered after a power cut that took the quorum too', async () => {
+    const simulation = await damaged('missing')
+    simulation.disasters.cutPower()
+    const { result } = await run(simulation, { scenario: zookeeper })
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  })
+
+  it('already leads with an empty log: the others are not started, and the advice keeps the records', async () => {
+    const simulation = await damaged('missing', 1)
+    simulation.disasters.revive('kafka1')
+    await simulation.clock.sleep(seconds(30))
+    const { result } = await run(simulation)
+    expect(result).toMatchObject({ why: expect.stringContaining('the leader, broker 1, lacks 10 records'), hint: expect.stringContaining('stop broker 1') })
+    expect(copies(simulation)).toEqual([0, 10, 10])
+    await kill(simulation, 1)
+    await run(simulation)
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  })
+
+  it('counts a forced loss by the leader epoch, although new records have filled the log again', async () => {
+    const simulation = await damaged('missing', 1)
+    simulation.disasters.revive('kafka1')
+    await simulation.clock.sleep(seconds(30))
+    await write(simulation, 25)
+    const { result } = await run(simulation, { approver: drillApprover(true), force: ['UNCLEAN'] })
+    expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 10 })
+    expect(copies(simulation)).toEqual([25, 25, 25])
+  })
+})
+
+it('a folder of another topic must be moved by hand with ZooKeeper', async () => {
+  const simulation = await withRecords({ mode: 'zookeeper' })
+  await kill(simulation, 3, 2, 1)
+  simulation.disasters.damageFolder('kafka1', AT, 'foreign')
+  const { result } = await run(simulation)
+  expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('has the id of another topic') })
+  simulation.disasters.damageFolder('kafka1', AT, 'missing')
+  const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE }).deps, result.run)
+  expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+})
+
+it('the only replica of a partition does not start without its folder, unless the loss is typed', async () => {
+  const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
+  await kill(simulation, 1)
+  simulation.disasters.damageFolder('kafka1', AT, 'missing')
+  expect((await run(simulation, { scenario: singleBroker })).result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
+  const { result } = await run(simulation, { scenario: singleBroker, approver: drillApprover(true), force: ['UNCLEAN'] })
+  expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('at least 10 acknowledged records are lost') })
+})
+
+it.each([1, 2, 3])('combined node %i starts after the others have a quorum if its folder is missing', async (broker) => {
+  const simulation = await withRecords({ mode: 'kraft', combined: 3 }, 2, [broker, ...[1, 2, 3].filter((id) => id !== broker)])
+  simulation.disasters.cutPower()
+  simulation.disasters.damageFolder(`kafka${broker}`, AT, 'missing')
+  const { result } = await run(simulation, { scenario: zookeeper })
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').at(-1)?.target).toBe(`kafka${broker}`)
+  expect(copies(simulation)).toEqual([10, 10, 10])
+})
+
+it.each([1, 2, 3])('a StatefulSet that is scaled to 0 comes back with every record if broker %i, the last in sync, has no folder', async (broker) => {
+  const simulation = await withRecords({ mode: 'zookeeper', set: true })
+  await simulation.faults.inject('scale-to-zero', { broker }, never)
+  simulation.disasters.damageFolder(`kafka-${broker - 1}`, AT, 'missing')
+  const { result } = await run(simulation)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  expect(copies(simulation)).toEqual([10, 10, 10])
+})

@@ -1,0 +1,108 @@
+// The loss figure of a recovery: a number only with a replica that served throughout, or with log ends from before and after.
+import { describe, expect, it } from 'vitest'
+import { compareExposed, runningInSync } from '../../../../src/judgement/replicas/compare.ts'
+import { type Baseline, type EpochEnd, epochKey, measureLoss, recordEnds, recordInSync } from '../../../../src/judgement/replicas/loss.ts'
+import { valueOr } from '../../../../src/model/known.ts'
+import type { PartitionRow, TopicInfo } from '../../../../src/model/partitions.ts'
+import type { ReplicaOnDisk } from '../../../../src/model/replicas.ts'
+import type { Survey } from '../../../../src/model/survey.ts'
+import { factsOf, log, removed } from '../../../helpers/replicas.ts'
+import { blind, changeMember, dead, dimmed, healthy, row, seen, table, topic } from '../../../helpers/survey.ts'
+
+const withOrders = (now: Survey, change: Partial<PartitionRow> = {}, info: Partial<TopicInfo> = {}): Survey => ({
+  ...now,
+  partitions: table([topic('orders', info)], [row('orders', 0, [1, 2, 3], change)]),
+})
+
+const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | null)[] = []): Baseline => ({
+  processes: valueOr(before.members, []).flatMap(({ name, uid }) => (uid.known && uid.value !== null ? [{ member: name, uid: uid.value }] : [])),
+  inSync: before.partitions.known ? recordInSync(before.partitions.value, runningInSync(before, [])) : null,
+  ends: Object.fromEntries(compareExposed(before, factsOf(disks), []).map((compared) => [compared.name, recordEnds(compared)])),
+})
+
+/** `answer`: where the leader says that epoch 4 ends. */
+const lossOf = (baseline: Baseline, now: Survey, answer?: EpochEnd) =>
+  measureLoss(now, {
+    baselines: [baseline],
+    after: new Map(answer === undefined ? [] : [[epochKey('orders-0', 4), answer]]),
+    isOwnTopic: (name) => name === 'canary',
+  })
+
+const AFTER = withOrders(healthy())
+const unknownFor = (words: string) => ({ known: false, why: expect.stringContaining(words) })
+
+describe('a partition whose replica in sync served throughout', () => {
+  const before = baselineOf(withOrders(dead(healthy(), 2), { isr: [1] }))
+
+  it('has lost nothing, and the figure says what it rests on', () => {
+    expect(lossOf(before, AFTER)).toEqual({ known: true, value: 0, by: '1 partition: 1 served throughout, 0 compared with the disks' })
+    expect(lossOf(before, withOrders(healthy(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject({ value: 0 })
+  })
+
+  const doubtful: readonly (readonly [string, Baseline, Survey, string])[] = [
+    ['the partitions could not be read before', baselineOf({ ...healthy(), partitions: blind }), AFTER, 'before'],
+    ['the partitions cannot be read now', before, { ...AFTER, partitions: blind }, 'could not be read'],
+    ['its broker has restarted', before, changeMember(AFTER, 'kafka1', { uid: seen('another') }), 'served throughout'],
+    ['its broker has left the ISR', before, withOrders(healthy(), { isr: [2, 3], leader: 2 }), 'served throughout'],
+    ['it has lost its leader', before, withOrders(healthy(), { isr: [1], leader: -1 }), 'served throughout'],
+    ['its topic is gone', before, { ...AFTER, partitions: table([], []) }, 'no longer exists'],
+    ['its topic was recreated', before, withOrders(healthy(), {}, { id: 'new' }), 'recreated'],
+    ['unclean election was on', baselineOf(withOrders(healthy(), {}, { uncleanElection: seen(true) })), AFTER, 'unclean'],
+    ['unclean election is on', before, withOrders(healthy(), {}, { uncleanElection: seen(true) }), 'unclean'],
+    ['unclean election cannot be read', before, withOrders(healthy(), {}, { uncleanElection: blind }), 'unclean'],
+  ]
+  it.each(doubtful)('has an unknown loss if %s, and never a known one by seeing less', (_, then, now, words) => {
+    expect(lossOf(then, now)).toMatchObject(unknownFor(words))
+    for (const dim of dimmed(now)) expect(lossOf(then, dim.survey).known, dim.path).toBe(false)
+  })
+
+  it("does not count kdr's own topics", () => {
+    const withCanary = { ...AFTER, partitions: table([topic('canary'), topic('orders')], [row('canary', 0, [1]), row('orders', 0, [1, 2, 3])]) }
+    expect(lossOf(baselineOf(withCanary), AFTER)).toMatchObject({ known: true, value: 0 })
+  })
+})
+
+describe('a partition without a running replica in sync', () => {
+  const down = (isr: readonly number[]) => withOrders([1, 2, 3].reduce(dead, healthy()), { leader: -1, isr })
+  const whole = log(1000, { highWatermark: 1000 })
+  const before = baselineOf(down([1]), [whole, whole, log(900)])
+
+  it('has lost what its last epoch ends earlier, however far the log has grown since', () => {
+    expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toEqual({ known: true, value: 0, by: '1 partition: 0 served throughout, 1 compared with the disks' })
+    expect(lossOf(before, AFTER, { epoch: 4, end: 900 })).toMatchObject({ known: true, value: 100 })
+    expect(lossOf(before, AFTER, { epoch: 4, end: 0 })).toMatchObject({ known: true, value: 1000 })
+  })
+
+  it('has lost the whole epoch if the leader has other records of an earlier one there', () => {
+    const late = log(1000, { highWatermark: 1000, epochStart: 990 })
+    expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({ known: true, value: 10 })
+  })
+
+  it('has an unknown loss without both numbers', () => {
+    expect(lossOf(before, AFTER)).toMatchObject(unknownFor('did not say where leader epoch 4 ends'))
+    expect(lossOf(baselineOf(down([1])), AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('could not read all its disks'))
+    expect(lossOf(baselineOf(down([1]), [whole, null, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('could not read all its disks'))
+  })
+
+  it('has an unknown loss if records were cut that may have been acknowledged', () => {
+    const uneven = baselineOf(down([1, 2, 3]), [log(1003, { highWatermark: 1000 }), whole, whole])
+    expect(lossOf(uneven, AFTER, { epoch: 4, end: 1003 })).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(uneven, AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('its last 3 records'))
+  })
+
+  it('counts what only the checkpoint of a removed folder still shows', () => {
+    expect(lossOf(baselineOf(down([1]), [removed(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 200 })
+  })
+
+  it('trusts the other copies of a removed folder only as far as min.insync.replicas does', () => {
+    const emptied = baselineOf(down([1]), [removed(1000), whole, whole])
+    expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(emptied, withOrders(healthy(), {}, { minIsr: seen(1) }), { epoch: 4, end: 1000 })).toMatchObject(
+      unknownFor('only on a replica that lost them'),
+    )
+  })
+
+  it('has lost nothing while it still has no leader', () => {
+    expect(lossOf(baselineOf(down([1])), down([1]))).toMatchObject({ known: true, value: 0 })
+  })
+})

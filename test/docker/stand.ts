@@ -72,6 +72,7 @@ export const watchChanges = async ({ docker }: Engine, project: string): Promise
 
 export interface DockerTruth {
   readonly ledgerPorts: LedgerPorts
+  readonly kafka: ReturnType<typeof openKafka>
   readonly project: string
   readonly platform: PlatformReader
   close(): Promise<void>
@@ -85,6 +86,7 @@ export const truthOf = (here: Stand, name: string): DockerTruth => {
   const kafka = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial: platform.dial, requestTimeout: 3000 })
   return {
     ledgerPorts: { clock: systemClock(), kafka, probe: kafka },
+    kafka,
     project: lab.settings.project,
     platform,
     close: async () => {

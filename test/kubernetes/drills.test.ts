@@ -1,11 +1,13 @@
 // What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster; and on what it has deployed,
 // registries included, every other scenario and the platform contract. With ZooKeeper: npm run test:long.
+
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { drillsOn } from '../lab/drills.suite.ts'
 import { stand } from '../real/harness.ts'
 import { kubernetesContract } from './contract.suite.ts'
+import { emptiedPodOn } from './emptied-replica.suite.ts'
 import { KUBECONFIG, kubectl } from './harness.ts'
 
 const MINUTES = 15 * 60_000
@@ -30,6 +32,8 @@ describe('every scenario on Kubernetes with KRaft', () => {
 
   const ground = () => ({ here, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
   drillsOn(ground, ['single-broker', 'zookeeper', 'multi-broker'])
+
+  emptiedPodOn('kraft', () => ({ here, namespace, config }))
 
   kubernetesContract('kraft', () => namespace)
 

@@ -1,11 +1,13 @@
 // What CI shows on one version of Kafka, on the others, as processes of this machine. One of them alone:
 // npx vitest run --project long -t 'backups, Kafka 3.9'
+
 import { describe } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { processContract } from '../contract/process.contract.ts'
 import { backupSuite } from '../real/backup.suite.ts'
 import { killingBackups } from '../real/backup-kill.suite.ts'
 import { trapsSuite } from '../real/backup-traps.suite.ts'
+import { emptiedProcessOn } from '../real/emptied-replica.suite.ts'
 import { everyScenarioOn } from '../real/every-scenario.suite.ts'
 import { guardsOn } from '../real/guards.suite.ts'
 import { labOn } from '../real/lab.suite.ts'
@@ -21,6 +23,7 @@ const SUITES: readonly (readonly [what: string, versions: readonly LabVersion[],
   ['every scenario', ['3.5'], (kafka) => everyScenarioOn(kafka, 'tidy')],
   ['single-broker', ['3.5', '3.9', '4'], singleBrokerOn],
   ['multi-broker', ['3.5', '4'], multiBrokerSuite],
+  ['emptied-replica', ['4'], emptiedProcessOn],
   ['quorum', ['3.5', '4'], quorumSuite],
   ['schema-registry', ['3.5', '4'], schemaRegistrySuite],
   ['guards', ['3.5'], guardsOn],

@@ -12,15 +12,18 @@ import type { Report } from '../../../src/report/types.ts'
 import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
 import { memoryStore } from '../../helpers/memory-store.ts'
 import { finished, keepRun, started } from '../../helpers/runs.ts'
-import { RECOVERED, type Released, UNFINISHED, unpackReleased } from '../../released/released.ts'
+import { type Released, UNFINISHED as UNFINISHED_OF, unpackReleased } from '../../released/released.ts'
 import { backUp, restoring, source } from '../../simulated/restores.ts'
 import { compose, open } from '../../simulated/stage.ts'
+
+const RECOVERED = '20261218-151130-single-broker-e63796'
+const UNFINISHED = UNFINISHED_OF['246e94d'].run
 
 let kdr: Kdr
 let released: Released
 beforeAll(() => {
   kdr = kdrIn()
-  released = unpackReleased()
+  released = unpackReleased('246e94d')
   const runs = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
   for (const run of [RECOVERED, UNFINISHED]) {
     const text = readFileSync(path.join(released.folder, 'runs', run, 'journal.ndjson'))

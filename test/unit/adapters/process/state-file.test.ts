@@ -40,7 +40,7 @@ describe('the state file', () => {
   })
 
   it('says whether folders are disks; for an older lab, their location decides', () => {
-    const released = unpackReleased()
+    const released = unpackReleased('246e94d')
     const old = readState(join(released.folder, 'lab.json'))
     released.remove()
     expect(disksAreFolders(old)).toBe(true)

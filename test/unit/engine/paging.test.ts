@@ -1,10 +1,11 @@
 // People are called while a run goes on, and nothing waits for their phones.
 import { describe, expect, it } from 'vitest'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { foldOf, resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { TransientError } from '../../../src/errors.ts'
 import type { Page } from '../../../src/model/escalation.ts'
 import type { Notifier } from '../../../src/ports/notifier.ts'
 import { type Direction, journalOf, type Room, room, type Stage, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { keepRun, started } from '../../helpers/runs.ts'
 
 interface Sent {
   readonly role: string
@@ -199,6 +200,12 @@ describe('an incident', () => {
     await resumeRun({ ...again.deps, notifier }, run)
     expect(opened(sent)).toEqual([1, 2, 3].map((number) => `kdr-${run}-${number}`))
     expect(sent.slice(3).map(({ page }) => page.resolves)).toEqual(opened(sent).map((key) => [key]))
+  })
+
+  it('of an older kdr, which had one key for a run, is resolved by that key', () => {
+    const at = stage(room('hall'), scenarioOf())
+    keepRun(at.simulation.store, 'old', [started('old'), { type: 'page.begun', role: 'On call', by: 'PagerDuty', cause: 'time', text: 'late' }])
+    expect(foldOf(at.simulation.store.find('old')).alerts).toEqual([{ key: 'kdr-old', role: 'On call' }])
   })
 
   it('goes to the first level that kdr can call', async () => {

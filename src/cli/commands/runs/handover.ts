@@ -57,10 +57,11 @@ const lookAt = async (invocation: Invocation, { started }: RunSummary): Promise<
   }
 }
 
-const lockWords = ({ lock, lockUnknown, now }: Handover): string => {
+/** `isShared`: the lock is a Lease in the cluster. A lock file says nothing about runs on other machines. */
+const lockWords = ({ lock, lockUnknown, now }: Handover, isShared: boolean): string => {
   // The line about the cluster has the same reason.
   if (lockUnknown !== null) return now[0]?.endsWith(lockUnknown) === true ? 'not known' : `not known: ${lockUnknown}`
-  if (lock === null) return 'free'
+  if (lock === null) return isShared ? 'free' : 'free on this machine'
   const works = lock.alive === 'unknown' ? 'kdr cannot see from here whether it works' : lock.alive ? 'it is working' : 'its process is gone'
   return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${works}`
 }
@@ -79,7 +80,7 @@ const fitted = (texts: readonly string[], rows: number, width: number): readonly
   })
 }
 
-const linesOf = (handover: Handover, columns: number, bold: (text: string) => string): readonly string[] => {
+const linesOf = (handover: Handover, isLockShared: boolean, columns: number, bold: (text: string) => string): readonly string[] => {
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
     fitted(texts, rows, columns - 11).map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const { elapsedSeconds: used, rtoTargetSeconds: target, startedAt } = handover
@@ -96,7 +97,7 @@ const linesOf = (handover: Handover, columns: number, bold: (text: string) => st
     ...part('Under way', [handover.underWay ?? 'nothing'], ROWS.underWay),
     ...part('Next', [handover.next ?? 'nothing'], ROWS.next),
     ...part('Do not', handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')), ROWS.doNot),
-    ...part('Lock', [lockWords(handover)], ROWS.lock),
+    ...part('Lock', [lockWords(handover, isLockShared)], ROWS.lock),
   ]
 }
 
@@ -117,6 +118,6 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
     report: `kdr runs report ${id}`,
   })
   if (terminal.format === 'json') terminal.json(handover)
-  else terminal.out(...linesOf(handover, terminal.columns, (await styleFor(terminal)).bold))
+  else terminal.out(...linesOf(handover, summary.started?.platform === 'kubernetes', terminal.columns, (await styleFor(terminal)).bold))
   return summary.broken === null ? 'ok' : 'corrupt'
 }

@@ -150,6 +150,18 @@ describe('on a terminal', () => {
     return terminal.text()
   }
 
+  it('writes no status line over a question when it calls people', () => {
+    const asked = RUN.slice(0, RUN.findIndex(({ type }) => type === 'gate.asked') + 1)
+    const call = { at: asked.at(-1)?.at ?? '', role: 'On call', by: 'PagerDuty', cause: 'waiting', alert: 'kdr-1' } as const
+    const calls: readonly RunEvent[] = [
+      { type: 'page.begun', ...call, text: 'waits' },
+      { type: 'page.ended', ...call, delivered: true, why: null },
+    ]
+    const written = play([...asked, ...calls]).slice(play(asked).length)
+    expect(written).toContain('called On call, PagerDuty')
+    expect(written).not.toContain('RTO')
+  })
+
   it('leaves a checklist', () => {
     expect(remains(play(RUN))).toMatchInlineSnapshot(`
       "Single broker failure

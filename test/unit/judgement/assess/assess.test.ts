@@ -3,8 +3,10 @@ import { describe, expect, it } from 'vitest'
 import { assess } from '../../../../src/judgement/assess/assess.ts'
 import { combine, doubtsAbout, type PastRecovery } from '../../../../src/judgement/assess/baselines.ts'
 import type { Against, Restored } from '../../../../src/judgement/assess/types.ts'
+import { known } from '../../../../src/model/known.ts'
 import type { SavedGroup, SavedSurvey } from '../../../../src/model/saved-survey.ts'
-import type { Trace } from '../../../../src/survey/traces.ts'
+import type { KafkaReader } from '../../../../src/ports/kafka.ts'
+import { readTraces, type Trace } from '../../../../src/survey/traces.ts'
 
 const THEN = Date.UTC(2026, 10, 23, 3)
 const NOW = THEN + 3_600_000
@@ -240,6 +242,17 @@ describe('nothing lost', () => {
   it.each(['before', 'after'] as const)('is not said if the groups could not be read %s', (when) => {
     expect(judged({}, {}, { [when]: { groups: null } })).toMatchObject({ verdict: 'unknown', records: { lost: 0 } })
   })
+})
+
+it.each([
+  ['had no records, and the one before ends where the log did', 2, 100n, 100n],
+  ['is in the log', 3, 105n, 105n],
+  ['is gone, and a stale replica has more records of the one before', 2, 105n, null],
+])('finds the end of the earlier log if its leader epoch %s', async (_, epoch, answered, end) => {
+  const endOfEpoch: KafkaReader['endOfEpoch'] = async (asked) => asked.map((at) => ({ ...at, epoch, endOffset: known(answered, 'leader') }))
+  const now = survey(NOW, { orders: { end: 500n, epoch: 5 } })
+  const traces = await readTraces({ endOfEpoch } as KafkaReader, survey(THEN, { orders: {} }), now, new AbortController().signal)
+  expect(traces.get('orders-0')?.end).toBe(end)
 })
 
 describe('several baselines', () => {

@@ -12,6 +12,7 @@ it('a simulated drill has a report, and is no figure to compare with', async () 
   const report = await kdr(['runs', 'report'])
   expect(report.out).toMatch(/^# Lessons learned: Single broker failure \(drill\)/)
   expect(report.out).toContain(`| Run | ${run} |`)
+  expect(report.out).toMatch(/The drill passed: its ledger lost 0 of \d+ acknowledged records/)
   const { scenarios } = JSON.parse((await kdr(['objectives', '--output', 'json'])).out) as { readonly scenarios: readonly { readonly drills: object }[] }
   expect(scenarios.map(({ drills }) => drills)).toEqual(scenarios.map(() => expect.objectContaining({ runs: 0 })))
   expect(await kdr(['runs', 'resume', run])).toMatchObject({ code: 2, err: expect.stringMatching(/was simulated[\s\S]*kdr drill single-broker --simulated/) })

@@ -157,6 +157,7 @@ export const probeRegistry = (unless: () => string | null = () => null): Step =>
       if (problems.length > 0) return { state: 'not-started', detail: few(problems, 3), hopeless: few(problems, 3) }
       const empty = withoutRecords.length === 0 ? '' : `; without a record: ${few(withoutRecords)}`
       const kinds = undecoded.length === 0 ? '' : `; NOT decoded, only their schema ids were checked (JSON or PROTOBUF): ${few(undecoded)}`
-      return { state: 'done', detail: `records of ${decoded.length} topics decode; compatibility checks and writes work${kinds}${empty}` }
+      const records = decoded.length === 0 ? 'not checked whether records decode: kdr has decoded none' : `records of ${decoded.length} topics decode`
+      return { state: 'done', detail: `${records}; compatibility checks and writes work${kinds}${empty}` }
     },
   })

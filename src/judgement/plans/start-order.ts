@@ -83,7 +83,8 @@ const becauseOf = (pool: Pool, broker: number): string => {
   if (lacked.length > 0) return `no broker with every record can start before it: ${few(lacked, 3)}`
   const rescued = rescuedBy(pool, broker)
   if (rescued.length > 0) return `it has the records of ${few(rescued.map(({ name }) => name))} that another broker would lead without`
-  const unlocked = unlockedBy(pool, broker).filter(({ name }) => !pool.uneven.some((each) => each.name === name && isSettled(pool, each)))
+  const settled = new Set(pool.uneven.filter((each) => each.behind.some(({ harmful }) => harmful) && isSettled(pool, each)).map(({ name }) => name))
+  const unlocked = unlockedBy(pool, broker).filter(({ name }) => !settled.has(name))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
   const names = (some: readonly Leaderless[]): string => few(some.map(({ name }) => name))
   const crashed = unlocked.filter((each) => each.crashed)

@@ -1,9 +1,9 @@
 // Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by its own records, whatever is on
 // the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers may lead, and which have every record.
-import { isKnownFalse } from '../../model/known.ts'
+import { isKnownFalse, known } from '../../model/known.ts'
 import { mayLead } from '../../model/may-lead.ts'
 import { type PartitionRow, partitionName } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import type { LogEnds, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { nobodyRuns, outOfService } from '../diagnosis/status.ts'
 import { provenGone } from '../plans/unclean.ts'
@@ -157,6 +157,22 @@ export const compareExposed = (now: Survey, facts: ReplicaFacts, restarting: rea
   if (!now.partitions.known) return compareDisksAlone(now, facts)
   const inSync = runningInSync(now, restarting)
   return [...now.partitions.value.rows()].filter((row) => inSync(row).length === 0).map((row) => compareRow(now, facts, row))
+}
+
+/**
+ * A broker tells the epoch of its record with the latest timestamp, which need not be its last one. For a partition without a leader, this
+ * takes the epoch of the last record from the disk instead, where the log there has the same end.
+ */
+export const withEpochsOfDisks = (now: Survey, { disks }: ReplicaFacts): Survey => {
+  if (!now.logs.known || disks.size === 0) return now
+  const exact = (name: string, copy: LogEnds['local'][number]) => {
+    const listing = disks.get(copy.broker)
+    const own = listing?.known === true ? listing.value.replicas.get(name) : undefined
+    return own?.end === copy.end && own.written !== null ? { ...copy, epoch: own.written } : copy
+  }
+  const logs = new Map(now.logs.value)
+  for (const [name, ends] of logs) if (ends.highWatermark === null) logs.set(name, { ...ends, local: ends.local.map((copy) => exact(name, copy)) })
+  return { ...now, logs: known(logs, now.logs.by) }
 }
 
 const DAMAGE: Readonly<Record<NonNullable<Copy['damage']>, string>> = {

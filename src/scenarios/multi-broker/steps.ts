@@ -33,7 +33,7 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
   const disks = readReplicaDisks(() => outage.value().dead, gone)
   const recorded = disks.record('record-replicas')
   const starts = planStarts(outage, 'plan-starts', disks)
-  const grounds = { snapshot, outage }
+  const grounds = { snapshot, outage, disks }
   const judged = judgeLost(grounds)
   const rest = planStarts(outage, 'plan-rest', disks)
   const moves = planMoves(outage)
@@ -70,7 +70,7 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
     phase(
       'revive',
       'Bring the dead brokers back in place',
-      freeOrdinals(order),
+      freeOrdinals(order, disks),
       switched.step,
       disableUnclean(),
       starts.step,
@@ -107,7 +107,7 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
       'settle',
       'Restore normal operation',
       liftThrottle(moves),
-      orderOrdinals(order),
+      orderOrdinals(order, disks),
       electBesideLost(judged, grounds),
       lookForHanging(),
       nameOverrides(overrides),

@@ -1,12 +1,15 @@
 // The podManagementPolicy of a StatefulSet cannot be changed in place. So kdr recreates the StatefulSet without touching its pods, and
 // restores the policy at the end.
+
 import { act, type Decision, type Guard, type Refusal, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { governed, startOf } from '../../judgement/guards/guards.ts'
 import { claimsStay, nobodyElses } from '../../judgement/guards/platform-guards.ts'
+import { brokersOn, recordsKept } from '../../judgement/guards/replica-guards.ts'
 import { memberOf, type Survey } from '../../model/survey.ts'
 import { withOrderOfSet } from '../../survey/project.ts'
 import { minutes, seconds } from '../../units.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { type Order, setOf } from './ordinals.ts'
 
 interface ToRecreate {
@@ -15,25 +18,27 @@ interface ToRecreate {
 }
 
 /** A recreated StatefulSet starts every missing pod at once. */
-const companyFit: Guard<ToRecreate> = {
+const missingPods = (now: Survey, { members }: ToRecreate): readonly string[] =>
+  members.filter((name) => {
+    const waiting = memberOf(now, name)?.waiting
+    return waiting?.known === true && waiting.value?.reason === 'NotCreated'
+  })
+
+const companyFit = (disks: ReplicaDisks): Guard<ToRecreate> => ({
   name: 'G2',
-  check: (now, { members }): Refusal | null => {
-    for (const name of members) {
-      const member = memberOf(now, name)
-      if (member?.waiting.known !== true || member.waiting.value?.reason !== 'NotCreated') continue
-      const found = startOf(now, name)
+  check: (now, target): Refusal | null => {
+    for (const name of missingPods(now, target)) {
+      const found = startOf(now, name) ?? recordsKept(disks.facts, () => brokersOn(now, [name])).check(now, target)
       if (found !== null)
         return {
           ...found,
           because: `${name} would start at once: ${found.because}`,
-          instead: `kubectl scale statefulset ${setOf(member)?.name} --replicas=0, then start the recovery again: kdr then starts one pod at a time`,
+          instead: `kubectl scale statefulset ${setOf(memberOf(now, name))?.name} --replicas=0, then start the recovery again: kdr then starts one pod at a time`,
         }
     }
     return null
   },
-}
-
-const GUARDS: readonly Guard<ToRecreate>[] = [nobodyElses(), claimsStay(), companyFit, governed()]
+})
 
 type Policy = 'Parallel' | 'OrderedReady'
 
@@ -54,7 +59,7 @@ interface Recreation {
   readonly nothing: string
 }
 
-const recreate = (order: Decision<Order>, { id, title, why, policy, nothing }: Recreation): Step =>
+const recreate = (order: Decision<Order>, disks: ReplicaDisks, { id, title, why, policy, nothing }: Recreation): Step =>
   act<ToRecreate>({
     id,
     title,
@@ -62,14 +67,16 @@ const recreate = (order: Decision<Order>, { id, title, why, policy, nothing }: R
     effect: 'delete',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(5), deadline: minutes(5) },
-    guards: GUARDS,
+    guards: [nobodyElses(), claimsStay(), companyFit(disks), governed()],
     challenge: ({ sets }) => sets.map(({ name }) => name).join(','),
     resolve: async (world) => {
       if (order.value().blocked.length === 0) return { nothing: 'no pod waits for a lower ordinal' }
       const now = await world.survey()
       if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
       const target = setsOf(now, order.value(), policy === 'Parallel')
-      return target.sets.length === 0 ? { nothing } : { target }
+      if (target.sets.length === 0) return { nothing }
+      await disks.refresh(world, now, brokersOn(now, missingPods(now, target)))
+      return { target }
     },
     preview: ({ sets }) => ({
       sentence: `delete StatefulSet ${few(sets.map(({ name }) => name))} without its pods and volume claims, and create it again with podManagementPolicy ${policy}`,
@@ -109,8 +116,8 @@ const recreate = (order: Decision<Order>, { id, title, why, policy, nothing }: R
     },
   })
 
-export const freeOrdinals = (order: Decision<Order>): Step =>
-  recreate(order, {
+export const freeOrdinals = (order: Decision<Order>, disks: ReplicaDisks): Step =>
+  recreate(order, disks, {
     id: 'free-ordinals',
     title: 'Let the StatefulSet start its pods in any order',
     why: 'With podManagementPolicy Parallel the broker that has the data can start first. The policy cannot be changed in place.',
@@ -118,8 +125,8 @@ export const freeOrdinals = (order: Decision<Order>): Step =>
     nothing: 'the StatefulSet already starts its pods in any order',
   })
 
-export const orderOrdinals = (order: Decision<Order>): Step =>
-  recreate(order, {
+export const orderOrdinals = (order: Decision<Order>, disks: ReplicaDisks): Step =>
+  recreate(order, disks, {
     id: 'order-ordinals',
     title: 'Let the StatefulSet start its pods in order again',
     why: 'Its manifest says OrderedReady. Kubernetes refuses that manifest while the StatefulSet has another policy.',

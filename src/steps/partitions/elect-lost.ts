@@ -41,7 +41,7 @@ const stillLost = (grounds: Grounds): Guard<UncleanElection> => ({
 
 /** Only a leader knows where an epoch ends. A follower tells only the epoch of its record with the latest timestamp. */
 const epochWords = (name: string, candidate: number, longer: readonly number[]): string => {
-  const words = `${name}: kdr finds the last epoch of a log by its latest timestamp. If the clocks of producers disagree, the real epoch may be later`
+  const words = `${name}: where kdr cannot read a disk, it finds the last epoch of a log by its latest timestamp. If the clocks of producers disagree, the real epoch may be later`
   return longer.length === 0
     ? words
     : `${words}: broker ${few(longer)} has a longer log, which seems to end in an earlier epoch than the log of broker ${candidate}. If that is wrong, its extra records are lost`
@@ -54,7 +54,7 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
     why: 'Every broker that could lead without loss has lost its data. The partition has no leader until another broker is elected.',
     effect: 'lose-data',
     aspects: ['partitions'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5), deadline: minutes(20) },
     guards: [governed(), stillLost(grounds), nobodyMoves(({ name, reordered }) => (reordered === null ? [] : [name]))],
     losses: ({ name, acknowledged, unacknowledged, candidate, record, others, longer }) => ({
       partitions: [name],
@@ -71,6 +71,7 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
       const wanted = election()
       const now = await world.survey(LOOKS)
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      await grounds.disks.refresh(world, now, [])
       const found = judgeNow(now, grounds).find((each) => (each.can === 'unclean' ? each.election.name : each.name) === wanted.name)
       if (found === undefined) return { nothing: `${wanted.name} has a leader` }
       if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }

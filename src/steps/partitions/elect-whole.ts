@@ -88,7 +88,7 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
 const describeLoss = ({ name, lost }: Election): string =>
   lost === null
     ? `${name}: the disk of another replica could not be read, and may have more records`
-    : `${name}: at least ${plural(lost, 'acknowledged record')} are on no disk. If a folder was only moved, answer no and put it back`
+    : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. If a folder was only moved, answer no and put it back`
 
 const lossOf = ({ elections }: Elections) => ({
   partitions: elections.map(({ name }) => name),

@@ -1,14 +1,17 @@
 // Judges which broker may lead each partition without a leader. It runs when every broker that can start is back, and again when
 // the rest is back, so that no partition without a leader goes unreported.
+
 import { type Decision, decide, look, type Step } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { judgeLeaderless, type Leaderless, type UncleanElection } from '../../judgement/plans/unclean.ts'
+import { withEpochsOfDisks } from '../../judgement/replicas/compare.ts'
 import { partitionName } from '../../model/partitions.ts'
 import type { Aspect, Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/project.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { Outage } from '../brokers/find-outage.ts'
+import type { ReplicaDisks } from './replica-disks.ts'
 import { electPreferred } from './replicas.ts'
 import type { Snapshot } from './snapshot.ts'
 
@@ -22,17 +25,19 @@ export interface Judged {
 export interface Grounds {
   readonly snapshot: Decision<Snapshot>
   readonly outage: Decision<Outage>
+  readonly disks: ReplicaDisks
 }
 
 export const LOOKS: readonly Aspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
 
-export const judgeNow = (now: Survey, { snapshot, outage }: Grounds): readonly Leaderless[] =>
-  judgeLeaderless(now, (name) => snapshot.value().ends[name], outage.value().gone)
+export const judgeNow = (now: Survey, { snapshot, outage, disks }: Grounds): readonly Leaderless[] =>
+  judgeLeaderless(withEpochsOfDisks(now, disks.facts()), (name) => snapshot.value().ends[name], outage.value().gone)
 
 /** A broker that has just started is asked again until it knows its partitions. */
 const seenLogs = async (world: ReadWorld, grounds: Grounds): Promise<Survey> => {
   for (let tries = 0; ; tries += 1) {
     const now = await world.survey(LOOKS)
+    await grounds.disks.refresh(world, now, [])
     if (tries >= MANY || isProjected(now) || judgeNow(now, grounds).every(({ can }) => can !== 'nobody')) return now
     await world.clock.sleep(seconds(1))
   }
@@ -47,7 +52,7 @@ export const judgeLost = (grounds: Grounds): Decision<Judged> =>
     why: 'Brokers of the last known ISR lead without loss. A decision is needed only where all of them have lost their disks.',
     effect: 'read',
     aspects: [],
-    budget: { expected: seconds(5), deadline: minutes(1) },
+    budget: { expected: seconds(5), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await seenLogs(world, grounds)
       if (!now.partitions.known && isProjected(now)) return { target: { elections: [], stuck: [] } }

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { foreignFolders, recordsKeptAtStart } from '../../../../src/judgement/guards/replica-guards.ts'
 import { startOrder } from '../../../../src/judgement/plans/start-order.ts'
-import { compareExposed, type ReplicaFacts } from '../../../../src/judgement/replicas/compare.ts'
+import { compareExposed, type ReplicaFacts, withEpochsOfDisks } from '../../../../src/judgement/replicas/compare.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/replicas.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
@@ -189,4 +189,11 @@ describe('without a partition table', () => {
     expect(refused(now, [whole, log(1000, { topicId: 'other' }), whole])).toEqual([2])
     expect(refused(now, [whole, whole, null])).toEqual([3])
   })
+})
+
+it('takes the last epoch of a log from its disk, where a broker knows only that of its latest timestamp', () => {
+  const local = [1, 2, 3].map((broker) => ({ broker, end: 9, epoch: 2 }))
+  const now = { ...LAST_IN_SYNC, logs: seen(new Map([['orders-0', { highWatermark: null, leaderEpoch: 5, local }]])) }
+  const { logs } = withEpochsOfDisks(now, factsOf([log(9), log(7), null]))
+  expect(logs.known && logs.value.get('orders-0')?.local.map(({ epoch }) => epoch)).toEqual([4, 2, 2])
 })

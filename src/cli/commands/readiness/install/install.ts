@@ -1,5 +1,6 @@
 // kdr readiness install: prints what keeps a cluster ready, and changes nothing itself. For Kubernetes, everything at once for
 // kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their own.
+
 import process from 'node:process'
 import { loadConfig } from '../../../../config/load.ts'
 import { type Exit, KdrError, usage } from '../../../../errors.ts'
@@ -15,16 +16,17 @@ import { limitsOf } from '../gather.ts'
 import { alertGroups, dashboardOf } from './alerts.ts'
 import { configMap, LABELS, workerRights } from './cronjobs.ts'
 import { disposableLab } from './drills.ts'
+import { variablesOf } from './environment.ts'
 import { forKubernetes } from './in-pods.ts'
 import { type Job, jobsOf } from './jobs.ts'
 import { metricsPod } from './metrics-pod.ts'
 import { readsOwn, type Scope } from './signals.ts'
-import { crontabLines, timerScript } from './timers.ts'
+import { crontabLines, environmentNote, timerScript } from './timers.ts'
 
-/** This very kdr: cron has no PATH to speak of. */
-const ownCommand = (invocation: Invocation, { flags, name }: ChosenCluster): readonly string[] => {
+/** The words that name the configuration and the cluster. */
+const selectorOf = (invocation: Invocation, { flags, name }: ChosenCluster): readonly string[] => {
   const { path } = loadConfig(configRequest(invocation))
-  return [process.execPath, process.argv[1] ?? 'kdr', ...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : flags)]
+  return [...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : flags)]
 }
 
 /** The store of --store: a configuration does not have it. */
@@ -101,9 +103,20 @@ const workersOf = (invocation: Invocation, scheduler: string): number | null => 
   return workers
 }
 
+/** A crontab, or a script for systemd. */
+const printForHost = async (invocation: Invocation, chosen: ChosenCluster, jobs: readonly Job[], variables: readonly string[]): Promise<void> => {
+  const { terminal, env } = invocation
+  const selector = selectorOf(invocation, chosen)
+  // This very kdr: cron has no PATH to speak of.
+  const plan = { jobs, kdr: [process.execPath, process.argv[1] ?? 'kdr', ...selector], selector, cluster: chosen.name, variables }
+  terminal.out(...(optionText(invocation, 'for') === 'systemd' ? timerScript(plan, (await openKeeping(env)).actor.user) : crontabLines(plan)))
+  const note = environmentNote(plan)
+  if (note !== null) terminal.err(...wrap(`warning: ${note}`, terminal.columns, '', '  '))
+}
+
 /** `alone`: without alert rules and dashboard. */
 const schedule = async (invocation: Invocation, chosen: ChosenCluster, alone: boolean): Promise<void> => {
-  const { terminal, env } = invocation
+  const { terminal } = invocation
   const scope = scopeOf(invocation, chosen)
   const named = optionText(invocation, 'lab')
   const lab = named === undefined ? null : await disposableLab(invocation, named)
@@ -125,8 +138,9 @@ const schedule = async (invocation: Invocation, chosen: ChosenCluster, alone: bo
     return
   }
   const all = readsOwn(scope) ? [...jobs, metricsJob(invocation, chosen)] : jobs
-  const command = ownCommand(invocation, chosen)
-  terminal.out(...(scheduler === 'cron' ? crontabLines(all, command) : timerScript(all, command, (await openKeeping(env)).actor.user)))
+  const clusters = [chosen.name, ...(lab === null ? [] : [lab.name])]
+  const usesAws = where.startsWith('s3://') || chosen.settings.sasl?.mechanism === 'aws-msk-iam'
+  await printForHost(invocation, chosen, all, variablesOf(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }))
   if (!alone) terminal.err(SEPARATE)
 }
 

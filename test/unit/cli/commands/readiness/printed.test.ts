@@ -1,11 +1,14 @@
 // What kdr prints for Prometheus, cron, systemd and Kubernetes stays one value each, whatever names hold.
 import { execFileSync } from 'node:child_process'
-import { describe, expect, it } from 'vitest'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { verbsFor } from '../../../../../src/adapters/kubernetes/permissions.ts'
 import { exposition } from '../../../../../src/cli/commands/readiness/exposition.ts'
 import { RULES } from '../../../../../src/cli/commands/readiness/install/cronjobs.ts'
 import { jobsOf } from '../../../../../src/cli/commands/readiness/install/jobs.ts'
-import { crontabLines, timerScript } from '../../../../../src/cli/commands/readiness/install/timers.ts'
+import { crontabLines, type Schedule, timerScript } from '../../../../../src/cli/commands/readiness/install/timers.ts'
 import { podConfig } from '../../../../../src/cli/run/pods/pod-config.ts'
 import { createRedactor } from '../../../../../src/engine/redact.ts'
 
@@ -30,9 +33,10 @@ describe('metrics', () => {
 
 describe('schedules', () => {
   const jobs = jobsOf({ store: ODD, keepsByConfiguration: false, storeFlags: [], workers: null, lab: null })
+  const plan = (kdr: readonly string[], more: Partial<Schedule> = {}): Schedule => ({ jobs, kdr, selector: [], cluster: 'prod', variables: [], ...more })
 
   it('in a crontab hand over each argument as it is', () => {
-    const line = crontabLines(jobs, ['printf', '%s\\n']).find((each) => each.includes('prune')) ?? ''
+    const line = crontabLines(plan(['printf', '%s\\n'])).find((each) => each.includes('prune')) ?? ''
     // As cron does: a percent sign without a backslash ends the command, and the backslash goes.
     const command = line.split(' ').slice(5).join(' ')
     expect(command).not.toMatch(/(?<!\\)%/)
@@ -41,14 +45,47 @@ describe('schedules', () => {
   })
 
   it('for systemd escape what systemd would replace', () => {
-    const script = timerScript(jobs, ['/usr/bin/kdr'], 'kdr').join('\n')
+    const script = timerScript(plan(['/usr/bin/kdr']), 'kdr').join('\n')
     expect(script).toContain(`"--confirm" "a \\"b\\" \\\\ $$HOME 100%% 'c' {{ x }} é"`)
     expect(script).toContain('OnCalendar=*-*-* *:5,35:00')
     expect(script).toContain('OnCalendar=Mon *-*-* 4:15:00')
   })
 
+  const folder = (): string => {
+    const made = mkdtempSync(join(tmpdir(), 'kdr-units-'))
+    onTestFinished(() => rmSync(made, { recursive: true }))
+    return made
+  }
+
+  it('load the variables that a login needs, and name them', () => {
+    const home = folder()
+    const secret = plan(['sh', '-c', 'echo "$KDR_PASSWORD"'], { variables: ['KDR_PASSWORD'] })
+    const [note = '', line = ''] = crontabLines(secret)
+    expect(note).toMatch(/^# kdr: the jobs fail without KDR_PASSWORD\. Put each into \/etc\/kdr\/prod\.env/)
+    writeFileSync(join(home, 'prod.env'), "KDR_PASSWORD='two words'\n")
+    const command = line.split(' ').slice(5).join(' ').replace('/etc/kdr', home)
+    expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe('two words\n')
+    expect(timerScript(secret, 'kdr').filter((each) => each === 'EnvironmentFile=/etc/kdr/prod.env')).toHaveLength(jobs.length)
+  })
+
+  it('for systemd keep the units of the first cluster, and give another cluster its own', () => {
+    const units = folder()
+    const install = (cluster: string): string => {
+      const selector = ['--config', "/etc/it's 100%.yaml", '--cluster', cluster]
+      const script = timerScript(plan(['/usr/bin/kdr', ...selector], { cluster, selector }), 'kdr').join('\n')
+      const harmless = script.replaceAll('/etc/systemd/system', units).replaceAll(/^systemctl /gm, 'echo ')
+      return execFileSync('sh', ['-e'], { input: harmless, encoding: 'utf8' })
+    }
+    for (let round = 0; round < 2; round += 1) {
+      expect(install('prod')).toContain('enable --now kdr-backup.timer')
+      expect(install('prod-2')).toContain('enable --now kdr-prod-2-backup.timer')
+    }
+    expect(readdirSync(units)).toHaveLength(jobs.length * 4)
+    expect(readFileSync(join(units, 'kdr-backup.service'), 'utf8')).toContain('"--cluster" "prod" "backup"')
+  })
+
   it('refuse a line end, which no crontab can hold', () => {
-    expect(() => crontabLines(jobs, ['kdr\nrm'])).toThrow('control character')
+    expect(() => crontabLines(plan(['kdr\nrm']))).toThrow('control character')
   })
 
   it('drill only with a lab, every scenario once a month', () => {

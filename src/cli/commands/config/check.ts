@@ -1,11 +1,14 @@
 // kdr config check: checks that the file is valid and that everything it refers to exists.
 
 import { backupSecrets, configuredStore } from '../../../config/backup.ts'
+import { checkPem } from '../../../config/check-pem.ts'
 import { escalationOf } from '../../../config/escalation.ts'
-import { type Config, type ConfigRequest, loadConfig } from '../../../config/load.ts'
+import { type ClusterSettings, type Config, type ConfigRequest, loadConfig } from '../../../config/load.ts'
 import { type Complaint, ConfigError } from '../../../config/parse.ts'
 import { resolveCluster } from '../../../config/resolve-cluster.ts'
+import { didYouMean } from '../../../config/suggest.ts'
 import { type Exit, KdrError, usage } from '../../../errors.ts'
+import { CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
 import type { Invocation } from '../../invocation.ts'
 import { wrap } from '../../output/text.ts'
 import { configRequest } from '../../wiring/choose-cluster.ts'
@@ -31,6 +34,15 @@ const complaintOf = async ({ path, check }: Check): Promise<readonly Complaint[]
 const demandPassword = (config: Config, name: string, username: string, request: ConfigRequest): void => {
   const password = resolveCluster(config, name, request).scramPassword?.(username)
   if (password?.known === false) throw new KdrError(password.why, { code: 'bad-reference', exit: 'usage' })
+}
+
+/** Settings that are well-formed, but that no command can use. Throws `bad-config`. */
+const checkCluster = ({ name, tls, zookeeperAccess, schemaRegistry, connect, prometheus, readiness }: ClusterSettings): void => {
+  const pems = { 'kafka.tls': tls, 'zookeeper.tls': zookeeperAccess?.tls, schemaRegistry, connect, prometheus }
+  for (const [path, pem] of Object.entries(pems)) if (pem !== null && pem !== undefined) checkPem(`clusters.${name}.${path}`, pem)
+  const odd = readiness?.accept?.find((id) => !CHECK_IDS.includes(id))
+  if (odd !== undefined)
+    throw usage(`clusters.${name}.readiness.accept: there is no finding ${odd}${didYouMean(odd, CHECK_IDS)}`, 'kdr readiness -o json has the ids', 'bad-config')
 }
 
 /** Each secret of the ladder: during an incident, a missing one would only show when kdr calls. */
@@ -65,7 +77,7 @@ const complaintsOf = async (invocation: Invocation): Promise<Checked> => {
     { path: '', check: () => backupSecrets(config, null, request) },
     ...[null, ...clusters].flatMap((name) => storeChecks(config, name, request)),
     ...clusters.flatMap((name): readonly Check[] => [
-      { path: '', check: () => resolveCluster(config, name, request) },
+      { path: '', check: () => checkCluster(resolveCluster(config, name, request)) },
       ...(config.settings.clusters?.[name]?.scramUsers ?? []).map(({ username }) => ({
         path: '',
         check: () => demandPassword(config, name, username, request),

@@ -122,6 +122,24 @@ const unlessLost = async (look: Looking, members: Known<readonly Member[]>, aski
   return Promise.race([asking, late])
 }
 
+const OF_CONTROLLERS = 'DescribeQuorum of the controllers'
+/** A broker that does not know the present leader holds the request until it times out. */
+const FORWARD_TIMEOUT = seconds(1)
+
+/** The first answer; `direct` is asked only if `forwarded` fails or is late. Without any answer, the reason of `forwarded`. */
+const firstKnown = async ({ clock, outer }: Looking, forwarded: ReturnType<Ask>, direct: Ask): ReturnType<Ask> => {
+  const timer = new AbortController()
+  const late = clock.sleep(FORWARD_TIMEOUT, AbortSignal.any([outer, timer.signal])).catch(() => undefined)
+  const early = await Promise.race([forwarded, late]).finally(() => timer.abort())
+  if (early?.known === true) return early
+  const own = direct()
+  own.catch(() => undefined)
+  const first = await Promise.race([forwarded, own])
+  if (first.known) return first
+  const [told, answered] = await Promise.all([forwarded, own])
+  return answered.known ? answered : told
+}
+
 /** Any broker forwards the request to the leader. If none knows the quorum, kdr asks the controllers on their own listeners. */
 export const readKraft = async (
   look: Looking,
@@ -130,22 +148,23 @@ export const readKraft = async (
 ): Promise<Known<QuorumView>> => {
   const { kafka } = look.ports
   const asked = (controllers: readonly string[] | null, wave: Wave = 'first'): ReturnType<Ask> =>
-    reading(look, look.left(wave), `DescribeQuorum${controllers === null ? '' : ' of the controllers'}`, (signal) => kafka.quorum(controllers, signal))
+    reading(look, look.left(wave), controllers === null ? 'DescribeQuorum' : OF_CONTROLLERS, (signal) => kafka.quorum(controllers, signal))
   const asking = asked(null)
   asking.catch(() => undefined)
   const members = await listing
-  const told = await unlessLost(look, members, asking)
-  const addresses = told.known ? [] : controllerAddresses(members)
-  const own = addresses.length === 0 ? told : await unlessLost(look, members, asked(addresses))
-  const state = own.known ? own : told
+  const addresses = controllerAddresses(members)
+  const forwarded = unlessLost(look, members, asking)
+  const direct = () => unlessLost(look, members, asked(addresses))
+  const state = addresses.length === 0 ? await forwarded : await firstKnown(look, forwarded, direct)
+  const via = state.by === OF_CONTROLLERS ? addresses : null
   if (state.known && state.value === null) return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
   const first = state.known && state.value !== null ? known(state.value, state.by) : (state as Known<never>)
-  const quorum = await settled(look, members, first, () => asked(told.known ? null : addresses))
+  const quorum = await settled(look, members, first, () => asked(via))
   const view = quorumView(quorum, members)
   const served = isKnownTrue(view.quorum) ? await metadata : null
   if (served?.known !== true) return known(view, BY)
   const again = async () => {
-    const next = await asked(told.known ? null : addresses, 'second')
+    const next = await asked(via, 'second')
     if (!next.known || next.value === null) return null
     return quorumView(known(next.value.leaderEpoch === view.epoch ? withSilent(next.value) : next.value, next.by), members)
   }

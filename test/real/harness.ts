@@ -126,7 +126,7 @@ export interface Truth {
 }
 
 /** The lab seen past the binary, through adapters of the test's own. */
-const truthOf = ({ home }: Stand, name: string): Truth => {
+export const truthOf = ({ home }: Stand, name: string): Truth => {
   const lab = findLab(name, path.join(home, 'kdr', 'labs'))
   if (lab === null) throw new Error(`there is no lab ${name}`)
   const platform = openProcess(lab.stateFile)

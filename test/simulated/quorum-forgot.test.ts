@@ -49,6 +49,13 @@ describe('a quorum that forgot', () => {
     expectForgotten(await survey(await forgot('kraft')), /broker 1 is at offset \d+ of the metadata log, and the log of the leader ends at \d+/)
   })
 
+  it('is proven in time where the brokers hold the request for a leader that they do not know', async () => {
+    const simulation = await forgot('kraft')
+    const quorum: KafkaReader['quorum'] = (controllers, signal) =>
+      controllers === null ? simulation.clock.sleep(minutes(1), signal).then(() => null) : simulation.ports.kafka.quorum(controllers, signal)
+    expectForgotten(await survey(simulation, { quorum }), /broker 1 is at offset/)
+  })
+
   it('is proven by the content of the new log, once that has grown past the brokers', async () => {
     expectForgotten(await survey(await forgot('kraft', minutes(30))), /the brokers serve \d+ topics? that the quorum does not know/)
   })

@@ -6,7 +6,7 @@ import type { Survey } from '../../model/survey.ts'
 import { formatDuration, plural } from '../../units.ts'
 import { few, fewOf } from '../diagnosis/evidence.ts'
 import { leaderSkew } from '../plans/leaders.ts'
-import { forgottenMetadata, notFollowing, servingBrokers } from '../quorum/quorum-memory.ts'
+import { doubtOfMetadata, forgottenMetadata, servingBrokers } from '../quorum/quorum-memory.ts'
 import { advertised, brokersUp, disk, offlineDirs } from './broker-health.ts'
 import {
   type Bars,
@@ -39,8 +39,8 @@ const quorumAndController = (survey: Survey): Finding => {
   if (controller.value === null) return from(controller.by, failed('there is no controller'))
   const forgotten = forgottenMetadata(survey)
   if (forgotten !== null) return from(coordination.by, failed(forgotten))
-  const strangers = notFollowing(survey)
-  if (strangers.length > 0) return from(controller.by, unseen(`whether the controllers know broker ${few(strangers)}: it does not fetch from their leader`))
+  const doubt = doubtOfMetadata(survey)
+  if (doubt !== null) return from(controller.by, unseen(doubt))
   const { length } = servingBrokers(survey)
   const words = `there is a quorum, controller ${controller.value}; it knows ${plural(length, 'serving broker')}`
   return from(controller.by, passed(examined(length, 'broker'), words, unseen('whether the quorum knows this cluster: no broker serves')))

@@ -15,7 +15,7 @@ export const servingBrokers = ({ brokers }: Survey): readonly number[] =>
 const kraftOf = ({ coordination }: Survey): QuorumView | null => (coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null)
 
 /** Serving brokers that kdr has not seen to fetch the metadata log from its leader. Empty with ZooKeeper, where a registration is the proof. */
-export const notFollowing = (now: Survey): readonly number[] => {
+const notFollowing = (now: Survey): readonly number[] => {
   const view = kraftOf(now)
   return view === null ? [] : servingBrokers(now).filter((id) => !follows(view, id))
 }
@@ -29,7 +29,7 @@ const traceOf = ({ name, volumes, signals }: Member): string | null => {
   return signals.known && signals.value.some(({ line }) => TRUNCATION.test(line)) ? `${name} exited because its metadata log is longer` : null
 }
 
-/** A stopped broker may still have a topic that was deleted meanwhile, so its disk counts only while no broker serves. */
+/** What shows that a cluster without topics had some. A stopped broker may have a topic that was deleted since, so it counts only while none serves. */
 const withoutTopics = (now: Survey): string | null => {
   const { partitions, members } = now
   if (!partitions.known || !members.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name))) return null
@@ -39,11 +39,25 @@ const withoutTopics = (now: Survey): string | null => {
   return trace === undefined ? null : `there is no topic, but ${trace}`
 }
 
+/** Serving brokers remove the folders of a deleted topic a moment after Metadata drops it. Only a folder that they have set aside is proof. */
+const provenByDisks = (now: Survey): string | null => {
+  const trace = withoutTopics(now)
+  return servingBrokers(now).length === 0 || trace?.endsWith('-stray') === true ? trace : null
+}
+
+/** Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it. */
+export const doubtOfMetadata = (now: Survey): string | null => {
+  const strangers = notFollowing(now)
+  if (strangers.length > 0) return `whether the controllers know broker ${few(strangers)}: it serves, but does not fetch from their leader`
+  const trace = withoutTopics(now)
+  return trace === null ? null : `whether the quorum has lost the metadata of this cluster: ${trace}`
+}
+
 /** The proof that the quorum has a leader but not the metadata of this cluster; null: kdr has none. */
 export const forgottenMetadata = (now: Survey): string | null => {
   if (!now.coordination.known || !isKnownTrue(now.coordination.value.quorum)) return null
   const { kind, forgot } = now.coordination.value
-  const proof = forgot ?? withoutTopics(now)
+  const proof = forgot ?? provenByDisks(now)
   return proof === null ? null : `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
 }
 

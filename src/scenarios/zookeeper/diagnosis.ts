@@ -4,7 +4,7 @@ import { nobodyLooked } from '../../judgement/diagnosis/absent.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { leftBehind } from '../../judgement/diagnosis/left-behind.ts'
 import { type Answer, beside, type Facts, fails, holds, membersWith, NO_SPARE, type Row, unseen } from '../../judgement/diagnosis/rows.ts'
-import { forgottenHint, forgottenMetadata, notFollowing, RESTART_NO_BROKER, servingBrokers, unprovenMetadata } from '../../judgement/quorum/quorum-memory.ts'
+import { doubtOfMetadata, forgottenHint, forgottenMetadata, RESTART_NO_BROKER, servingBrokers, unprovenMetadata } from '../../judgement/quorum/quorum-memory.ts'
 import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
 import { type QuorumView, takesPart } from '../../model/kraft.ts'
 import type { Member } from '../../model/member.ts'
@@ -80,12 +80,17 @@ export const brokerDetached: Row = {
   serves: true,
   doNot: [NO_SPARE],
   ask: ({ survey }) => {
-    const strangers = notFollowing(survey)
-    if (strangers.length > 0) return unseen(`whether the controllers know broker ${few(strangers)}: it serves, but does not fetch from their leader`)
+    const doubt = doubtOfMetadata(survey)
+    if (doubt !== null) return unseen(doubt)
     const { length } = servingBrokers(survey)
+    const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
+    const open = isEmpty ? { open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess' } : {}
     return length === 0
       ? beside
-      : fails('zookeeper', `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`, survey.coordination.by)
+      : {
+          ...fails('zookeeper', `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`, survey.coordination.by),
+          ...open,
+        }
   },
 }
 

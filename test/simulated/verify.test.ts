@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import type { Grade } from '../../src/judgement/health/graded.ts'
+import { type Grade, overall } from '../../src/judgement/health/graded.ts'
 import type { Plain } from '../../src/model/evidence.ts'
-import { known } from '../../src/model/known.ts'
+import { known, unknown } from '../../src/model/known.ts'
 import type { Connector } from '../../src/model/survey.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
 import { type PartReport, VERIFY_THRESHOLDS, type VerifyOptions } from '../../src/scenarios/verify/options.ts'
@@ -15,7 +15,7 @@ import { observer } from '../../src/survey/observe.ts'
 import { hours, seconds } from '../../src/units.ts'
 import { produce, signal } from './restores.ts'
 import { exported, openWithSchemas } from './schemas.ts'
-import { compose, effectsWithoutIntent } from './stage.ts'
+import { compose, effectsWithoutIntent, open } from './stage.ts'
 
 const OPTIONS: VerifyOptions = {
   parts: ['system', 'application', 'performance'],
@@ -220,6 +220,33 @@ describe('kdr verify', () => {
     expect(lost.having('PASS')).not.toContain('quorum')
     expect(lost.having('PASS')).not.toContain('leaderless')
     expect(lost.result.exit).not.toBe('ok')
+  })
+
+  it('ends with exit 0 where there are no groups and no schemas, and passes no check of them', async () => {
+    const simulation = open({ mode: 'kraft', registries: 2 })
+    const { result, having } = await verify(simulation, { options: { applications: [], event: null } })
+    expect(having('NOT_CHECKED')).toEqual(expect.arrayContaining(['registry-schemas', 'registry-proof', 'group-offsets', 'lag']))
+    expect(result.exit).toBe('ok')
+    const { parts } = await verify(simulation, { options: { parts: ['application'], applications: [], event: null } })
+    expect(overall(parts.flatMap(({ checks }) => checks))).toBe('INCONCLUSIVE')
+  })
+
+  it('does not know the lag while topics may be hidden', async () => {
+    const simulation = await stage()
+    const { kafka } = simulation.ports
+    const metadata: typeof kafka.metadata = async (until) => ({ ...(await kafka.metadata(until)), complete: unknown('kdr may not describe pay-*', 'test') })
+    const { having, detailOf } = await verify(simulation, { ports: { kafka: { ...kafka, metadata } }, options: { parts: ['application'] } })
+    expect(having('UNKNOWN')).toEqual(['group-offsets', 'lag'])
+    expect(detailOf('lag')).toContain('kdr may not describe pay-*')
+  })
+
+  it('fails for a controller that runs and takes no part in the quorum', async () => {
+    const simulation = open({ mode: 'kraft' })
+    simulation.disasters.cutOff('ctl1', true)
+    await simulation.clock.sleep(seconds(30))
+    const { having, detailOf } = await verify(simulation, { options: { parts: ['system'] } })
+    expect(having('FAIL')).toEqual(['quorum'])
+    expect(detailOf('quorum')).toBe('ctl1 runs, but takes no part in the quorum')
   })
 
   it('compares its own load with the baseline', async () => {

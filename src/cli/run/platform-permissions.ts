@@ -1,10 +1,12 @@
 // Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing one.
+
 import { KdrError } from '../../errors.ts'
 import { missingOf, missingRole } from '../../judgement/plans/permissions.ts'
+import { examined } from '../../model/evidence.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import type { Need, Permission } from '../../ports/platform.ts'
 import type { JobRunner } from '../../ports/workers.ts'
-import { type Finding, finding } from '../commands/doctor/machine.ts'
+import { type Finding, finding, passOn } from '../commands/doctor/machine.ts'
 import type { World } from '../wiring/open-world.ts'
 
 /** `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
@@ -87,7 +89,10 @@ export const permissionFindings = async ({ ports }: World, signal: AbortSignal):
     ]
   const missing = missingOf(all)
   const must = required(missing)
-  if (missing.length === 0) return [finding('platform-permission', title, true, 'PASS', `kdr has all ${all.length} permissions that a recovery needs`)]
+  if (missing.length === 0)
+    return [
+      finding('platform-permission', title, true, passOn(examined(all.length, 'permission')), `kdr has all ${all.length} permissions that a recovery needs`),
+    ]
   const result = must.some(({ allowed }) => isKnownFalse(allowed)) ? 'FAIL' : 'UNKNOWN'
   const fix = `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${missingRole(missing)}`
   return [finding('platform-permission', title, must.length > 0, result, lackWords(missing), fix)]

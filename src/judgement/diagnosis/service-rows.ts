@@ -25,9 +25,14 @@ const judgeWorkers = (workers: readonly ConnectWorker[], down: readonly Member[]
   const blind = workers.filter(({ connectors }) => !connectors.known)
   const [first] = blind
   if (first !== undefined && !first.connectors.known) return unseen(`the connectors of ${few(blind.map(({ member }) => member))}: ${first.connectors.why}`)
-  const count = new Set(told.flatMap(({ value }) => value.map(({ name }) => name))).size
-  const words = count === 0 ? 'Connect has no connectors' : `${count} connectors run, with every task`
-  return { ...fails('connect', words, told[0]?.by ?? by), examined: examined(count, 'connector') }
+  const all = [...new Map(told.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const))).values()]
+  const idle = all.filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING')).map(({ name }) => name)
+  const running = all.length - idle.length
+  const words = [
+    ...(running > 0 ? [`${running} connectors run, with every task`] : []),
+    ...(idle.length > 0 ? [`${few(idle)} runs no task: it is paused or stopped, or has none`] : []),
+  ]
+  return { ...fails('connect', words.join('; ') || 'Connect has no connectors', told[0]?.by ?? by), examined: examined(running, 'connector') }
 }
 
 /** A connector or one of its tasks has failed, or a worker does not run. HTTP 200 only proves that a process runs. */

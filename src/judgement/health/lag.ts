@@ -73,12 +73,24 @@ const lagWords = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string
 
 const NO_OFFSETS = notChecked('no consumer group has committed an offset')
 
-const lag = (lags: readonly GroupLag[]): Outcome => {
+/** Whether the group has committed anything between the first and the last sample. */
+const hasMoved = (samples: readonly LagSample[], group: string): boolean => {
+  const [first, last] = [samples[0], samples.at(-1)].map((sample) =>
+    sample?.groups.find((each) => each.group === group)?.partitions.reduce((sum, { committed }) => sum + committed, 0n),
+  )
+  return first !== last
+}
+
+const lag = (samples: readonly LagSample[]): Pick<Graded, 'result' | 'detail'> => {
+  const lags = lagsIn(samples)
   const growing = lags.filter(({ trend }) => trend === 'grows')
   if (growing.length > 0) return failed(few(growing.map(lagWords), 3))
   const blind = lags.filter(({ behind }) => behind === null).map(({ group }) => group)
   if (blind.length > 0) return unseen(`the lag of ${few(blind)}`)
   const late = lags.filter(({ trend, behind }) => trend !== 'current' && behind !== 0).sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
+  // Such a group may be stuck, or no longer in use.
+  const still = late.filter(({ group }) => !hasMoved(samples, group))
+  if (still.length > 0) return { result: 'INCONCLUSIVE', detail: few([...still, ...late.filter((each) => !still.includes(each))].map(lagWords), 3) }
   const words = late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : few(late.map(lagWords), 3)
   return passed(examined(lags.length, 'consumer group'), words, NO_OFFSETS)
 }
@@ -118,6 +130,6 @@ export const checkLag = (samples: readonly LagSample[] | { readonly why: string 
   return [
     { ...rows[0], ...outside(last) },
     { ...rows[1], ...rebalancing(samples) },
-    { ...rows[2], ...lag(lagsIn(samples)) },
+    { ...rows[2], ...lag(samples) },
   ]
 }

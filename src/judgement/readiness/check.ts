@@ -1,6 +1,8 @@
 // The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as PASS. `null`
 // leaves the check out where it does not apply.
+
 import type { Diagnosis } from '../../model/diagnosis.ts'
+import { claim, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { Precautions } from '../../model/precautions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -35,6 +37,8 @@ export const LIMITS: Limits = { backup: hours(1), verified: days(8), drill: days
 export interface BackupFacts {
   /** The newest complete backup of this cluster, and when it began; null: none. */
   readonly last: { readonly name: string; readonly at: Instant } | null
+  /** The store also has backups with another cluster id. */
+  readonly ofOthers?: boolean
   /** The newest verification of one of its backups; null: none. */
   readonly verified: { readonly name: string; readonly at: Instant; readonly outcome: 'intact' | 'incomplete' | 'corrupt' } | null
 }
@@ -67,7 +71,7 @@ export interface Facts {
 }
 
 export type Answer =
-  | { readonly result: 'PASS'; readonly evidence: string }
+  | { readonly result: GoodNews<'PASS'>; readonly evidence: string }
   | {
       readonly result: 'FAIL' | 'UNKNOWN'
       readonly evidence: string
@@ -87,7 +91,9 @@ export interface Check {
   readonly ask: (facts: Facts) => Answer
 }
 
-export const pass = (evidence: string): Answer => ({ result: 'PASS', evidence })
+/** `otherwise`: the answer if nothing was examined. By default the check does not apply. */
+export const pass = (examined: Evidence | null, evidence: string, otherwise: Answer = null): Answer =>
+  examined === null ? otherwise : { result: claim('PASS', examined), evidence }
 
 export const fail = (evidence: string, fix: string, commands: readonly string[] = [], severity?: Severity): Answer => ({
   result: 'FAIL',

@@ -1,11 +1,14 @@
 // The cluster itself: its health now, room on its disks, what new topics get, certificates and versions.
+
+import { examined } from '../../model/evidence.ts'
 import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
 import { few } from '../diagnosis/evidence.ts'
+import { servingBrokers } from '../quorum/quorum-memory.ts'
 import { type Answer, type Check, type Facts, fail, pass, SEE_DOCTOR, unseen } from './check.ts'
 import { wantedReplicas } from './topics.ts'
 
-const health = ({ diagnosis: { verdict, because, next }, kdr }: Facts): Answer => {
-  if (verdict === 'healthy') return pass(because)
+const health = ({ diagnosis: { verdict, because, next }, survey, kdr }: Facts): Answer => {
+  if (verdict === 'healthy') return pass(examined(servingBrokers(survey).length, 'broker'), because, unseen('no broker serves', SEE_DOCTOR))
   if (verdict === 'unknown') return unseen(because, SEE_DOCTOR)
   const words = `not healthy now (${verdict}): ${because}`
   return fail(words, next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do', [kdr('diagnose')], verdict === 'at-risk' ? 'high' : 'critical')
@@ -33,7 +36,7 @@ const disks = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Facts): Answe
   // Kafka before 3.3 does not report sizes (KIP-827).
   if (sized.length === 0)
     return unseen('the brokers do not report the size of their disks (Kafka 3.3 and later do)', 'watch the disks with the node exporter', 'low')
-  return pass(`${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`)
+  return pass(examined(sized.length, 'log directory'), `${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`)
 }
 
 /** What a topic gets that names nothing itself, and what Kafka's own topics are created with. */
@@ -57,7 +60,9 @@ const defaults = (facts: Facts): Answer => {
       `set ${low.map((key) => `${key}=${wanted}`).join(', ')} of every broker, and restart them one by one`,
     )
   if (blind !== undefined) return unseen(`the settings of broker ${blind.id}: ${blind.why}`, SEE_DOCTOR)
-  return asked.length === 0 ? null : pass(`new topics get ${wanted} replicas or more`)
+  const hidden = matters.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
+  if (hidden.length > 0) return unseen(`the brokers do not report ${few(hidden)}`, 'look at their settings by hand', 'low')
+  return pass(examined(asked.length, 'broker'), `new topics get ${wanted} replicas or more`)
 }
 
 interface Expiring {
@@ -65,15 +70,26 @@ interface Expiring {
   readonly until: Instant
 }
 
+/** Why kdr could not ask some brokers. An expired certificate is one such reason. */
+const unasked = (servers: Facts['servers']): readonly string[] => {
+  if (servers === null) return []
+  return servers.known ? [...servers.value].flatMap(([id, facts]) => (facts.known ? [] : [`broker ${id}: ${facts.why}`])) : [servers.why]
+}
+
 const certificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }: Facts): Answer => {
   const seen: Expiring[] = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
       if (facts.known && facts.value.certificateUntil !== null) seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
+  const blind = unasked(servers)
+  const expired = blind.find((why) => why.includes('certificate has expired'))
+  if (expired !== undefined) return fail(expired, 'renew it, and restart the broker', [], 'critical')
   if (seen.length === 0) return null
   const soon = seen.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
   const [first] = soon
-  if (first === undefined) return pass(`valid until ${formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)} or later`)
+  if (first === undefined && blind.length > 0) return unseen(`the certificate of ${few(blind, 1)}`, SEE_DOCTOR)
+  if (first === undefined)
+    return pass(examined(seen.length, 'certificate'), `valid until ${formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)} or later`)
   const gone = first.until <= now
   const others = soon.length > 1 ? `, and ${plural(soon.length - 1, 'more', 'more')}` : ''
   return fail(
@@ -107,7 +123,9 @@ const versions = ({ servers, survey: { takenAt: now } }: Facts): Answer => {
     return release !== null && now - parseInstant(since) > SUPPORTED ? [{ id, release, since }] : []
   })
   const [oldest] = [...old].sort((a, b) => (a.since < b.since ? -1 : 1))
-  if (oldest === undefined) return seen.length === 0 ? null : pass('released within the last year')
+  const blind = unasked(servers)
+  if (oldest === undefined && blind.length > 0) return unseen(`the version of ${few(blind, 1)}`, SEE_DOCTOR, 'low')
+  if (oldest === undefined) return pass(examined(seen.length, 'broker'), 'released within the last year')
   return fail(
     `broker ${few(old.map(({ id }) => id))} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; your vendor may do so for longer',

@@ -1,4 +1,5 @@
 // What one machine or one zone takes with it: brokers side by side, replicas in one rack, a quorum that cannot lose a node.
+import { examined } from '../../model/evidence.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { Member, Role } from '../../model/member.ts'
 import type { Precautions } from '../../model/precautions.ts'
@@ -19,6 +20,8 @@ export const dataNodes = ({ members }: Survey): Known<readonly Member[]> =>
         members.by,
       )
     : members
+
+export const NO_NODE: Answer = unseen('kdr found no node', SEE_DOCTOR)
 
 export const precautionsIn = ({ precautions }: Facts): readonly Precautions[] => (precautions?.known === true ? precautions.value : [])
 
@@ -88,7 +91,10 @@ const machines = (facts: Facts): Answer => {
   }
   const blind = members.value.find(({ node }) => !node.known)
   if (blind?.node.known === false) return unseen(`the machine of ${blind.name}: ${blind.node.why}`, SEE_DOCTOR)
-  return pass('each broker, controller and ZooKeeper server has a machine of its own')
+  const placed = members.value.filter(({ node }) => node.known && node.value !== null)
+  const homeless = members.value.filter((member) => !placed.includes(member)).map(({ name }) => name)
+  if (homeless.length > 0) return unseen(`${few(homeless)} is on no machine now`, 'kdr diagnose says why')
+  return pass(examined(placed.length, 'node'), 'each broker, controller and ZooKeeper server has a machine of its own', NO_NODE)
 }
 
 const racks = (facts: Facts): Answer => {
@@ -107,8 +113,10 @@ const racks = (facts: Facts): Answer => {
   if (names.size < 2)
     return fail(`every broker is in ${few([...names, ...zones].slice(0, 1))}: its outage stops the cluster`, 'spread the brokers over three zones', [], 'low')
   if (!partitions.known) return unseen(partitions.why, SEE_DOCTOR)
-  const narrow = Array.from(partitions.value.rows()).filter(({ replicas }) => replicas.length > 1 && new Set(replicas.map((id) => own.get(id))).size < 2)
-  if (narrow.length === 0) return pass(`the replicas of each partition are in ${names.size} racks or fewer, never in one`)
+  const replicated = Array.from(partitions.value.rows()).filter(({ replicas }) => replicas.length > 1)
+  const narrow = replicated.filter(({ replicas }) => new Set(replicas.map((id) => own.get(id))).size < 2)
+  if (narrow.length === 0)
+    return pass(examined(replicated.length, 'partition'), `${plural(replicated.length, 'partition')} with several replicas: each is in two racks or more`)
   const topics = [...new Set(narrow.map(({ topic }) => topic))]
   return fail(
     `${plural(narrow.length, 'partition')} of ${fewOf(topics, String)} with all replicas in one rack`,
@@ -143,7 +151,7 @@ const quorum = ({ survey }: Facts): Answer => {
   if (votes.value < 3) return fail(`${plural(votes.value, name)}: if one fails, the cluster stops`, `run three ${name}s`)
   if (votes.value % 2 === 0)
     return fail(`${votes.value} ${name}s survive no more failures than ${votes.value - 1}`, `run ${votes.value - 1} or ${votes.value + 1}`, [], 'low')
-  return pass(`${votes.value} ${name}s: ${(votes.value - 1) / 2} may fail`)
+  return pass(examined(votes.value, name), `${votes.value} ${name}s: ${(votes.value - 1) / 2} may fail`)
 }
 
 export const PLACEMENT_CHECKS: readonly Check[] = [

@@ -1,5 +1,6 @@
 // Settings of the platform that turn a small failure into a large one: nodes killed while they stop or start, disks deleted with
 // their claims, maintenance that stops several brokers at once.
+import { examined } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { Member, Volume } from '../../model/member.ts'
 import type { Precautions } from '../../model/precautions.ts'
@@ -7,7 +8,7 @@ import { GRACEFUL_STOP } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes } from '../../units.ts'
 import { few } from '../diagnosis/evidence.ts'
 import { type Answer, type Check, type Facts, fail, pass, SEE_DOCTOR, type Severity, unseen } from './check.ts'
-import { dataNodes, precautionsIn, remedied } from './placement.ts'
+import { dataNodes, NO_NODE, precautionsIn, remedied } from './placement.ts'
 
 /** Log recovery after a crash takes minutes on large disks: Kafka reads every segment since the last checkpoint. */
 const RECOVERY = minutes(10)
@@ -57,7 +58,7 @@ const eachNode = <T>(
   }
   const blind = asked.find(({ seen }) => !seen.known)
   if (blind?.seen.known === false) return unseen(`${blind.of.member}: ${blind.seen.why}`, 'look at it by hand', 'low')
-  return asked.length === 0 ? null : pass(good)
+  return pass(examined(asked.length, 'node'), good)
 }
 
 const isBroker = ({ survey }: Facts, { member }: Precautions): boolean =>
@@ -116,10 +117,12 @@ const memory = (facts: Facts): Answer =>
 const restarts = (facts: Facts): Answer => {
   const { platform } = facts.survey.target
   const members = dataNodes(facts.survey)
-  if ((platform !== 'docker' && platform !== 'hosts') || !members.known) return null
+  if (platform !== 'docker' && platform !== 'hosts') return null
+  if (!members.known) return unseen(members.why, SEE_DOCTOR)
   const asleep = new Set(precautionsIn(facts).flatMap(({ member, boots }) => (boots === false ? [member] : [])))
   const names = members.value.filter(({ name, revives }) => revives === 'never' || asleep.has(name)).map(({ name }) => name)
-  if (names.length === 0) return pass('the platform starts each node again')
+  if (names.length === 0 && facts.precautions?.known === false) return unseen(facts.precautions.why, SEE_DOCTOR)
+  if (names.length === 0) return pass(examined(members.value.length, 'node'), 'the platform starts each node again', NO_NODE)
   const { evidence, fix, commands } = remedied(
     `after a crash or a reboot, ${few(names)} stay down`,
     precautionsIn(facts),
@@ -151,7 +154,11 @@ const volumes = (facts: Facts): Answer => {
       [],
       'critical',
     )
-  if (platform === 'docker') return pass('data is on named volumes')
+  const bare = members.value.filter(({ volumes: own }) => own.length === 0).map(({ name }) => name)
+  const nodes = examined(members.value.length, 'node')
+  const kept = (words: string): Answer =>
+    bare.length > 0 ? unseen(`kdr cannot see where ${few(bare)} stores its data`, SEE_DOCTOR) : pass(nodes, words, NO_NODE)
+  if (platform === 'docker') return kept('data is on named volumes')
   const scaled = members.value.filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenScaled === true).map(({ name }) => name)
   const deleted = members.value.filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenDeleted === true).map(({ name }) => name)
   const all = precautionsIn(facts)
@@ -174,7 +181,9 @@ const volumes = (facts: Facts): Answer => {
   const blind = volumesOf(members.value, ({ backing }) => backing?.reclaim === null)
   if (blind.length > 0)
     return unseen(`the reclaim policy of the volumes of ${few(blind)}`, 'let kdr list persistentvolumes: deploy/rbac-read-only.yaml', 'medium')
-  return pass('data outlasts pods, claims and StatefulSets')
+  const [hidden] = members.value.flatMap(({ workload, owner }) => (workload.known || (owner.known && owner.value !== null) ? [] : [workload]))
+  if (hidden !== undefined) return unseen(`whether a StatefulSet deletes its volume claims: ${hidden.why}`, SEE_DOCTOR, 'medium')
+  return kept('data outlasts pods, claims and StatefulSets')
 }
 
 export const PLATFORM_CHECKS: readonly Check[] = [

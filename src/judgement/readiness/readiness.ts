@@ -1,4 +1,5 @@
 // All readiness checks, and what they say together: what would hurt if disaster struck now, the worst first.
+import { type GoodNews, plain } from '../../model/evidence.ts'
 import { type Check, type Facts, SEVERITIES, type Severity } from './check.ts'
 import { CLUSTER_CHECKS } from './cluster.ts'
 import { PLACEMENT_CHECKS } from './placement.ts'
@@ -12,7 +13,7 @@ export const CHECK_IDS: readonly string[] = CHECKS.map(({ id }) => id)
 export interface Judged {
   readonly id: string
   readonly title: string
-  readonly result: 'PASS' | 'FAIL' | 'UNKNOWN'
+  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN'
   /** What it would cost, or what is not known. */
   readonly severity: Severity
   readonly evidence: string
@@ -29,16 +30,15 @@ const order = (a: Judged, b: Judged): number =>
   Number(a.accepted) - Number(b.accepted) ||
   Number(a.result === 'PASS') - Number(b.result === 'PASS') ||
   SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity) ||
-  RANK[a.result] - RANK[b.result]
+  RANK[plain(a.result)] - RANK[plain(b.result)]
 
 /** By severity, and what passed at the end. Checks that do not apply are left out. */
 export const judgeReadiness = (facts: Facts, accepted: readonly string[]): readonly Judged[] =>
   CHECKS.flatMap(({ id, title, severity, ask }): Judged[] => {
     const answer = ask(facts)
     if (answer === null) return []
-    const accepts = accepted.includes(id) && answer.result !== 'PASS'
-    if (answer.result === 'PASS') return [{ id, title, severity, ...answer, fix: null, commands: [], accepted: false }]
-    return [{ id, title, ...answer, severity: answer.severity ?? severity, accepted: accepts }]
+    if (!('fix' in answer)) return [{ id, title, severity, ...answer, fix: null, commands: [], accepted: false }]
+    return [{ id, title, ...answer, severity: answer.severity ?? severity, accepted: accepted.includes(id) }]
   }).sort(order)
 
 /** Whether anything above `low` was found, or else could not be told. */

@@ -1,4 +1,5 @@
 // What a recovery would rely on, and whether anybody has tried it lately: backups, their verification, and drills.
+import { examined } from '../../model/evidence.ts'
 import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import { type Answer, type Check, type Facts, fail, pass, unseen } from './check.ts'
 
@@ -18,10 +19,12 @@ const INSTALL = ['readiness', 'install']
 
 const backup = ({ backups, survey: { takenAt: now }, limits, kdr }: Facts): Answer => {
   if (!backups.known) return unseen(backups.why, backups.hint ?? STORE)
-  const { last } = backups.value
-  if (last === null) return fail('there is no complete backup of this cluster', 'make one, then schedule them', [kdr('backup', 'create'), kdr(...INSTALL)])
+  const { last, ofOthers } = backups.value
+  const others = ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
+  if (last === null)
+    return fail(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [kdr('backup', 'create'), kdr(...INSTALL)])
   const words = `${last.name} is ${since(now, last.at)}`
-  if (now - last.at <= limits.backup) return pass(words)
+  if (now - last.at <= limits.backup) return pass(examined(1, 'backup'), words)
   return fail(
     `${words}, older than ${ageWords(limits.backup)}: later records exist only in the cluster`,
     'back up more often',
@@ -40,13 +43,15 @@ const verified = ({ backups, survey: { takenAt: now }, limits, kdr }: Facts): An
   const words = `the last verification, of ${found.name}, is ${since(now, found.at)}`
   if (found.outcome === 'corrupt')
     return fail(`${words} and found damage`, 'make a new full backup and verify it', [kdr('backup', 'create'), command], 'critical')
-  return now - found.at <= limits.verified ? pass(words) : fail(words, 'verify a backup every week', [command, kdr(...INSTALL)])
+  if (found.outcome === 'incomplete')
+    return fail(`${words} and found it incomplete`, 'make a complete backup and verify it', [kdr('backup', 'create'), command])
+  return now - found.at <= limits.verified ? pass(examined(1, 'verification'), words) : fail(words, 'verify a backup every week', [command, kdr(...INSTALL)])
 }
 
 const drills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limits }: Facts): Answer => {
   const never = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
   const old = all.flatMap(({ scenario, last }) => (last !== null && now - last > limits.drill ? [{ scenario, last }] : []))
-  if (never.length + old.length === 0) return pass(`each scenario within ${ageWords(limits.drill)}`)
+  if (never.length + old.length === 0) return pass(examined(all.length, 'drill'), `each scenario within ${ageWords(limits.drill)}`)
   if (drillsUnseen !== undefined)
     return unseen(`kdr cannot see the drills of other machines: ${drillsUnseen}`, 'let kdr read the backup store: drills leave their results there')
   const words = [

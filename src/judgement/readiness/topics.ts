@@ -1,5 +1,6 @@
 // Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean elections.
-import type { Known } from '../../model/known.ts'
+import { examined } from '../../model/evidence.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
 import { minIsrOf, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import { plural } from '../../units.ts'
 import { fewOf } from '../diagnosis/evidence.ts'
@@ -50,7 +51,7 @@ const replicasOf = (facts: Facts, table: PartitionTable, which: (topic: TopicInf
   const topics = new Set(topicsOf(table).flatMap((topic) => (which(topic) ? [topic.name] : [])))
   const short = Array.from(table.rows()).filter(({ topic, replicas }) => topics.has(topic) && replicas.length < wanted)
   const named = (rows: readonly PartitionRow[]) => [...new Set(rows.map(({ topic }) => topic))]
-  if (short.length === 0) return topics.size === 0 ? null : pass(`${plural(topics.size, 'topic')} with ${wanted} replicas`)
+  if (short.length === 0) return pass(examined(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${wanted} replicas`)
   const single = short.filter(({ replicas }) => replicas.length < 2)
   const words = (rows: readonly PartitionRow[]) => fewOf(named(rows), String)
   const evidence =
@@ -66,7 +67,7 @@ const replicasOf = (facts: Facts, table: PartitionTable, which: (topic: TopicInf
   return fail(evidence, `give each partition ${wanted} replicas${rest}`, [command], single.length > 0 ? 'critical' : 'medium')
 }
 
-/** `own`: the topic has this problem; unknown if it cannot be told. */
+/** `own`: the topic has this problem; unknown if it cannot be told; null: the check is not about this topic. */
 const settingOf = (
   facts: Facts,
   {
@@ -75,10 +76,13 @@ const settingOf = (
     good,
     key,
     value,
-  }: { own: (topic: TopicInfo, table: PartitionTable) => Known<boolean>; evidence: string; good: string; key: string; value: string },
+  }: { own: (topic: TopicInfo, table: PartitionTable) => Known<boolean> | null; evidence: string; good: string; key: string; value: string },
 ): Answer =>
   tableOf(facts, (table) => {
-    const asked = topicsOf(table).map((topic) => ({ name: topic.name, bad: own(topic, table) }))
+    const asked = topicsOf(table).flatMap((topic) => {
+      const bad = own(topic, table)
+      return bad === null ? [] : [{ name: topic.name, bad }]
+    })
     const bad = asked.flatMap(({ name, bad: is }) => (is.known && is.value ? [name] : []))
     const alter = (topic: string) =>
       facts.commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', `${key}=${value}`])
@@ -86,7 +90,7 @@ const settingOf = (
     if (bad.length > 0) return fail(`${fewOf(bad, String)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, bad.slice(0, MOST).map(alter))
     const blind = asked.find(({ bad: is }) => !is.known)
     if (blind?.bad.known === false) return unseen(`${key} of ${blind.name}: ${blind.bad.why}`, SEE_DOCTOR)
-    return asked.length === 0 ? null : pass(good)
+    return pass(examined(asked.length, 'topic'), `${plural(asked.length, 'topic')}${good}`)
   })
 
 const firstRow = (table: PartitionTable, { name }: TopicInfo): PartitionRow | undefined => table.rowsOf(name).next().value ?? undefined
@@ -94,8 +98,8 @@ const firstRow = (table: PartitionTable, { name }: TopicInfo): PartitionRow | un
 /** Only topics with three replicas or more can both survive the loss of a broker and confirm each record by two. */
 const minIsrIs = (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
   const row = firstRow(table, topic)
-  const minIsr = row === undefined ? topic.minIsr : minIsrOf(table, row)
-  return minIsr.known ? { ...minIsr, value: row !== undefined && row.replicas.length > 2 && wrong(minIsr.value, row.replicas.length) } : minIsr
+  if (row === undefined || row.replicas.length < 3) return null
+  return mapKnown(minIsrOf(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
 }
 
 const compacted = (facts: Facts, table: PartitionTable): Answer => {
@@ -133,7 +137,7 @@ export const TOPIC_CHECKS: readonly Check[] = [
       settingOf(facts, {
         own: minIsrIs((minIsr) => minIsr < 2),
         evidence: 'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
-        good: 'acknowledged records are on two brokers or more',
+        good: ' with three replicas or more: acknowledged records are on two brokers or more',
         key: 'min.insync.replicas',
         value: '2',
       }),
@@ -146,7 +150,7 @@ export const TOPIC_CHECKS: readonly Check[] = [
       settingOf(facts, {
         own: minIsrIs((minIsr, replicas) => minIsr >= replicas),
         evidence: 'it needs every replica, so that writes stop when one broker restarts',
-        good: 'topics take writes while one broker is down',
+        good: ' with three replicas or more: writes go on while one broker is down',
         key: 'min.insync.replicas',
         value: '2',
       }),
@@ -159,7 +163,7 @@ export const TOPIC_CHECKS: readonly Check[] = [
       settingOf(facts, {
         own: ({ uncleanElection }) => uncleanElection,
         evidence: 'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
-        good: 'off for every topic',
+        good: ': off for each',
         key: 'unclean.leader.election.enable',
         value: 'false',
       }),

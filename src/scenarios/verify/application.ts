@@ -2,12 +2,15 @@
 
 import { patternOf } from '../../backup/create/select-topics.ts'
 import type { Decision } from '../../engine/step.ts'
+import { wordsOf } from '../../errors.ts'
+import { few } from '../../judgement/diagnosis/evidence.ts'
 import { factsOf, outcomeOf } from '../../judgement/diagnosis/rows.ts'
 import { applicationsFail } from '../../judgement/diagnosis/service-rows.ts'
 import { failed, passed, unseen } from '../../judgement/health/check.ts'
 import type { Graded } from '../../judgement/health/graded.ts'
 import { checkLag, type LagSample, lagsIn } from '../../judgement/health/lag.ts'
 import { examined } from '../../model/evidence.ts'
+import { unknown } from '../../model/known.ts'
 import type { ApplicationRole } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -16,11 +19,13 @@ import { EVENT, type Troubles } from '../../steps/services/check-applications.ts
 import { minutes, plural, seconds } from '../../units.ts'
 import { judging } from './judging.ts'
 import type { PartReport, VerifyOptions } from './options.ts'
+import type { Brokers } from './proven-quorum.ts'
 
 const SAMPLES = 3
 /** A busy coordinator may answer late once. */
 const TRIES = 3
 const PAUSE = seconds(2)
+const METADATA_TIMEOUT = minutes(1)
 
 interface Named {
   readonly name: string
@@ -59,6 +64,12 @@ interface Found {
   readonly notChecked: PartReport['notChecked']
 }
 
+/** Without a health URL, kdr knows only what the platform says. */
+const unasked = (names: readonly string[], { applications }: VerifyOptions): string => {
+  const without = names.filter((name) => !applications.some((each) => each.name === name && each.health.length > 0))
+  return without.length === 0 ? '' : `; only the platform was asked about ${few(without)}: no health URL is configured`
+}
+
 const health = (now: Survey, options: VerifyOptions, troubles: Troubles, why: string | undefined): Found => {
   const names = applicationsIn(options)(now).map(({ name }) => name)
   const row = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
@@ -69,7 +80,10 @@ const health = (now: Survey, options: VerifyOptions, troubles: Troubles, why: st
   const wrong = names.flatMap((name) => (troubles.has(name) ? [`${name}: ${troubles.get(name)}`] : []))
   if (wrong.length > 0) return { checks: [{ ...row, ...failed(wrong.join('; ')) }], notChecked: [] }
   if (why !== undefined) return { checks: [{ ...row, ...unseen(why) }], notChecked: [] }
-  return { checks: [{ ...row, ...passed(examined(names.length, 'application'), plural(names.length, 'application')) }], notChecked: [] }
+  return {
+    checks: [{ ...row, ...passed(examined(names.length, 'application'), `${plural(names.length, 'application')}${unasked(names, options)}`) }],
+    notChecked: [],
+  }
 }
 
 /** Containers and pods beside Kafka, as far as the platform shows them. */
@@ -87,7 +101,18 @@ const event = ({ event: wanted }: VerifyOptions, troubles: Troubles, why: string
   return { checks: [{ ...row, ...outcome }], notChecked: [] }
 }
 
-export const judgeApplication = (options: VerifyOptions, troubles: Troubles, unable: Unable): Decision<PartReport> =>
+/** Brokers silently leave out the offsets of topics that the principal may not describe. A failure that kdr has seen stays one. */
+const unlessHidden = async (kafka: Brokers, { clock }: ReadWorld, checks: readonly Graded[]): Promise<readonly Graded[]> => {
+  const complete = await kafka.metadata(clock.deadline(METADATA_TIMEOUT)).then(
+    (view) => view.complete,
+    (error: unknown) => unknown(wordsOf(error), 'Metadata'),
+  )
+  if (complete.known) return checks
+  const hidden = unseen(`the offsets of topics that may be hidden: ${complete.why}`)
+  return checks.map((check) => (check.id === 'group-state' || check.result === 'FAIL' || check.result === 'UNKNOWN' ? check : { ...check, ...hidden }))
+}
+
+export const judgeApplication = (options: VerifyOptions, kafka: Brokers, troubles: Troubles, unable: Unable): Decision<PartReport> =>
   judging('application', options, {
     title: 'Check applications and consumer lag',
     why: 'A healthy cluster is of no use while consumers stand still.',
@@ -98,7 +123,7 @@ export const judgeApplication = (options: VerifyOptions, troubles: Troubles, una
       const parts = [health(now, options, troubles, unable.get('ask-applications')), event(options, troubles, unable.get('send-event'))]
       return {
         now,
-        checks: [...services(now), ...parts.flatMap(({ checks }) => checks), ...checkLag(samples)],
+        checks: [...services(now), ...parts.flatMap(({ checks }) => checks), ...(await unlessHidden(kafka, world, checkLag(samples)))],
         notChecked: parts.flatMap(({ notChecked }) => notChecked),
         groups: 'why' in samples ? [] : lagsIn(samples),
       }

@@ -40,7 +40,7 @@ export const verification = (metrics: MetricsReader | null, kafka: Brokers): Run
     }
     const judged = {
       system: judgeSystem(options, kafka, unable),
-      application: judgeApplication(options, troubles, unable),
+      application: judgeApplication(options, kafka, troubles, unable),
       performance: judgePerformance(options, metrics, measured, unable),
     }
     const phases = {

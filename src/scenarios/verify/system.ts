@@ -1,4 +1,5 @@
 // The checks of the system: nodes, quorum, partitions, disks, and the services beside Kafka. The same functions judge every recovery.
+
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { factsOf, outcomeOf } from '../../judgement/diagnosis/rows.ts'
 import { connectFails } from '../../judgement/diagnosis/service-rows.ts'
@@ -8,6 +9,7 @@ import { checkHealth } from '../../judgement/health/health.ts'
 import { checkNodes } from '../../judgement/health/nodes.ts'
 import { agedBy, registryOf } from '../../judgement/health/registry.ts'
 import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
+import { quorumOf } from '../../judgement/quorum/quorum.ts'
 import type { SchemaKey } from '../../model/schemas.ts'
 import type { Survey } from '../../model/survey.ts'
 import { canaryThrough } from '../../steps/checks/canary.ts'
@@ -37,6 +39,14 @@ const throughAll = (now: Survey, check: Check): Check => {
   return check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0
     ? check
     : { ...check, result: 'FAIL', detail: `no canary record came back through broker ${few(silent)}` }
+}
+
+/** A node of the quorum may run and take no part in it: the next failure then ends the quorum. */
+const withVoters = (now: Survey, check: Check): Check => {
+  const quorum = quorumOf(now)
+  if (check.id !== 'quorum' || check.result !== 'PASS' || !quorum.known) return check
+  const idle = quorum.value.members.filter(({ state, serves }) => state === 'running' && serves === false).map(({ name }) => name)
+  return idle.length === 0 ? check : { ...check, result: 'FAIL', detail: `${few(idle)} runs, but takes no part in the quorum` }
 }
 
 const NOT_CONFIGURED = 'not configured'
@@ -85,7 +95,7 @@ export const checkSystem = (now: Survey, { thresholds, platform, baseline }: Ver
     ? { checks: checkNodes(now, thresholds.uptime), notChecked: [] }
     : { checks: [], notChecked: [{ what: 'Nodes', why: 'kdr reaches only Kafka here: set platform in the configuration' }] }
   const kafka = checkHealth(now, thresholds).map((check) =>
-    check.id.startsWith('canary') ? withRest(now, unlessRefused(throughAll(now, explained(check, unable.get('canary'))))) : check,
+    check.id.startsWith('canary') ? withRest(now, unlessRefused(throughAll(now, explained(check, unable.get('canary'))))) : withVoters(now, check),
   )
   const parts = [nodes, { checks: kafka, notChecked: [] }, registry(now, expected, unable, platform), connect(now, platform, baseline?.connectors ?? [])]
   return { checks: parts.flatMap(({ checks }) => checks), notChecked: parts.flatMap(({ notChecked }) => notChecked) }

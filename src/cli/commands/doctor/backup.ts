@@ -1,13 +1,15 @@
 // Checks what backups need: a store that answers and accepts writes, and permission to read everything that a backup contains.
 // Writes nothing.
+
 import fs from 'node:fs'
 import { KdrError, wordsOf } from '../../../errors.ts'
+import { examined } from '../../../model/evidence.ts'
 import type { Known } from '../../../model/known.ts'
 import type { Invocation } from '../../invocation.ts'
 import { type ChosenStore, chooseStore } from '../../wiring/choose-store.ts'
 import { openStore } from '../../wiring/open-store.ts'
 import type { World } from '../../wiring/open-world.ts'
-import { type Finding, finding } from './machine.ts'
+import { type Finding, finding, passOn } from './machine.ts'
 
 const STORE = 'Backup store'
 const RIGHTS = 'Permissions for a backup'
@@ -40,7 +42,7 @@ const storeFinding = async (invocation: Invocation, chosen: ChosenStore): Promis
       if (refused !== null) return finding('backup-store', STORE, false, 'FAIL', refused, `let this user write to ${chosen.where}`)
       const found = `${chosen.where} answers${some ? '' : ' and is empty'}`
       const written = chosen.where.startsWith('s3://') ? '; only a backup shows whether kdr may write there' : ''
-      return finding('backup-store', STORE, false, 'PASS', `${found}${written}`)
+      return finding('backup-store', STORE, false, passOn(examined(1, 'store')), `${found}${written}`)
     } finally {
       await store.close()
     }
@@ -86,6 +88,14 @@ export const backupRights = async ({ ports, within }: World, interrupt: AbortSig
   const lacking = missing.filter((why) => why !== null)
   const fix = 'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, DESCRIBE and DESCRIBE_CONFIGS on the cluster'
   return lacking.length === 0
-    ? [finding('backup-rights', RIGHTS, false, 'PASS', 'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records')]
+    ? [
+        finding(
+          'backup-rights',
+          RIGHTS,
+          false,
+          passOn(examined(missing.length, 'list')),
+          'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records',
+        ),
+      ]
     : [finding('backup-rights', RIGHTS, false, 'FAIL', `kdr cannot see ${lacking.join('; ')}`, fix)]
 }

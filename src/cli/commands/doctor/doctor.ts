@@ -3,7 +3,7 @@ import { type Exit, KdrError, wordsOf } from '../../../errors.ts'
 import type { Invocation } from '../../invocation.ts'
 import { type Style, styleFor, wrap } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
-import { openWorld } from '../../wiring/open-world.ts'
+import { openWorld, surveyOnce } from '../../wiring/open-world.ts'
 import { backupRights, storeFindings } from './backup.ts'
 import { clusterFindings } from './cluster.ts'
 import { lossFindings } from './complete-loss.ts'
@@ -24,14 +24,15 @@ const examine = async (invocation: Invocation): Promise<Examined> => {
   try {
     const world = await openWorld(invocation, 'read')
     try {
+      const survey = await surveyOnce(world, invocation.interruption.signal)
       return {
         cluster: world.name,
         findings: [
           ...machine,
-          ...(await clusterFindings(invocation, world)),
+          ...(await clusterFindings(invocation, world, survey)),
           ...(await backupRights(world, invocation.interruption.signal)),
           ...(await workerFindings(invocation, world)),
-          ...(await lossFindings(invocation, world)),
+          ...(await lossFindings(invocation, world, survey.clusterId)),
         ],
       }
     } finally {
@@ -66,7 +67,8 @@ const print = (terminal: Terminal, style: Style, { cluster, findings }: Examined
   const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
   const limited = findings.filter(({ required, result }) => !required && result !== 'PASS').map(({ title }) => title)
   if (limited.length > 0) terminal.out(...wrap(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
-  const verdict = missing.length === 0 ? `${what} has everything it needs.` : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
+  const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : `${what} has everything it needs.`
+  const verdict = missing.length === 0 ? ready : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
   terminal.out(verdict)
 }
 

@@ -1,6 +1,8 @@
 // Checks the permissions that a recovery needs on Kafka. The table lists every method of the Kafka ports; a missing method is a
 // compile error.
+
 import { KdrError } from '../../../errors.ts'
+import { examined } from '../../../model/evidence.ts'
 import { OFFSETS_TOPIC } from '../../../model/groups.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
@@ -9,7 +11,7 @@ import type { PlatformCommands } from '../../../ports/platform.ts'
 import type { RegistrySettings } from '../../../survey/registry.ts'
 import type { World } from '../../wiring/open-world.ts'
 import { withLogin } from '../../wiring/tool-login.ts'
-import { type Finding, finding } from './machine.ts'
+import { type Finding, finding, passOn } from './machine.ts'
 
 /**
  * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and `group`: the
@@ -184,5 +186,5 @@ export const kafkaRights = async (world: World, now: Survey, signal: AbortSignal
       `the cluster refuses topics named ${OWN}*, and every recovery needs one for its checks: ${refused}`,
       'change the cluster policy for new topics (create.topic.policy.class.name) to accept them',
     )
-  return finding(id, title, true, 'PASS', `kdr has all ${rights.length} permissions that recoveries need`)
+  return finding(id, title, true, passOn(examined(rights.length, 'permission')), `kdr has all ${rights.length} permissions that recoveries need`)
 }

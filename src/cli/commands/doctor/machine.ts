@@ -1,16 +1,24 @@
 // Checks this machine: for kdr itself, and for a lab of local processes. Each finding says how to fix the problem.
+
 import fs from 'node:fs'
 import os from 'node:os'
 import { dirname, join } from 'node:path'
 import { loadConfig, stateRoot } from '../../../config/load.ts'
 import { wordsOf } from '../../../errors.ts'
+import { claim, type Evidence, examined, type GoodNews } from '../../../model/evidence.ts'
 import { formatBytes } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { configRequest } from '../../wiring/choose-cluster.ts'
 import { findTools } from '../../wiring/open-world.ts'
 import { examineState } from '../../wiring/state-folder.ts'
 
-export type Result = 'PASS' | 'FAIL' | 'UNKNOWN'
+export type Result = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN'
+
+/** Doctor asks whether kdr can see a thing. If it saw none, it cannot tell. */
+export const passOn = (evidence: Evidence | null): Result => (evidence === null ? 'UNKNOWN' : claim('PASS', evidence))
+
+/** For a single value that kdr has just read, such as the version of Node. */
+export const passIf = (isGood: boolean, what: string): Result => (isGood ? passOn(examined(1, what)) : 'FAIL')
 
 export interface Finding {
   /** Stable, kebab-case. */
@@ -40,7 +48,7 @@ const LAB_DISK = 2 * 1024 ** 3
 const node = (): Finding => {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
   const supported = major >= 24 || (major === 22 && minor >= 13) || (major === 20 && minor >= 19)
-  return finding('node', 'Node.js', true, supported ? 'PASS' : 'FAIL', `Node ${process.versions.node}`, 'install Node 24, or at least 22.13 or 20.19')
+  return finding('node', 'Node.js', true, passIf(supported, 'version'), `Node ${process.versions.node}`, 'install Node 24, or at least 22.13 or 20.19')
 }
 
 const nearestExisting = (path: string): string => (fs.existsSync(path) || dirname(path) === path ? path : nearestExisting(dirname(path)))
@@ -54,18 +62,18 @@ const stateFindings = async (env: Invocation['env']): Promise<readonly Finding[]
     'state-lasts',
     'State folder on a disk',
     false,
-    inMemory ? 'FAIL' : 'PASS',
-    inMemory ? `${root} is in memory (tmpfs): after a reboot, kdr cannot resume any run` : root,
+    'FAIL',
+    `${root} is in memory (tmpfs): after a reboot, kdr cannot resume any run`,
     'set XDG_STATE_HOME to a folder on a disk',
   )
-  return [finding('state', title, true, 'PASS', `${root} accepts writes`), ...(inMemory ? [lasts] : [])]
+  return [finding('state', title, true, passIf(problem === null, 'folder'), `${root} accepts writes`), ...(inMemory ? [lasts] : [])]
 }
 
 const configuration = (invocation: Invocation): Finding => {
   const title = 'Configuration'
   try {
     const { path } = loadConfig(configRequest(invocation))
-    return finding('config', title, true, 'PASS', path ?? 'no file; labs need none')
+    return finding('config', title, true, passOn(examined(1, 'configuration')), path ?? 'no file; labs need none')
   } catch (thrown) {
     return finding('config', title, true, 'FAIL', wordsOf(thrown), 'kdr config check')
   }
@@ -79,7 +87,7 @@ const memory = (): Finding => {
     'lab-memory',
     'Memory for a lab',
     false,
-    free >= LAB_MEMORY ? 'PASS' : 'FAIL',
+    passIf(free >= LAB_MEMORY, 'memory size'),
     `${formatBytes(free)} available`,
     `a lab needs about ${formatBytes(LAB_MEMORY)}; close other programs, or run kdr drill --simulated`,
   )
@@ -92,7 +100,7 @@ const disk = (root: string): Finding => {
     'lab-disk',
     'Disk for a lab',
     false,
-    free >= LAB_DISK ? 'PASS' : 'FAIL',
+    passIf(free >= LAB_DISK, 'disk'),
     `${formatBytes(free)} free at ${nearestExisting(root)}`,
     `a lab needs about ${formatBytes(LAB_DISK)}; set XDG_STATE_HOME to a larger disk`,
   )
@@ -109,7 +117,7 @@ const javaFindings = async (env: Invocation['env']): Promise<readonly Finding[]>
       'java',
       'Java for a lab',
       false,
-      isJava ? 'PASS' : 'FAIL',
+      passIf(isJava, 'version'),
       java === null ? 'none' : `Java ${java.major} (${java.path})`,
       `install Java ${javaNeeded} or newer (apt-get install openjdk-17-jre-headless, brew install openjdk@17)`,
     ),
@@ -117,7 +125,7 @@ const javaFindings = async (env: Invocation['env']): Promise<readonly Finding[]>
       'kafka-source',
       'Kafka for a lab (Maven or KAFKA_HOME)',
       false,
-      hasKafkaHome || maven !== null ? 'PASS' : 'FAIL',
+      passIf(hasKafkaHome || maven !== null, 'installation'),
       source,
       'install Maven (apt-get install maven, brew install maven), or set KAFKA_HOME',
     ),
@@ -136,7 +144,7 @@ const portFindings = async (): Promise<readonly Finding[]> => {
       'lab-ports',
       'Loopback ports for a lab',
       false,
-      detail === null ? 'PASS' : 'FAIL',
+      passIf(detail === null, 'port'),
       detail ?? 'can listen on 127.0.0.1',
       'allow this user to listen on 127.0.0.1',
     ),

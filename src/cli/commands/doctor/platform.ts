@@ -1,9 +1,12 @@
 // Doctor's findings on the platform: whether kdr sees it, what recreates its nodes, and which nodes a Kubernetes operator
 // restarts.
+
 import { few } from '../../../judgement/diagnosis/evidence.ts'
+import { examined } from '../../../model/evidence.ts'
 import type { Member, PlatformKind } from '../../../model/member.ts'
 import type { Survey } from '../../../model/survey.ts'
-import { type Finding, finding } from './machine.ts'
+import { plural } from '../../../units.ts'
+import { type Finding, finding, passOn } from './machine.ts'
 
 export const REACH: Readonly<Record<PlatformKind, string>> = {
   process: 'check the state file, and whether this user may read the processes',
@@ -19,10 +22,11 @@ const operatorOf = ({ owner }: Member): string | null => (owner.known && owner.v
 /** Checks whether kdr knows what recreates each node. Nodes that an operator restarts are left out. */
 const platform = (members: readonly Member[]): Finding => {
   const running = members.filter(({ state }) => state.known && state.value === 'running').length
-  const words = `${running} of ${members.length} nodes run`
+  if (members.length === 0) return finding('platform', 'Platform', true, 'UNKNOWN', 'kdr found no node', 'check platform of the cluster in the configuration')
+  const words = `kdr sees ${plural(members.length, 'node')}; ${running} of them run`
   const blind = members.filter((member) => operatorOf(member) === null).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
   return blind === undefined
-    ? finding('platform', 'Platform', true, 'PASS', words)
+    ? finding('platform', 'Platform', true, passOn(examined(members.length, 'node')), words)
     : finding('platform', 'Platform', true, 'UNKNOWN', `${words}; ${blind.why}`, blind.hint ?? 'check that kdr may read their StatefulSets or Deployments')
 }
 

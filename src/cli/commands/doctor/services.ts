@@ -1,6 +1,7 @@
 // Doctor's findings on Schema Registry and Kafka Connect: whether kdr can see them, not whether they are healthy.
+import { examined } from '../../../model/evidence.ts'
 import type { Survey } from '../../../model/survey.ts'
-import { type Finding, finding } from './machine.ts'
+import { type Finding, finding, passOn } from './machine.ts'
 
 const NETWORK = 'and the network between kdr and it'
 
@@ -25,7 +26,10 @@ const registry = ({ registry: seen }: Survey): readonly Finding[] => {
       ),
     ]
   const answering = instances.filter(({ reads }) => reads.known && reads.value).length
-  return [finding(id, title, true, 'PASS', `${answering} of ${instances.length} answer`)]
+  const words = `${answering} of ${instances.length} answer`
+  // A recovery repairs instances that are down.
+  if (answering < instances.length) return [finding(id, title, false, 'FAIL', words, 'kdr diagnose')]
+  return [finding(id, title, true, passOn(examined(answering, 'instance')), words, fix)]
 }
 
 const connect = ({ connect: seen }: Survey): readonly Finding[] => {
@@ -36,7 +40,7 @@ const connect = ({ connect: seen }: Survey): readonly Finding[] => {
   for (const { member, connectors } of workers)
     if (!connectors.known)
       return [finding(id, title, true, 'UNKNOWN', `kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
-  return workers.length === 0 ? [] : [finding(id, title, true, 'PASS', `${workers.length} workers answer`)]
+  return workers.length === 0 ? [] : [finding(id, title, true, passOn(examined(workers.length, 'worker')), `${workers.length} workers answer`)]
 }
 
 export const serviceFindings = (survey: Survey): readonly Finding[] => [...registry(survey), ...connect(survey)]

@@ -1,13 +1,15 @@
 // Doctor's finding on Kubernetes: whether kdr may run itself there, and what its pods need.
+
 import { KdrError } from '../../../errors.ts'
 import { missingOf, missingRole } from '../../../judgement/plans/permissions.ts'
+import { examined } from '../../../model/evidence.ts'
 import type { Invocation } from '../../invocation.ts'
 import { canSpare, lackWords } from '../../run/platform-permissions.ts'
 import { RESOURCES } from '../../run/pods/pod.ts'
 import { ACCOUNT } from '../../run/pods/setting.ts'
 import { openJobsOf } from '../../wiring/open-jobs.ts'
 import type { World } from '../../wiring/open-world.ts'
-import { type Finding, finding } from './machine.ts'
+import { type Finding, finding, passOn } from './machine.ts'
 
 const { requests, limits } = RESOURCES
 const NEEDS = `each pod runs as service account ${ACCOUNT}, and asks for ${requests.cpu} CPU and ${requests.memory} of memory, at most ${limits.memory}`
@@ -19,9 +21,11 @@ export const workerFindings = async ({ env, interruption }: Invocation, { settin
   if (jobs === null) return []
   const [id, title] = ['in-cluster', 'Backups and restores in the cluster (--in-cluster)']
   try {
-    const missing = missingOf(await jobs.permissions(ports.clock.deadline(within, interruption.signal)))
+    const all = await jobs.permissions(ports.clock.deadline(within, interruption.signal))
+    const missing = missingOf(all)
     const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
-    if (canSpare(missing)) return [finding(id, title, false, 'PASS', `kdr may run Jobs there${lack}; ${NEEDS}; ${PRINTED}`)]
+    if (canSpare(missing))
+      return [finding(id, title, false, passOn(examined(all.length - missing.length, 'permission')), `kdr may run Jobs there${lack}; ${NEEDS}; ${PRINTED}`)]
     const fix = `for --in-cluster, ask an administrator to apply this Role and to bind it; ${PRINTED}:\n${missingRole(missing).trimEnd()}`
     return [finding(id, title, false, 'FAIL', `${lackWords(missing)}; ${NEEDS}`, fix)]
   } catch (thrown) {

@@ -51,6 +51,7 @@ const backupsOf = (invocation: Invocation, clusterId: Known<string>): Promise<Kn
     const [newest] = traces.filter(({ backup }) => own.has(backup)).sort((a, b) => b.at - a.at)
     return {
       last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
+      ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
       verified: newest === undefined ? null : { name: newest.backup, at: newest.at, outcome: newest.outcome },
     }
   })

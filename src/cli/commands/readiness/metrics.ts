@@ -84,9 +84,7 @@ export const metricsOf = ({ cluster, facts, judged, groups }: Input): readonly M
     {
       name: 'kdr_backup_verified_timestamp_seconds',
       help: 'When a backup of the cluster was last found intact; 0 if never.',
-      samples: backups.known
-        ? one(backups.value.verified === null || backups.value.verified.outcome === 'corrupt' ? 0 : seconds(backups.value.verified.at))
-        : [],
+      samples: backups.known ? one(backups.value.verified?.outcome === 'intact' ? seconds(backups.value.verified.at) : 0) : [],
     },
     {
       name: 'kdr_drill_timestamp_seconds',

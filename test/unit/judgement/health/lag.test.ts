@@ -56,7 +56,7 @@ describe('lag', () => {
         [5, 10],
       ],
       trend: 'still',
-      result: 'PASS',
+      result: 'INCONCLUSIVE',
     },
     {
       is: 'falling behind',
@@ -135,4 +135,8 @@ describe('lag', () => {
   it('is unknown without samples', () => {
     expect(checkLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual(['UNKNOWN', 'UNKNOWN', 'UNKNOWN'])
   })
+})
+
+it('checks nothing in a cluster without consumer groups', () => {
+  expect(checkLag([{ at: 0, groups: [] }]).map(({ result }) => result)).toEqual(['NOT_CHECKED', 'NOT_CHECKED', 'NOT_CHECKED'])
 })

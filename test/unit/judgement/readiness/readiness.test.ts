@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Facts } from '../../../../src/judgement/readiness/check.ts'
 import { judgeReadiness, outcomeOf } from '../../../../src/judgement/readiness/readiness.ts'
-import { valueOr } from '../../../../src/model/known.ts'
+import { unknown, valueOr } from '../../../../src/model/known.ts'
 import type { Precautions } from '../../../../src/model/precautions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { careful, foundIn, readyFacts } from '../../../helpers/readiness.ts'
@@ -160,4 +160,32 @@ it('puts aside what the configuration accepts', () => {
   const facts = withTopics([topic('orders')], spread('orders', 3, 3, 1))
   expect(outcomeOf(judgeReadiness(facts, []))).toBe('findings')
   expect(outcomeOf(judgeReadiness(facts, ['replication-factor']))).toBe('ready')
+})
+
+describe('no check passes on what it has not examined', () => {
+  const resultOf = (facts: Facts, id: string) => judgeReadiness(facts, []).find((each) => each.id === id)?.result
+  const valid = seen({ release: null, certificateUntil: NOW + 90 * DAY })
+  const withSecond = (why: string): Facts =>
+    readyFacts({
+      servers: seen(
+        new Map([
+          [1, valid],
+          [2, unknown(why, 'test')],
+        ]),
+      ),
+    })
+  const verified = { name: 'full', at: NOW, outcome: 'incomplete' as const }
+
+  it.each([
+    ['min-isr', 'only topics with one replica', withTopics([topic('orders', { minIsr: seen(1) })], spread('orders', 3, 3, 1)), undefined],
+    ['min-isr-blocks', 'only topics with two replicas', withTopics([topic('orders')], spread('orders', 3, 3, 2)), undefined],
+    ['certificates', 'a broker that does not answer', withSecond('no answer'), 'UNKNOWN'],
+    ['certificates', 'a handshake that fails for an expired one', withSecond('certificate has expired'), 'FAIL'],
+    ['version', 'a broker that does not answer', withSecond('no answer'), 'UNKNOWN'],
+    ['new-topics', 'brokers that hide their defaults', readyFacts({ settings: new Map([['1', seen(new Map())]]) }), 'UNKNOWN'],
+    ['data-volumes', 'a node without a known volume', onSurvey((survey) => changeMember(survey, 'kafka1', { volumes: [] })), 'UNKNOWN'],
+    ['data-volumes', 'no nodes', onSurvey((survey) => ({ ...survey, members: seen([]) })), 'UNKNOWN'],
+    ['machines', 'no nodes', onSurvey((survey) => ({ ...survey, members: seen([]) })), 'UNKNOWN'],
+    ['backup-verified', 'an incomplete backup', readyFacts({ backups: seen({ last: { name: 'full', at: NOW }, verified }) }), 'FAIL'],
+  ] as const)('%s: %s', (id, _, facts, result) => expect(resultOf(facts, id)).toBe(result))
 })

@@ -1,11 +1,13 @@
 // Doctor's findings on nodes and services: what kdr could not see is unknown, and nodes of an operator are named.
+
 import { expect, it } from 'vitest'
+import { brokerFindings, quorumFinding } from '../../../../../src/cli/commands/doctor/cluster.ts'
 import { platformFindings } from '../../../../../src/cli/commands/doctor/platform.ts'
 import { serviceFindings } from '../../../../../src/cli/commands/doctor/services.ts'
 import { unknown } from '../../../../../src/model/known.ts'
 import type { Survey } from '../../../../../src/model/survey.ts'
 import { instance, withView } from '../../../../helpers/registry.ts'
-import { blind, changeMember, healthy, seen } from '../../../../helpers/survey.ts'
+import { blind, changeBroker, changeMember, changeQuorum, dead, healthy, seen } from '../../../../helpers/survey.ts'
 
 const results = (findings: ReturnType<typeof serviceFindings>) => findings.map(({ id, result, required }) => [id, result, required])
 
@@ -31,4 +33,34 @@ it('reports an unseen Schema Registry or Connect as unknown, and nothing if the 
     ['schema-registry', 'UNKNOWN', true],
     ['connect', 'UNKNOWN', true],
   ])
+})
+
+it('passes no platform without nodes, and no registry of which an instance is down', () => {
+  expect(results(platformFindings({ ...healthy(), members: seen([]) }))).toEqual([['platform', 'UNKNOWN', true]])
+  expect(results(serviceFindings(withView({ instances: [instance(1, { reads: seen(false) })] })))).toEqual([['schema-registry', 'FAIL', false]])
+})
+
+it('needs every broker that runs to answer, and names those that are down', () => {
+  expect(results(brokerFindings(healthy()))).toEqual([['brokers', 'PASS', true]])
+  expect(results(brokerFindings(dead(healthy(), 3)))).toEqual([
+    ['brokers', 'PASS', true],
+    ['brokers-up', 'FAIL', false],
+  ])
+  expect(results(brokerFindings(changeBroker(healthy(), 3, { reachable: blind })))).toEqual([['brokers', 'UNKNOWN', true]])
+  expect(brokerFindings(changeBroker(healthy(), 3, { reachable: unknown('kafka3:9093 does not answer: certificate has expired', 'test') }))).toMatchObject([
+    {
+      result: 'FAIL',
+      required: true,
+      detail: expect.stringMatching(/^2 of 3 answer; broker 3 .*certificate has expired/),
+      fix: expect.stringMatching(/^renew/),
+    },
+  ])
+})
+
+it('fails a quorum that has a leader but has lost the metadata', () => {
+  expect(quorumFinding(healthy('kraft')).result).toBe('PASS')
+  expect(quorumFinding(changeQuorum(healthy('kraft'), { forgot: 'broker 1 is ahead' }))).toMatchObject({
+    result: 'FAIL',
+    fix: expect.stringMatching(/^restart no broker/),
+  })
 })

@@ -1,4 +1,5 @@
 // The options of a recovery from complete loss: from the flags and the configuration, with the exact name of the backup.
+
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,6 +13,7 @@ import { rebuildOptions } from '../../../../../../src/cli/commands/recover/rebui
 import type { Invocation } from '../../../../../../src/cli/invocation.ts'
 import { archivesOf } from '../../../../../../src/cli/wiring/archives.ts'
 import { openSimulation } from '../../../../../../src/cli/wiring/open-world.ts'
+import { known, unknown } from '../../../../../../src/model/known.ts'
 import { writeSample } from '../../../../../helpers/sample-archive.ts'
 
 const OLDER = 'full_backup_20260114_010000'
@@ -74,7 +76,7 @@ it('has no backup without a store', async () => {
 })
 
 it('kdr doctor reports the records that a complete loss would cost now', async () => {
-  expect(await lossFindings(invoked({ store: folder }), await lostWorld())).toMatchObject([
+  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
     {
       id: 'loss-backup',
       result: 'FAIL',
@@ -83,8 +85,13 @@ it('kdr doctor reports the records that a complete loss would cost now', async (
       fix: expect.stringContaining('at least every 1 h'),
     },
   ])
+  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test'))).toMatchObject([
+    { result: 'FAIL', detail: expect.stringContaining('but this cluster has rebuilt'), fix: 'kdr backup create' },
+  ])
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  expect(await lossFindings(invoked({ store: folder }), await lostWorld())).toMatchObject([{ result: 'FAIL', detail: expect.stringContaining('its part') }])
+  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
+    { result: 'FAIL', detail: expect.stringContaining('its part') },
+  ])
 })
 
 it('rejects a deployment that does not exist', async () => {

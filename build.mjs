@@ -93,6 +93,30 @@ const thirdParty = (outputs) => {
   return `dist contains code of these packages.\n\n${texts.join(`\n${'-'.repeat(80)}\n\n`)}`
 }
 
+/**
+ * `import()` of a CommonJS package gives only its default export in dist, though it gives every export when tests run the source.
+ * Returns the places that expect more.
+ */
+const namedImportsOfCommonJs = ({ inputs }) =>
+  Object.entries(inputs).flatMap(([file, { imports }]) => {
+    const names = imports.filter(({ kind, path: target }) => kind === 'dynamic-import' && inputs[target]?.format === 'cjs').map(({ original }) => original)
+    const takesMore = (name) =>
+      readFileSync(file, 'utf8')
+        .replaceAll(/\{ default: \w+ \} = await import\(|typeof import\(/g, '')
+        .match(/\bimport\(['"][^'"]+/g)
+        ?.some((call) => call.slice(8) === name)
+    return [...new Set(names)].filter(takesMore).map((name) => `${file}: import('${name}')`)
+  })
+
+/** By file of dist: the module or package that kdr's own code loads from it by `import()`. test/bundle checks that each one is used. */
+const onDemand = ({ inputs, outputs }) => {
+  const edges = Object.entries(inputs).flatMap(([file, { imports }]) => (file.startsWith('src/') ? imports : []))
+  const names = new Map(edges.filter(({ kind }) => kind === 'dynamic-import').map(({ path: target, original }) => [target, original]))
+  const nameOf = (target) => (target.startsWith('later:') ? path.relative('src', target.slice('later:'.length)) : names.get(target))
+  const parts = Object.entries(outputs).filter(([, { entryPoint }]) => names.has(entryPoint))
+  return Object.fromEntries(parts.map(([file, { entryPoint }]) => [path.basename(file), nameOf(entryPoint)]))
+}
+
 const options = {
   ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20.19', external: Object.keys(dependencies) },
   ...{ outbase: 'src', outdir: 'dist', minify: true, lineLimit: 200, sourcemap: true, sourcesContent: false, metafile: true },
@@ -104,4 +128,11 @@ const built = await Promise.all([
   // The lab's own programs also run in containers, so each is a single file.
   build({ ...options, entryPoints: ['src/lab/registry/main.ts', 'src/lab/application/main.ts'], plugins: [files] }),
 ])
+const broken = namedImportsOfCommonJs(built[0].metafile)
+if (broken.length > 0) {
+  rmSync('dist', { recursive: true })
+  const advice = 'Import the package statically in a file of its own, and load that file by import().'
+  throw new Error(`A CommonJS package that import() loads has only its default export in dist. ${advice}\n${broken.join('\n')}`)
+}
+writeFileSync('dist/on-demand.json', JSON.stringify(onDemand(built[0].metafile), null, 2))
 writeFileSync('dist/THIRD-PARTY.txt', thirdParty(built.flatMap(({ metafile }) => Object.values(metafile.outputs))))

@@ -1,7 +1,8 @@
-// One bucket and prefix, with the SDK for it. The SDK is loaded at the first request, and configured to
-// print nothing, to have time limits, and to repeat requests that may be repeated.
+// One bucket and prefix, with the SDK for it. The SDK is configured to print nothing, to have time limits, and to repeat
+// requests that may be repeated.
 import { setMaxListeners } from 'node:events'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
+import * as sdk from '@aws-sdk/client-s3'
 import { type Millis, seconds } from '../../units.ts'
 import { checkedName, isObjectName } from '../stores/names.ts'
 import { isMissing, noSuchBucket, type Place, s3Error, statusOf } from './errors.ts'
@@ -24,7 +25,7 @@ export interface S3Options {
   readonly silence?: Millis
 }
 
-type Sdk = typeof import('@aws-sdk/client-s3')
+type Sdk = typeof sdk
 
 export interface Session {
   readonly sdk: Sdk
@@ -41,7 +42,7 @@ const CONNECT: Millis = seconds(8)
 const SILENCE: Millis = seconds(10)
 const PATIENCE: Millis = seconds(120)
 
-const clientOf = (sdk: Sdk, options: S3Options, region: string | undefined, silence: Millis): S3Client => {
+const clientOf = (options: S3Options, region: string | undefined, silence: Millis): S3Client => {
   const endpoint = options.endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
   return new sdk.S3Client({
     ...(region === undefined ? {} : { region }),
@@ -76,14 +77,11 @@ const dateOf = (response: unknown): number => {
 const connect = async (options: S3Options): Promise<Session> => {
   // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
-  const loaded = await import('@aws-sdk/client-s3')
-  // As part of dist, a CommonJS package has only its default export.
-  const sdk = loaded.default ?? loaded
-  const first = clientOf(sdk, options, options.region, SILENCE)
+  const first = clientOf(options, options.region, SILENCE)
   // Most other servers need no region, and AWS itself tells a bucket's region.
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
-  const clients = [options.silence ?? SILENCE, PATIENCE].map((silence) => clientOf(sdk, options, region, silence))
+  const clients = [options.silence ?? SILENCE, PATIENCE].map((silence) => clientOf(options, region, silence))
   let ahead = 0
   for (const client of clients) {
     leaveUnsigned(client)

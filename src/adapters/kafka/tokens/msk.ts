@@ -1,5 +1,7 @@
 // A token for Amazon MSK with IAM: a signed URL, which only its brokers ever read. Credentials come from where all tools of AWS look.
 import { createHash, createHmac } from 'node:crypto'
+import { defaultProvider } from '@aws-sdk/credential-provider-node'
+import { SignatureV4 } from '@smithy/signature-v4'
 import { KdrError } from '../../../errors.ts'
 import type { FetchedToken, Login } from '../../../model/login.ts'
 
@@ -36,7 +38,6 @@ export const forMsk = async (
   const at = region ?? told ?? process.env['AWS_REGION'] ?? process.env['AWS_DEFAULT_REGION']
   if (at === undefined)
     throw new KdrError('kdr does not know the AWS region of the brokers', { code: 'no-token', exit: 'usage', hint: 'set kafka.sasl.region, or AWS_REGION' })
-  const [{ defaultProvider }, { SignatureV4 }] = await Promise.all([import('@aws-sdk/credential-provider-node'), import('@smithy/signature-v4')])
   const credentials = defaultProvider(profile === null ? {} : { profile })
   const signer = new SignatureV4({ service: 'kafka-cluster', region: at, credentials, sha256: Sha256, applyChecksum: false })
   const hostname = `kafka.${at}.amazonaws.com${china}`

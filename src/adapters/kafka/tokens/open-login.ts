@@ -1,7 +1,6 @@
 // Turns the configured login into one for connections: OAuth tokens and those of AWS are fetched, kept while they are good, and renewed.
 import type { BearerToken, FetchedToken, Login, Sasl } from '../../../model/login.ts'
 import { fromServer } from './from-server.ts'
-import { forMsk } from './msk.ts'
 
 interface Surroundings {
   readonly env: Readonly<Record<string, string | undefined>>
@@ -37,7 +36,8 @@ const kept = (fetch: () => Promise<FetchedToken>, learn: Surroundings['learn']):
 
 export const openLogin = (login: Login | null, { env, endpoints, learn }: Surroundings): Sasl | null => {
   if (login === null) return null
-  if (login.mechanism === 'aws-msk-iam') return { mechanism: 'oauthbearer', token: kept(() => forMsk(login, endpoints), learn) }
+  if (login.mechanism === 'aws-msk-iam')
+    return { mechanism: 'oauthbearer', token: kept(async () => (await import('./msk.ts')).forMsk(login, endpoints), learn) }
   if (login.mechanism !== 'oauthbearer') return login
   const { token, server, extensions } = login
   if (server !== undefined) return { mechanism: 'oauthbearer', token: kept(() => fromServer(server, extensions, env), learn) }

@@ -1,6 +1,6 @@
 // kdr backup create --in-cluster: pods beside the brokers read and store the records; this machine only follows them.
 import type { CreateEvent, CreateProgress, CreateResult } from '../../../backup/create/types.ts'
-import type { Discarded } from '../../../backup/shards/discard.ts'
+import { type Discarded, discardShards } from '../../../backup/shards/discard.ts'
 import { type Exit, usage, wordsOf } from '../../../errors.ts'
 import { shellWord } from '../../../model/shell-word.ts'
 import { seconds } from '../../../units.ts'
@@ -91,7 +91,7 @@ const discarded = async (invocation: Invocation, chosen: ChosenStore, name: stri
   // The same path here is another folder.
   if (!chosen.where.startsWith('s3://')) return left
   try {
-    const [{ discardShards }, { clock, actor }] = await Promise.all([import('../../../backup/shards/discard.ts'), openKeeping(invocation.env)])
+    const { clock, actor } = await openKeeping(invocation.env)
     const store = await openStore(chosen, { create: false })
     try {
       const holder = `${actor.user}@${actor.host}, process ${actor.pid}`

@@ -8,7 +8,7 @@ export default defineConfig({
     projects: [
       tier(
         'unit',
-        ['unit', 'manual', 'released'].map((folder) => `test/${folder}/**/*.test.ts`),
+        ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
         { testTimeout: 60_000 },
       ),
       tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], { testTimeout: 120_000 }),

@@ -20,12 +20,13 @@ const answerTo = (key: number, version: number, words: string): Buffer => {
     const range = (api: number) => Buffer.concat([i16(api), i16(0), i16(api === API_VERSIONS ? 2 : 20)])
     return Buffer.concat([i16(0), i32(80), ...Array.from({ length: 80 }, (_, api) => range(api)), version > 0 ? i32(0) : Buffer.alloc(0)])
   }
-  if (key === SASL_HANDSHAKE) return Buffer.concat([i16(0), i32(1), text('PLAIN')])
+  if (key === SASL_HANDSHAKE) return Buffer.concat([i16(0), i32(2), text('PLAIN'), text('OAUTHBEARER')])
   if (key === SASL_AUTHENTICATE) return Buffer.concat([i16(58), text(words), i32(0), Buffer.alloc(version > 0 ? 8 : 0)])
   return Buffer.alloc(0)
 }
 
-export const refusingBroker = (words: string): Promise<Server> =>
+/** `onLogin` gets each SaslAuthenticate request. */
+export const refusingBroker = (words: string, onLogin: (request: Buffer) => void = () => {}): Promise<Server> =>
   new Promise((done) => {
     const server = createServer((socket) => {
       let held = Buffer.alloc(0)
@@ -35,6 +36,7 @@ export const refusingBroker = (words: string): Promise<Server> =>
         while (held.length >= 4 && held.length >= 4 + held.readInt32BE(0)) {
           const request = held.subarray(4, 4 + held.readInt32BE(0))
           held = held.subarray(4 + request.length)
+          if (request.readInt16BE(0) === SASL_AUTHENTICATE) onLogin(request)
           const body = answerTo(request.readInt16BE(0), request.readInt16BE(2), words)
           socket.write(Buffer.concat([i32(body.length + 4), request.subarray(4, 8), body]))
         }

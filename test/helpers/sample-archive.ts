@@ -90,6 +90,8 @@ export interface SampleOptions {
   readonly payload?: number
   /** Adds one entry after the other, so that the size limit of the files is exact. */
   readonly inTurn?: boolean
+  /** Makes each batch. Left out: batches whose payload is no records. */
+  readonly batch?: (baseOffset: bigint, count: number) => Buffer
   readonly change?: (manifest: Manifest) => Manifest
 }
 
@@ -127,7 +129,8 @@ export const writeSample = async (options: SampleOptions): Promise<{ readonly si
     const segments = await each([0, 1], inTurn, async (index): Promise<Segment> => {
       const base = start + BigInt(index * 10)
       const content = (seed: number): Buffer => (partition === 0 ? noise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `))
-      const batches = [rawBatch(base, 4, content(0), partition === 0 ? 3 : 0), rawBatch(base + 4n, 6, content(1), partition === 0 ? 3 : 0)]
+      const batch = (at: bigint, count: number, seed: number) => options.batch?.(at, count) ?? rawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
+      const batches = [batch(base, 4, 0), batch(base + 4n, 6, 1)]
       const compression = options.compression ?? chooseCompression(batches.map((bytes) => ({ codec: partition === 0 ? 3 : 0, bytes })))
       const entry = await writer.addSegment(segmentPath(topic, partition, base), batches, { compression })
       return {
@@ -154,7 +157,7 @@ export const writeSample = async (options: SampleOptions): Promise<{ readonly si
       bytes: segments.reduce((sum, { bytes }) => sum + bytes, 0),
       minTimestamp: 1_700_000_000_000,
       maxTimestamp: 1_700_000_000_500,
-      largestBatch: payload + 61,
+      largestBatch: options.batch?.(0n, 6).length ?? payload + 61,
       holes: 0,
       gaps: [],
       segments,

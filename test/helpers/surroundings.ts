@@ -28,6 +28,8 @@ interface KubernetesOptions {
   readonly only?: string
   readonly context?: string
   readonly user?: object
+  /** By namespace: its labels. */
+  readonly labels?: Readonly<Record<string, Readonly<Record<string, string>>>>
   /** It accepts connections and never answers. */
   readonly silent?: true
 }
@@ -80,7 +82,11 @@ export const surroundings = (): Surroundings => {
           .filter(([at, labels]) => url.pathname.endsWith('/pods') && (namespace ?? at) === at && (selector === null || holds(labels, selector)))
           .map(([at, labels], index) => ({ metadata: { name: `pod-${index}`, uid: `u${index}`, namespace: at, labels }, spec: { containers: [] } }))
         response.writeHead(forbidden ? 403 : 200, { 'content-type': 'application/json' })
-        response.end(JSON.stringify(forbidden ? { kind: 'Status', code: 403, message: 'forbidden' } : { kind: 'List', metadata: {}, items }))
+        response.end(
+          JSON.stringify(
+            forbidden ? { kind: 'Status', code: 403, message: 'forbidden' } : { kind: 'List', metadata: { labels: options.labels?.[namespace ?? ''] }, items },
+          ),
+        )
       })
       servers.push(server)
       const port = await listening(server, null)
@@ -92,7 +98,17 @@ export const surroundings = (): Surroundings => {
         const [, id] = /\/containers\/(\d+)\/json/.exec(request.url ?? '') ?? []
         const [project = '', variables] = containers[Number(id ?? 0)] ?? []
         const state = { Status: 'running', StartedAt: '2026-01-01T00:00:00Z', FinishedAt: '0001-01-01T00:00:00Z' }
-        const one = { Id: id, Name: '/kafka', Config: { Labels: labelsOf(project), Env: variables }, State: state }
+        const one = {
+          Id: id,
+          Name: '/kafka',
+          Config: { Labels: labelsOf(project), Env: variables },
+          State: state,
+          Path: 'kafka',
+          Args: [],
+          Mounts: [],
+          HostConfig: {},
+          NetworkSettings: { Networks: {}, Ports: {} },
+        }
         const all = containers.map(([name], index) => ({ Id: String(index), Labels: labelsOf(name) }))
         response.writeHead(200, { 'content-type': 'application/json' })
         response.end(JSON.stringify(id === undefined ? all : one))

@@ -1,23 +1,25 @@
-// A backup that kdr wrote at 246e94d, restored into a cluster of today: every record, group and schema, and nothing else.
+// What released versions of kdr wrote, on a cluster of today. Their backups restore every record, group and schema, and nothing else.
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { cpSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { writeBaseline } from '../../src/cli/commands/verify/baseline.ts'
 import { jarsOf } from '../../src/lab/jars.ts'
 import { needJava } from '../../src/lab/java.ts'
 import { RELEASES } from '../../src/lab/versions.ts'
 import { CACHE } from '../lab/real-lab.ts'
-import { type Released, unpackReleased } from '../released/released.ts'
-import { bringUp, type Ready, takeDown } from './harness.ts'
+import { unpackReleased } from '../released/released.ts'
+import { bringUp, type Ready, takeDown, until } from './harness.ts'
+import { usesModulesOnDemand } from './on-demand.suite.ts'
 
 const CLUSTER = 'released'
-const TOPICS = ['_schemas', 'shop.customers', 'shop.empty', 'shop.orders'] as const
 
 interface Row {
   readonly topic: string
   readonly partition: number
   readonly offset: number
+  readonly timestamp?: number
   readonly key?: string | null
   readonly value?: string | null
   readonly headers?: Readonly<Record<string, string>>
@@ -39,46 +41,89 @@ const linesOf = (text: string): readonly Row[] =>
     .trim()
     .split('\n')
     .map((line) => JSON.parse(line) as Row)
+    .map((row) => ({ ...row, offset: Number(row.offset) }))
 
 const placeOf = ({ topic, partition, offset }: Row): string => `${topic}-${partition}@${String(offset).padStart(9, '0')}`
 const inOrder = (rows: readonly Row[]): readonly Row[] => [...rows].sort((a, b) => (placeOf(a) < placeOf(b) ? -1 : 1))
 
 /** What Kafka's own client reads. */
-const look = async ({ truth }: Ready): Promise<readonly Row[]> => {
+const look = async ({ truth }: Ready, topics: readonly string[]): Promise<readonly Row[]> => {
   const quiet = { progress: () => {}, signal: new AbortController().signal }
   const [java, jars] = await Promise.all([needJava(), jarsOf(RELEASES['4'], CACHE, process.env['KAFKA_HOME'] ?? null, quiet)])
   const source = path.join(import.meta.dirname, 'released', 'Look.java')
-  const argv = ['-cp', path.join(jars, '*'), source, truth.endpoints.join(), 'billing', TOPICS.join()]
+  const argv = ['-cp', path.join(jars, '*'), source, truth.endpoints.join(), 'billing', topics.join()]
   return linesOf((await promisify(execFile)(java, argv, { maxBuffer: 1 << 28 })).stdout)
 }
 
+const samples = { '246e94d': unpackReleased('246e94d'), '7d68559': unpackReleased('7d68559') }
+const SHOP = ['shop.customers', 'shop.orders']
+
 let lab: Ready
-let released: Released
-let seen: readonly Row[]
 beforeAll(async () => {
-  released = unpackReleased('246e94d')
   lab = await bringUp(CLUSTER, '4')
-  const store = path.join(released.folder, 'backups')
-  const ran = await lab.here.kdr(['backup', 'restore', 'latest', 'all', '--cluster', CLUSTER, '--store', store, '--non-interactive', '--allow', 'change'])
-  expect(ran.code, ran.out + ran.err).toBe(0)
-  seen = await look(lab)
 })
 afterAll(async () => {
   await takeDown(lab)
-  released?.remove()
+  for (const each of Object.values(samples)) each.remove()
 })
 
-it('has every record as it was, and no other', () => {
-  const records = seen.filter(({ group, topic }) => group === undefined && topic !== '_schemas').map(plain)
-  expect(inOrder(records)).toEqual(inOrder(linesOf(readFileSync(path.join(released.folder, 'records.ndjson'), 'utf8'))))
+describe.each([
+  { commit: '246e94d', store: 'backups', topics: [...SHOP, '_schemas', 'shop.empty'], billing: [5, 20, 0], schemas: 2 },
+  { commit: '7d68559', store: 'sharded', topics: SHOP, billing: [5, 12, 0], schemas: 0 },
+  { commit: '7d68559', store: 'backups', topics: SHOP, billing: [5, 12, 0], schemas: 0 },
+] as const)('$store of $commit', ({ commit, store, topics, billing, schemas }) => {
+  const { folder } = samples[commit]
+  let seen: readonly Row[]
+  beforeAll(async () => {
+    // With its topics, the group loses its offsets.
+    const signal = AbortSignal.timeout(60_000)
+    const restored = async () => (await lab.truth.kafka.metadata(signal)).partitions.topics.map(({ name }) => name).filter((name) => !name.startsWith('__'))
+    const old = await restored()
+    if (old.length > 0) await lab.truth.kafka.deleteTopics(old, signal)
+    await until('the topics are gone', async () => (await restored()).length === 0)
+    const flags = ['--cluster', CLUSTER, '--store', path.join(folder, store), '--non-interactive', '--allow', 'change']
+    const ran = await lab.here.kdr(['backup', 'restore', 'latest', 'all', ...flags])
+    expect(ran.code, ran.out + ran.err).toBe(0)
+    seen = await look(lab, topics)
+  })
+
+  it('has every record as it was, and no other', () => {
+    const records = seen.filter(({ group, topic }) => group === undefined && topic !== '_schemas').map(plain)
+    expect(inOrder(records)).toEqual(inOrder(linesOf(readFileSync(path.join(folder, 'records.ndjson'), 'utf8'))))
+  })
+
+  it('has the group where it was', () => {
+    const offsets = inOrder(seen.filter(({ group }) => group === 'billing')).map(({ topic, partition, offset }) => [topic, partition, offset])
+    expect(offsets).toEqual(billing.map((offset, partition) => ['shop.orders', partition, offset]))
+  })
+
+  if (schemas > 0)
+    it('has its schemas', () => {
+      const keys = seen.filter(({ topic }) => topic === '_schemas').map(({ key }) => textOf(key) ?? '')
+      expect(keys.filter((key) => key.includes('"SCHEMA"'))).toHaveLength(schemas)
+    })
 })
 
-it('has the group where it was', () => {
-  const offsets = inOrder(seen.filter(({ group }) => group === 'billing')).map(({ topic, partition, offset }) => [topic, partition, offset])
-  expect(offsets).toEqual([5, 20, 0].map((offset, partition) => ['shop.orders', partition, offset]))
+it('assesses the restored cluster against a survey of 7d68559', async () => {
+  const ran = await lab.here.kdr(['assess', '--cluster', CLUSTER, '--against', path.join(samples['7d68559'].folder, 'survey.json'), '--output', 'json'])
+  const { against, partitions } = JSON.parse(ran.out) as { against: unknown; partitions: readonly { topic: string; partition: number }[] }
+  expect(against, ran.err).toMatchObject({ kind: 'survey', takenAt: '2026-12-26T02:24:52.993Z' })
+  // The application wrote on after the backup, so the survey has records that the restored cluster lacks.
+  expect(partitions.filter(({ topic }) => topic === 'app-events').map(({ partition }) => partition)).toEqual([0, 1, 2])
 })
 
-it('has both schemas', () => {
-  const keys = seen.filter(({ topic }) => topic === '_schemas').map(({ key }) => textOf(key) ?? '')
-  expect(keys.filter((key) => key.includes('"SCHEMA"'))).toHaveLength(2)
+it('compares the performance with a baseline of 7d68559', async () => {
+  // The file's name belongs to the cluster, so the sample replaces a baseline of this one.
+  const target = await lab.truth.platform.identity(AbortSignal.timeout(20_000))
+  const file = writeBaseline({ XDG_STATE_HOME: lab.here.home }, target, { load: { at: 0, bytesPerSecond: 1, p99: 1 }, schemas: null, connectors: null })
+  cpSync(path.join(samples['7d68559'].folder, 'baselines', 'rel-e91aeee3e09d.json'), file)
+  const ran = await lab.here.kdr(['verify', 'performance', '--cluster', CLUSTER, '--output', 'json'])
+  // Whether this machine is as fast as that one does not matter.
+  expect(JSON.parse(ran.out).checks, ran.err).toMatchObject([
+    { id: 'throughput', detail: expect.stringContaining('% of the baseline') },
+    { id: 'latency', detail: expect.stringContaining('was 134 ms') },
+  ])
 })
+
+// Not about released files: it is here because this cluster has records.
+usesModulesOnDemand(() => lab)

@@ -9,6 +9,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import type { Processes } from '../../../ports/processes.ts'
 import type { Told } from '../../../ports/world.ts'
 import type { Helped } from '../../../steps/backups/help-load.ts'
+import { isLed } from '../../../steps/backups/leader-watch.ts'
 import type { LoadWorld } from '../../../steps/backups/loading.ts'
 import { clusterOf } from '../../../steps/backups/stop-others.ts'
 import { formatDuration, formatInstant, hours, type Millis, plural } from '../../../units.ts'
@@ -103,7 +104,7 @@ export const runShard = async (
   interruption.onFirst(() => line.note('Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.'))
   try {
     const source = await archiveSource(chosen, store, { whole: false })
-    const [{ helpLoad }, { isLed }] = await Promise.all([import('../../../steps/backups/help-load.ts'), import('../../../steps/backups/leader-watch.ts')])
+    const { helpLoad } = await import('../../../steps/backups/help-load.ts')
     await loadEverything()
     const began = clock.monotonic()
     const processes = await openProcesses()

@@ -14,6 +14,7 @@ import { openSession, runDeps } from '../../run/session.ts'
 import { withScenario } from '../../run/with-scenario.ts'
 import { onClusterOf } from '../../wiring/cluster-flags.ts'
 import { openKeeping, openWorld } from '../../wiring/open-world.ts'
+import { resumeRestore } from '../backup/restore-run.ts'
 
 export const run = async (invocation: Invocation): Promise<Exit> => {
   const { store } = await openKeeping(invocation.env)
@@ -42,7 +43,7 @@ export const run = async (invocation: Invocation): Promise<Exit> => {
   const config = invocation.globals.config ?? past.started?.config
   const configured = { ...invocation, globals: { ...invocation.globals, ...(config === undefined ? {} : { config }) } }
   const about = onClusterOf(configured, { cluster, words: past.started?.clusterFlags })
-  if (id === RESTORE_BACKUP) return (await import('../backup/restore-run.ts')).resumeRestore(about, decode(options) as RestoreOptions, past)
+  if (id === RESTORE_BACKUP) return resumeRestore(about, decode(options) as RestoreOptions, past)
   const entry = await findScenario(id)
   const world = await openWorld(about, 'write')
   const session = await openSession(about, world, false)

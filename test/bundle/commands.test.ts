@@ -1,0 +1,139 @@
+// Every module that kdr loads on demand is used once through bin/kdr.js, here without a broker: on files, a simulated cluster, a cluster
+// that is down, and servers of this test. If the last test names a module, add a command that uses it.
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { writeDockerLab } from '../../src/lab/docker/lab-file.ts'
+import { closedAddress } from '../helpers/closed.ts'
+import { writeDeadCluster } from '../helpers/dead-cluster.ts'
+import { kdrIn } from '../helpers/kdr.ts'
+import { surroundings } from '../helpers/surroundings.ts'
+import { UNFINISHED, unpackReleased } from '../released/released.ts'
+import { NEED_BROKERS, ON_DEMAND, packagesOnDemand, tracerIn } from './on-demand.ts'
+import { type Binary, PACKAGE_USES } from './packages.ts'
+
+const around = surroundings()
+const { home } = around
+const kdr = kdrIn(home)
+const tracer = tracerIn(home)
+const env = { ...around.env, ...tracer.env, AWS_EC2_METADATA_DISABLED: 'true', COLUMNS: '200' }
+/** With its own ssh first. */
+const PATH = `${join(home, 'bin')}:${process.env['PATH']}`
+const binary: Binary = { home, env, run: (line, more) => kdr(line.split(' '), { ...env, PATH, ...more }) }
+const KILLED = UNFINISHED['7d68559'].run
+const IN_PODS = '--cluster pods --in-cluster --workers 2 --image kdr:1 --claim backups'
+const CONFIG = '--config=kdr.test.yaml'
+
+beforeAll(async () => {
+  const closed = await closedAddress()
+  const samples = unpackReleased('7d68559')
+  for (const folder of ['backups', 'unsealed']) cpSync(join(samples.folder, folder), join(home, folder), { recursive: true })
+  cpSync(join(samples.folder, 'survey.json'), join(home, 'survey.json'))
+  cpSync(join(samples.folder, 'runs'), join(home, 'kdr', 'runs'), { recursive: true })
+  samples.remove()
+  writeDeadCluster(home, Number(closed.split(':')[1]))
+  mkdirSync(join(home, 'kdr', 'labs', 'dead'), { recursive: true })
+  writeDeadCluster(join(home, 'kdr', 'labs', 'dead'), Number(closed.split(':')[1]))
+  mkdirSync(join(home, 'kdr', 'labs', 'box'))
+  const lab = { name: 'box', project: 'kdr-box', host: null, context: null, kafka: '4.0.0', mode: 'kraft', settingUp: null } as const
+  writeDockerLab(join(home, 'kdr', 'labs', 'box', 'lab.json'), { ...lab, files: ['compose.yaml'], bootstrap: [closed], zookeeper: [] })
+  await around.kubernetes([['kafka', { app: 'kafka' }]], { labels: { kafka: { 'kdr.dev/disposable': 'true' } } })
+  await around.docker([['shop', ['KAFKA_BROKER_ID=1', 'KAFKA_ZOOKEEPER_CONNECT=zk:2181']]])
+  mkdirSync(join(home, 'bin'))
+  writeFileSync(join(home, 'bin', 'ssh'), '#!/bin/sh\necho "no such host in this test" >&2\nexit 255\n', { mode: 0o755 })
+  const clusters = {
+    down: { platform: { process: { state: 'lab.json' } }, prometheus: { url: `http://${closed}` } },
+    pods: { platform: { kubernetes: { namespace: 'kafka' } } },
+    containers: { platform: { docker: { project: 'shop' } }, kafka: { bootstrap: [closed] } },
+    hosts: { platform: { hosts: { ssh: ['127.0.0.1'] } }, kafka: { bootstrap: [closed] }, zookeeper: { servers: [closed] } },
+    managed: { kafka: { bootstrap: [closed] }, schemaRegistry: { urls: [`http://${closed}`] } },
+  }
+  const escalation = { levels: [{ role: 'on call', contacts: ['desk 7'] }] }
+  writeFileSync(join(home, 'kdr.test.yaml'), JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, clusters }))
+})
+afterAll(() => around.close())
+
+/** `words` show that the command got as far as it can here. */
+const COMMANDS: readonly (readonly [line: string, code: number, words: string])[] = [
+  ['help exit-codes', 0, 'succeeded and verified'],
+  ['completion bash', 0, 'COMP_WORDS'],
+  ['config init --example', 0, 'config.yaml'],
+  [`config check ${CONFIG}`, 0, 'is valid'],
+  [`config show ${CONFIG}`, 0, 'backup.store'],
+  [`contacts ${CONFIG}`, 0, 'desk 7'],
+  [`objectives ${CONFIG}`, 0, 'Recovery time (RTO)'],
+  [`doctor ${CONFIG}`, 1, 'Node.js'],
+  [`diagnose ${CONFIG} --cluster containers --timeout 30s`, 7, 'Cluster: containers (docker'],
+  [`diagnose ${CONFIG} --cluster hosts --timeout 30s`, 7, 'no such host in this test'],
+  [`show multi-broker ${CONFIG}`, 0, 'Filled in for cluster **down**'],
+  ['show disk-full --offline', 0, '# Disk full'],
+  ['show zookeeper --offline', 0, '# ZooKeeper'],
+  [`recover single-broker ${CONFIG} --cluster managed`, 5, 'do the steps by hand'],
+  [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],
+  [`recover schema-registry ${CONFIG} --schemas survey.json --dry-run`, 21, 'is not a schema manifest'],
+  [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],
+  [`assess ${CONFIG}`, 7, 'no broker answered'],
+  ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
+  ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
+  [`drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`, 2, 'is not possible on pods'],
+  [`readiness ${CONFIG}`, 1, 'CRITICAL'],
+  ['runs list', 0, `kdr runs resume ${KILLED}`],
+  [`runs show ${KILLED}`, 0, 'Single broker failure on rel'],
+  [`runs report ${KILLED}`, 0, 'Lessons learned'],
+  [`runs handover ${KILLED}`, 0, 'kafka2 was killed'],
+  [`runs resume ${KILLED} ${CONFIG} --cluster down`, 2, 'recovers rel, not down'],
+  ['backup verify latest --store backups --level record --relist', 0, 'decoded 1,222 records'],
+  ['backup verify latest --store backups --workers 1', 0, 'intact'],
+  ['backup seal full_backup_20261226_022457 --store unsealed', 0, '88 records'],
+  [`backup create ${CONFIG} ${IN_PODS}`, 7, 'could not check its permissions'],
+  [`backup verify latest ${CONFIG} ${IN_PODS}`, 7, 'could not check its permissions'],
+  [`backup restore latest all ${CONFIG} ${IN_PODS}`, 7, 'could not check its permissions'],
+  [`schemas export ${CONFIG} --cluster managed`, 20, '0 versions of 0 subjects'],
+  ['lab up --name new --kafka 4', 1, 'needs Java'],
+  ['lab status --name box', 0, 'box: Kafka 4.0.0'],
+  ['lab break kill-broker --name dead', 2, 'only 0 brokers'],
+  ['lab down --name dead', 0, 'dead is removed'],
+]
+
+const envOf = (line: string): Readonly<Record<string, string>> => {
+  // With Java, a lab would really start.
+  if (line.startsWith('lab up')) return { PATH: join(home, 'bin') }
+  return line.endsWith('--workers 1') ? { KDR_JOB: 'job', JOB_COMPLETION_INDEX: '0' } : {}
+}
+
+it.each(COMMANDS)('kdr %s', async (line, code, words) => {
+  const ran = await binary.run(line, envOf(line))
+  const text = `${ran.out}${ran.err}`.replaceAll(/\s+/g, ' ')
+  expect(ran.code, text).toBe(code)
+  expect(text).toContain(words)
+  // kdr reports what an adapter throws as something that it could not see, so the exit code alone does not show a broken import.
+  expect(text).not.toMatch(/is not a (?:function|constructor)|Cannot read properties|is not defined|a bug in kdr/)
+})
+
+it('kdr readiness --serve', async () => {
+  const [, port] = (await closedAddress()).split(':')
+  const server = spawn(
+    process.execPath,
+    [join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'), 'readiness', CONFIG, '--format', 'prometheus', '--serve', `${port}`],
+    { cwd: home, env },
+  )
+  try {
+    expect(String(await once(server.stderr, 'data'))).toContain('Serving')
+    expect(await (await fetch(`http://127.0.0.1:${port}/`)).text()).toBe('see /metrics\n')
+  } finally {
+    server.kill('SIGKILL')
+  }
+})
+
+it.each(Object.entries(PACKAGE_USES))('uses %s', (_, use) => use(binary))
+
+it('has a use for every package that is loaded on demand', () => {
+  const used = Object.keys(PACKAGE_USES).flatMap((names) => names.split(' '))
+  expect(packagesOnDemand().filter((name) => !used.includes(name))).toEqual([])
+})
+
+it('has used every module that needs no broker', () => {
+  expect(tracer.unused(ON_DEMAND.filter((module) => !NEED_BROKERS.includes(module)))).toEqual([])
+})

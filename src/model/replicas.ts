@@ -22,7 +22,7 @@ export interface ReplicaOnDisk {
   readonly machineSince: Instant | null
   /** The highest producer id in the last segment; null: none. */
   readonly producerId: bigint | null
-  /** When the last segment was last changed. Omitted where the disks of two brokers may have different clocks. */
+  /** When the last segment was last changed. Omitted: not known. */
   readonly modifiedAt?: Instant
   /** The high watermark checkpoint names the partition, but the log directory has no folder with a segment of it. */
   readonly missing?: true

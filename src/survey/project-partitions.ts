@@ -55,17 +55,23 @@ export const withLeadersPreferred = (survey: Survey, partitions: readonly { read
   })
 }
 
-/** A partition with a newly elected leader, which leads alone until others have caught up. */
-export const withElected = (survey: Survey, elected: { readonly topic: string; readonly partition: number }, leader: number): Survey =>
-  withRows(survey, (row) =>
-    row.topic === elected.topic && row.partition === elected.partition
-      ? { ...row, leader, leaderEpoch: row.leaderEpoch + 1, isr: [leader], elr: [], lastKnownElr: [] }
-      : row,
-  )
+/** Partitions with a newly elected leader, which leads alone until others have caught up. */
+export const withElected = (survey: Survey, elected: readonly { readonly topic: string; readonly partition: number; readonly leader: number }[]): Survey => {
+  const leaders = new Map(elected.map((each) => [partitionName(each), each.leader]))
+  return withRows(survey, (row) => {
+    const leader = leaders.get(partitionName(row))
+    return leader === undefined ? row : { ...row, leader, leaderEpoch: row.leaderEpoch + 1, isr: [leader], elr: [], lastKnownElr: [] }
+  })
+}
 
 /** The same replicas in another order. The first one is preferred. */
-export const withOrder = (survey: Survey, at: { readonly topic: string; readonly partition: number }, replicas: readonly number[]): Survey =>
-  withRows(survey, (row) => (row.topic === at.topic && row.partition === at.partition ? { ...row, replicas } : row))
+export const withOrders = (
+  survey: Survey,
+  orders: readonly { readonly topic: string; readonly partition: number; readonly replicas: readonly number[] }[],
+): Survey => {
+  const wanted = new Map(orders.map((each) => [partitionName(each), each.replicas]))
+  return withRows(survey, (row) => ({ ...row, replicas: wanted.get(partitionName(row)) ?? row.replicas }))
+}
 
 /** The newly assigned replicas, all in sync. */
 export const withReassigned = (

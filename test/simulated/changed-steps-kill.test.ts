@@ -49,8 +49,8 @@ const VARIANTS: readonly (readonly [name: string, first: Runbook<Options>, secon
   ['steps were removed', singleBroker, without(['capture-evidence', 'await-isr', 'elect-preferred'])],
   [
     'a decision has a new field, and says what older ones meant',
-    withSteps((step) => [step.id === 'check-status' ? lacking(step, 'inDoubt') : step]),
-    withSteps((step) => [step.id === 'check-status' ? { ...step, revise: (old) => ({ inDoubt: [], ...old }) } : step]),
+    withSteps((step) => [step.id === 'check-status' ? lacking(step, 'restarts') : step]),
+    withSteps((step) => [step.id === 'check-status' ? { ...step, revise: (old) => ({ restarts: 0, ...old }) } : step]),
   ],
   [
     'a decision that can be taken at any time has another form',

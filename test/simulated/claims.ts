@@ -101,7 +101,7 @@ export const falseInAssessment = async (simulation: Simulation, before: Saved): 
   const { survey: now } = await save(simulation)
   if (before.survey === null || now === null) return []
   const compared = { against: { kind: 'survey', name: 'before', survey: before.survey }, now, restored: [] } as const
-  const assessed = await assessLosses(simulation.ports.kafka, compared, never).catch(() => null)
+  const assessed = await assessLosses(simulation.ports.kafka, compared, simulation.clock.deadline(seconds(60))).catch(() => null)
   // It compares the offsets of consumer groups by themselves, not as records.
   const lost = simulation.world.lost().flatMap((record) => (record.topic === OFFSETS_TOPIC ? [] : keyOf(record)))
   return assessed?.verdict === 'nothing lost'

@@ -146,6 +146,21 @@ it('a folder of another topic must be moved by hand with ZooKeeper', async () =>
   expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
+it('a folder that is put back before the resume is no loss', async () => {
+  const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
+  await kill(simulation, 1)
+  const records = [...simulation.world.log(1, AT.topic, AT.partition).records]
+  simulation.disasters.damageFolder('kafka1', AT, 'missing')
+  await simulation.faults.inject('kill-broker', { broker: 2 }, never)
+  const { result } = await run(simulation)
+  expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
+  const log = simulation.world.log(1, AT.topic, AT.partition)
+  log.records.push(...records)
+  log.damage = null
+  const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE }).deps, result.run)
+  expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+})
+
 it('the only replica of a partition does not start without its folder, unless the loss is typed', async () => {
   const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
   await kill(simulation, 1)

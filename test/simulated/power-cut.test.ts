@@ -5,7 +5,7 @@ import { startRun } from '../../src/engine/runner.ts'
 import { ALL_ASPECTS } from '../../src/model/survey.ts'
 import { diagnose } from '../../src/scenarios/diagnose.ts'
 import { zookeeper } from '../helpers/runbooks.ts'
-import { compose, open, violations } from './stage.ts'
+import { compose, granting, open, violations } from './stage.ts'
 
 const never = new AbortController().signal
 
@@ -58,4 +58,10 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
     next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'simulated'],
   })
   expect(await startRun(deps)).toMatchObject({ exit: 'refused', hint: 'kdr recover single-broker --broker 2' })
+})
+
+it.each(['zookeeper', 'kraft'] as const)('a replica on a broker that no node runs does not keep an unattended run from starting, with %s', async (mode) => {
+  const simulation = cut({ mode, topics: [{ name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }] }, KEEPERS[mode])
+  const result = await startRun(compose(simulation, { scenario: zookeeper, approver: granting('simulated', 'restart') }).deps)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })

@@ -16,7 +16,7 @@ const AT_ONCE = { bytes: 16 << 20, files: 50 }
 
 /**
  * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
- * <leader epoch> <topic id> <bytes of its index> <where that epoch began>. A folder that may not be read ends the script: it is not missing.
+ * <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
  */
 const LIST = `
 { read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
@@ -37,9 +37,9 @@ for d in "$@"; do
       [ -f "$s" ] || continue
       [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do [ -n "$b" ] && e=$a && b0=$b; done < "$p/leader-epoch-checkpoint"
       [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && t=$v; done < "$p/partition.metadata"
-      z=$(wc -c < "$s") || exit 1
+      z=$(stat -Lc '%s %Y' "$s" 2> /dev/null) && m=\${z#* } && z=\${z% *} || { z=$(wc -c < "$s") && m=-; } || exit 1
       [ "$z" -gt ${WHOLE} ] && [ -f "\${s%.log}.index" ] && i=$(wc -c < "\${s%.log}.index")
-      echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0"
+      echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0 $m"
     done
   done
 done
@@ -76,13 +76,24 @@ const inFolder = (text: string, machineSince: number | null): LogDirectory => {
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
-      const [name = '', segment = '', bytes, epoch, topicId, index, start] = line.slice(1).split(' ')
+      const [name = '', segment = '', bytes, epoch, topicId, index, start, modified] = line.slice(1).split(' ')
       const named = partitionOf(name)
       if (named === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: orNull(epoch, Number), epochStart: orNull(start, Number) }
       const about = { highWatermark: watermarks.get(name) ?? null, ...epochs, topicId: orNull(topicId, (word) => word), machineSince }
       const path = `${folder}/${name}/${segment}`
-      return [{ ...named, ...about, path, base: Number(segment.slice(0, 20)), bytes: Number(bytes), indexBytes: Number(index) }]
+      const modifiedAt = orNull(modified, (word) => Number(word) * 1000)
+      return [
+        {
+          ...named,
+          ...about,
+          ...(modifiedAt === null ? {} : { modifiedAt }),
+          path,
+          base: Number(segment.slice(0, 20)),
+          bytes: Number(bytes),
+          indexBytes: Number(index),
+        },
+      ]
     })
   return { found, watermarks }
 }
@@ -136,12 +147,34 @@ const read = async <T>(run: Run, pieces: readonly Piece[], convert: (content: Bu
   return made
 }
 
+/** Kafka's default of index.interval.bytes. An index has at most one entry of 8 bytes for each interval. */
+const INDEX_INTERVAL = 4096
+
+/**
+ * By segment: the position of the last batch that its index names. The index of an open segment is preallocated at 10 MiB, so kdr first reads
+ * only as much as the default interval can fill. `whole`: all of it.
+ */
+const lastPositions = async (run: Run, segments: readonly Found[], whole = false): Promise<ReadonlyMap<string, number>> => {
+  const indexOf = ({ path }: Found): string => path.replace(/log$/, 'index')
+  const lengthOf = ({ bytes, indexBytes }: Found): number => (whole ? indexBytes : Math.min(indexBytes, 8 * (Math.floor(bytes / INDEX_INTERVAL) + 2)))
+  const byIndex = new Map(segments.map((segment) => [indexOf(segment), segment]))
+  const positions = new Map<string, number>()
+  const longer: Found[] = []
+  const pieces = segments.map((segment): Piece => ({ path: indexOf(segment), from: 0, bytes: lengthOf(segment) }))
+  await read(run, pieces, (index, path) => {
+    const segment = byIndex.get(path)
+    if (segment === undefined) return
+    if (index.length < segment.indexBytes && index.readUInt32BE(index.length - 8) > 0) longer.push(segment)
+    else positions.set(segment.path, lastIndexedPosition(index, segment.bytes))
+  })
+  return longer.length === 0 ? positions : new Map([...positions, ...(await lastPositions(run, longer, true))])
+}
+
 const withEnds = async (run: Run, found: readonly Found[]): Promise<readonly ReplicaOnDisk[]> => {
-  const indexed = found.filter(({ indexBytes }) => indexBytes > 0)
-  const indices = indexed.map(({ path, indexBytes }): Piece => ({ path: path.replace(/log$/, 'index'), from: 0, bytes: indexBytes }))
-  const sizes = new Map(indices.map(({ path }, at) => [path, indexed[at]?.bytes ?? 0]))
-  const last = await read(run, indices, (index, path) => lastIndexedPosition(index, sizes.get(path) ?? 0))
-  const places = new Map(indexed.map(({ path }, at) => [path, last[at] ?? 0]))
+  const places = await lastPositions(
+    run,
+    found.filter(({ indexBytes }) => indexBytes > 0),
+  )
   const pieces = found.map(({ path, bytes }): Piece => ({ path, from: places.get(path) ?? 0, bytes: bytes - (places.get(path) ?? 0) }))
   const ends = await read(run, pieces, endIn)
   return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {

@@ -7,8 +7,8 @@ import { companyOf } from '../../model/stateful-sets.ts'
 import { memberOfBroker, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { few } from '../diagnosis/evidence.ts'
-import { brokerStatus } from '../diagnosis/status.ts'
-import { type Comparison, compareExposed, describeBehind, describeDamage, type ReplicaFacts } from '../replicas/compare.ts'
+import { brokerStatus, outOfService } from '../diagnosis/status.ts'
+import { type Behind, type Comparison, compareExposed, compareRow, describeBehind, describeDamage, type ReplicaFacts } from '../replicas/compare.ts'
 import { copyOn } from '../replicas/copies.ts'
 import { diskOf } from './disk-guards.ts'
 import { type BrokerTarget, hosting, refusal } from './refusals.ts'
@@ -29,6 +29,24 @@ const checkUnread = ({ disks }: ReplicaFacts, mayLead: readonly Comparison[], br
   return { ...asLoss(because, namesOf(shared), 'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach'), blind: true }
 }
 
+/** Its copy is damaged, and a disk that kdr could not read may have what it lacks. */
+const checkDamaged = (mayLead: readonly Comparison[], broker: number): Refusal | null => {
+  const found = mayLead.flatMap(({ name, copies, unread, behind }) => {
+    const own = copies.find((copy) => copy.broker === broker && copy.damage !== null)
+    const isNamed = behind.some(({ copy, harmful }) => harmful && copy === own)
+    return own === undefined || unread.length === 0 || isNamed ? [] : [{ name, unread, detail: `${name}: ${describeDamage(own)}` }]
+  })
+  if (found.length === 0) return null
+  const others = few([...new Set(found.flatMap(({ unread }) => unread))])
+  const details = found.map(({ detail }) => detail)
+  const because = `broker ${broker} may become the leader of these partitions, and the disk of broker ${others} may have records that it lacks: ${few(details, 3)}`
+  return asLoss(
+    because,
+    namesOf(found),
+    `make the disk of broker ${others} readable for kdr, then run this again; if it is lost for good, name the broker with --gone`,
+  )
+}
+
 const checkBehind = (now: Survey, mayLead: readonly Comparison[], broker: number): Refusal | null => {
   const found = mayLead.flatMap((compared) =>
     compared.behind.flatMap((behind) => (behind.harmful && behind.copy.broker === broker ? [{ ...compared, behind }] : [])),
@@ -47,9 +65,9 @@ const checkBehind = (now: Survey, mayLead: readonly Comparison[], broker: number
 
 /** No disk has more, but the folder may only have been moved. After the start the partition begins again at offset 0, and it cannot be put back. */
 const checkEmptied = (mayLead: readonly Comparison[], broker: number): Refusal | null => {
-  const found = mayLead.flatMap(({ name, copies, missing }) => {
+  const found = mayLead.flatMap(({ name, copies, missing, unread }) => {
     const own = copies.find((copy) => copy.broker === broker)
-    if (own?.missing !== true || copies.some(({ end }) => end > 0)) return []
+    if (own?.missing !== true || unread.length > 0 || copies.some(({ end }) => end > 0)) return []
     const records = Math.max(missing, own.foreignRecords)
     return records === 0 ? [] : [{ name, detail: `${name}: ${describeDamage(own)}, and had ${plural(records, 'record')}` }]
   })
@@ -58,6 +76,12 @@ const checkEmptied = (mayLead: readonly Comparison[], broker: number): Refusal |
   const because = `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ${few(details, 3)}`
   return asLoss(because, namesOf(found), 'put each folder back with its partition.metadata, then run this again')
 }
+
+const lacksAtLeader = (broker: number, details: readonly string[]): string =>
+  `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ${few(details, 3)}`
+
+const stopLeader = (leader: number): string =>
+  `stop broker ${leader}, then run kdr diagnose: the recovery that it names elects the replica that has the records. If the leader has new records too, keep a copy of both folders and accept a loss`
 
 /** A leader that came back without its records is already running, and this disk may have the last copy. */
 const checkLeaders = (now: Survey, { disks, leaderEnds, uncleanTopics }: ReplicaFacts, broker: number): Refusal | null => {
@@ -72,9 +96,24 @@ const checkLeaders = (now: Survey, { disks, leaderEnds, uncleanTopics }: Replica
   const [first] = found
   if (first === undefined) return null
   const details = found.map((row) => `${partitionName(row)}: the leader, broker ${row.leader}, lacks ${plural(lackedBy(row), 'record')}`)
-  const because = `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ${few(details, 3)}`
-  const instead = `stop broker ${first.leader}, then run kdr recover multi-broker: it elects the replica that has the records. If the leader has new records too, keep a copy of both folders and accept a loss`
-  return asLoss(because, found.map(partitionName), instead)
+  return asLoss(lacksAtLeader(broker, details), found.map(partitionName), stopLeader(first.leader))
+}
+
+/** The same before that broker is elected, or where it has not said how far its log reaches: the listings of both disks tell. */
+const checkRunning = (now: Survey, facts: ReplicaFacts, broker: number): Refusal | null => {
+  if (!now.partitions.known || facts.disks.get(broker)?.known !== true) return null
+  const running = new Set([...facts.disks.keys()].filter((id) => id !== broker && !outOfService(now, id)))
+  const found = hosting(now.partitions.value, broker).flatMap((row) => {
+    if (facts.leaderEnds.get(broker)?.has(partitionName(row)) === true || !row.replicas.some((id) => running.has(id))) return []
+    const { name, behind, whole } = compareRow(now, facts, row)
+    const leads = ({ copy }: Behind): boolean => running.has(copy.broker) && (row.leader < 0 || row.leader === copy.broker)
+    const lacking = behind.find((each) => each.harmful && each.lost && leads(each))
+    return lacking === undefined || !whole.some((copy) => copy.broker === broker) ? [] : [{ name, lacking }]
+  })
+  const [first] = found
+  if (first === undefined) return null
+  const details = found.map(({ name, lacking }) => describeBehind(name, lacking))
+  return asLoss(lacksAtLeader(broker, details), namesOf(found), stopLeader(first.lacking.copy.broker))
 }
 
 /** One refusal that names every partition, so that a force covers none unseen. */
@@ -89,7 +128,14 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
   // G2 judges a disk that is empty or not mounted.
   if (!diskOf(memberOfBroker(now, broker)).fit) return []
   const mayLead = compareExposed(now, facts, [broker]).filter(({ replicas, eligible }) => (eligible ?? replicas).includes(broker))
-  return [checkUnread(facts, mayLead, broker), checkBehind(now, mayLead, broker), checkEmptied(mayLead, broker), checkLeaders(now, facts, broker)]
+  return [
+    checkUnread(facts, mayLead, broker),
+    checkDamaged(mayLead, broker),
+    checkBehind(now, mayLead, broker),
+    checkEmptied(mayLead, broker),
+    checkLeaders(now, facts, broker),
+    checkRunning(now, facts, broker),
+  ]
 }
 
 /** The broker on this node, if it has one. */

@@ -25,8 +25,8 @@ export interface Behind {
   readonly copy: Copy
   /** The copy that has the most of what it lacks. */
   readonly ahead: Copy
-  /** A checkpoint proves that some of these records were acknowledged. */
-  readonly committed: boolean
+  /** A checkpoint proves that some of these records were acknowledged, or there is a sign that the copy once had them. */
+  readonly lost: boolean
   /** False: the records may have been in transit when the brokers died, and nothing speaks against that. */
   readonly harmful: boolean
 }
@@ -34,6 +34,8 @@ export interface Behind {
 export interface Comparison extends PartitionIdentity {
   readonly name: string
   readonly replicas: readonly number[]
+  /** null: not known. */
+  readonly leaderEpoch: number | null
   /** Brokers that Kafka may elect; null: not known. */
   readonly eligible: readonly number[] | null
   /** All replicas crashed: Kafka waits for the last leader, even if another eligible broker is back. */
@@ -60,7 +62,7 @@ const lastLeader = (row: PartitionRow): number | null => {
 }
 
 /** null: not known. */
-export const eligibleOf = (row: PartitionRow): readonly number[] | null => {
+const eligibleOf = (row: PartitionRow): readonly number[] | null => {
   const [record, last] = [mayLead(row), lastLeader(row)]
   return record === null || last === null ? record : [...new Set([...record, last])]
 }
@@ -74,7 +76,7 @@ export const runningInSync = (now: Survey, except: readonly number[]): ((row: Pa
 
 const isKraft = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'kraft'
 
-interface Subject extends PartitionIdentity, Pick<Comparison, 'replicas' | 'eligible'> {
+interface Subject extends PartitionIdentity, Pick<Comparison, 'replicas' | 'leaderEpoch' | 'eligible'> {
   readonly lastLeader: number | null
   /** Unclean election is known to be off, and was off when the run began. */
   readonly clean: boolean
@@ -93,7 +95,10 @@ const compare = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts, subj
   const committed = Math.max(0, ...checkpoints)
   const lacksCommitted = (copy: Copy, other: Copy): boolean =>
     Math.min(other.end, compareReach(other, copy) > 0 ? committed : (other.highWatermark ?? 0)) > commonEnd(copy, other)
-  const wasInTransit = (copy: Copy, other: Copy): boolean => clean && eligible?.includes(copy.broker) === true && neverCommitted(other, copy, kraft)
+  // Without the ISR: if no copy has lost anything, the one that Kafka elects cleanly has every acknowledged record.
+  const noneHarmed = eligible === null && copies.every((copy) => copies.every((other) => compareReach(other, copy) <= 0 || neverCommitted(other, copy, kraft)))
+  const wasInTransit = (copy: Copy, other: Copy): boolean =>
+    noneHarmed || (clean && eligible?.includes(copy.broker) === true && neverCommitted(other, copy, kraft))
   const aheadOf = (copy: Copy): readonly Copy[] =>
     copies.filter((other) => lacksCommitted(copy, other) || (compareReach(other, copy) > 0 && !wasInTransit(copy, other))).sort((a, b) => compareReach(b, a))
   const isHarmful = (copy: Copy, other: Copy): boolean => {
@@ -107,7 +112,9 @@ const compare = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts, subj
     const others = aheadOf(copy)
     const harmful = others.find((other) => isHarmful(copy, other))
     const ahead = harmful ?? others[0]
-    return ahead === undefined ? [] : [{ copy, ahead, committed: others.some((other) => lacksCommitted(copy, other)), harmful: harmful !== undefined }]
+    return ahead === undefined
+      ? []
+      : [{ copy, ahead, lost: others.some((other) => lacksCommitted(copy, other) || mayHaveLost(other, copy)), harmful: harmful !== undefined }]
   })
   const isLost = (broker: number): boolean => provenGone(now, broker, gone) || nobodyRuns(now, broker)
   return {
@@ -116,6 +123,7 @@ const compare = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts, subj
     topicId: subject.topicId,
     name: partitionName(subject),
     replicas,
+    leaderEpoch: subject.leaderEpoch,
     eligible,
     crashed: subject.lastLeader !== null,
     copies,
@@ -148,7 +156,15 @@ const compareDisksAlone = (now: Survey, facts: ReplicaFacts): readonly Compariso
     }
   const unread = [...facts.disks].flatMap(([broker, listing]) => (listing.known ? [] : [broker]))
   return [...found.values()].map(({ ids, replicas, ...at }) =>
-    compare(now, facts, { ...at, topicId: majorityId(ids), replicas: [...replicas, ...unread], eligible: null, lastLeader: null, clean: false }),
+    compare(now, facts, {
+      ...at,
+      topicId: majorityId(ids),
+      replicas: [...replicas, ...unread],
+      leaderEpoch: null,
+      eligible: null,
+      lastLeader: null,
+      clean: false,
+    }),
   )
 }
 

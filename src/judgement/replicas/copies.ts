@@ -15,13 +15,17 @@ export interface DiskListing {
 /** By broker id. A broker without an entry was not listed. */
 export type DiskListings = ReadonlyMap<number, Known<DiskListing>>
 
+/** When the last record reached the disk. Without the time of the file, that of the record has to do: a producer may have set an old one. */
+const appendedAt = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null => (written === null ? null : (modifiedAt ?? writtenAt))
+
 export const indexListing = (found: readonly ReplicaOnDisk[]): DiskListing => {
   const replicas = new Map<string, ReplicaOnDisk>()
   let lastWriteAt: Instant | null = null
   for (const replica of found) {
     // After a move between two log directories, the checkpoint of the first one may still name the partition.
     if (replica.missing !== true || !replicas.has(partitionName(replica))) replicas.set(partitionName(replica), replica)
-    if (replica.writtenAt !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, replica.writtenAt)
+    const at = appendedAt(replica)
+    if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
   }
   return { replicas, lastWriteAt }
 }
@@ -94,16 +98,26 @@ const REPLICA_LAG = minutes(1)
 /** A follower that is in sync has a new record within this time. */
 const FETCH_DELAY = seconds(1)
 
+/** The same across machines, whose clocks differ. */
+const FETCH_DELAY_APART = seconds(30)
+
+const onOneMachine = (a: Copy, b: Copy): boolean =>
+  a.machineSince !== null && b.machineSince !== null && Math.abs(a.machineSince - b.machineSince) < FETCH_DELAY
+
 /** The segment of `last` was changed after the longer one, but has less: a program other than Kafka has cut it. */
 const wasCut = (copy: Copy, last: Copy): boolean =>
-  copy.modifiedAt !== undefined && last.modifiedAt !== undefined && last.modifiedAt > copy.modifiedAt + FETCH_DELAY
+  copy.modifiedAt !== undefined &&
+  last.modifiedAt !== undefined &&
+  last.modifiedAt > copy.modifiedAt + (onOneMachine(copy, last) ? FETCH_DELAY : FETCH_DELAY_APART)
 
 /**
  * The broker was killed but its machine kept power: the machine has run since before these records were written, so all its records of
  * that time are still there, and no others were committed. Its disk is also of that time, not restored from an older copy.
  */
-const onlyKilled = ({ writtenAt }: Copy, { machineSince, lastWriteAt }: Copy): boolean =>
-  writtenAt !== null && machineSince !== null && lastWriteAt !== null && machineSince + CLOCK_SKEW < writtenAt && lastWriteAt + REPLICA_LAG >= writtenAt
+const onlyKilled = (copy: Copy, { machineSince, lastWriteAt }: Copy): boolean => {
+  const at = appendedAt(copy)
+  return at !== null && machineSince !== null && lastWriteAt !== null && machineSince + CLOCK_SKEW < at && lastWriteAt + REPLICA_LAG >= at
+}
 
 /**
  * Whether the extra records of `copy` were never acknowledged by all replicas in sync. Valid only if `last` was in sync, and no stale replica
@@ -114,4 +128,4 @@ export const neverCommitted = (copy: Copy, last: Copy, kraft: boolean): boolean 
 
 /** There is a sign that `last` once had the extra records of `copy`: its segment was cut, or its machine has started again since. */
 export const mayHaveLost = (copy: Copy, last: Copy): boolean =>
-  wasCut(copy, last) || (last.machineSince !== null && copy.writtenAt !== null && last.machineSince > copy.writtenAt)
+  wasCut(copy, last) || (last.machineSince !== null && last.machineSince > (appendedAt(copy) ?? Number.POSITIVE_INFINITY))

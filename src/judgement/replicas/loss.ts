@@ -11,7 +11,7 @@ import type { Comparison } from './compare.ts'
 import { type Copy, commonEnd, compareReach, lastEpoch } from './copies.ts'
 
 /** How far one log reached. */
-export interface LogMark {
+interface LogMark {
   /** The leader epoch of its last record. */
   readonly epoch: number
   /** The offset of the first record of that epoch; null: not known. */
@@ -25,6 +25,10 @@ export interface LogMark {
 /** A partition as the disks had it. */
 export interface EndsBefore {
   readonly topicId: string | null
+  /** The leader epoch by the controller; null: not known. */
+  readonly leaderEpoch: number | null
+  /** The latest leader epoch that any disk knows; -1: none. */
+  readonly diskEpoch: number
   readonly marks: readonly LogMark[]
   /** Acknowledged records that no disk had any more. */
   readonly missing: number
@@ -68,26 +72,29 @@ export const recordInSync = (table: PartitionTable, inSync: (row: PartitionRow) 
 const markOf = (copy: Copy, committed: number, end: number): readonly LogMark[] => {
   const epoch = lastEpoch(copy) ?? copy.epoch
   if (end === 0 || epoch === null) return []
-  return [{ epoch, start: epoch === copy.epoch && lastEpoch(copy) !== null ? copy.epochStart : null, committed: Math.min(committed, end), end }]
+  return [{ epoch, start: epoch === copy.epoch ? copy.epochStart : null, committed: Math.min(committed, end), end }]
 }
 
 /** Every whole copy has every acknowledged record, so none is beyond what they have in common. */
-export const recordEnds = ({ topicId, replicas, eligible, copies, unread, whole, committed, missing }: Comparison): EndsBefore => {
+export const recordEnds = ({ topicId, leaderEpoch, replicas, eligible, copies, unread, whole, behind, committed, missing }: Comparison): EndsBefore => {
   const [shortest] = [...whole].sort(compareReach)
   const marks =
     shortest === undefined
       ? copies.flatMap((copy) => markOf(copy, copy.highWatermark ?? 0, copy.end))
       : markOf(shortest, committed, Math.min(...whole.map((copy) => commonEnd(shortest, copy))))
-  const isSound = (copy: Copy): boolean => copy.damage === null && (eligible?.includes(copy.broker) !== true || whole.includes(copy))
+  const isSound = (copy: Copy): boolean => copy.damage === null && (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
   const sound = copies.filter(isSound)
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
-  return { topicId, marks, missing, damaged: unread.length > 0 || unmarked ? null : damaged }
+  const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
+  return { topicId, leaderEpoch, diskEpoch, marks, missing, damaged: unread.length > 0 || unmarked ? null : damaged }
 }
 
 /** For a partition with a leader: the committed records on the disk of a stopped broker, which the leader must have too. */
 export const recordCommitted = ({ topicId, copies }: Comparison, stopped: readonly number[]): EndsBefore => ({
   topicId,
+  leaderEpoch: null,
+  diskEpoch: -1,
   marks: copies.flatMap((copy) => {
     const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
     return markOf(copy, committed, committed).map((mark) => ({ ...mark, start: null }))
@@ -117,7 +124,8 @@ const keptOf = ({ epoch, start, committed }: LogMark, after: EpochEnd): number |
 /** Lost records, or why their number is not known. */
 type Outcome = { readonly lost: number; readonly doubt: string | null }
 
-const subtract = (name: string, { marks, missing }: EndsBefore, after: EpochEnds): Outcome => {
+/** `isServed`: a replica in sync has served throughout, so records that it lacks beyond a checkpoint were never acknowledged. */
+const subtract = (name: string, { marks, missing }: EndsBefore, after: EpochEnds, isServed: boolean): Outcome => {
   let [lost, cut] = [0, 0]
   for (const mark of marks) {
     const answer = after.get(epochKey(name, mark.epoch))
@@ -126,12 +134,14 @@ const subtract = (name: string, { marks, missing }: EndsBefore, after: EpochEnds
     lost = Math.max(lost, mark.committed - kept)
     cut = Math.max(cut, mark.end - Math.max(kept, mark.committed))
   }
-  return { lost: lost + missing, doubt: cut > 0 ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null }
+  return { lost: lost + missing, doubt: cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null }
 }
 
 export interface LossFacts {
   readonly baselines: readonly Baseline[]
   readonly after: EpochEnds
+  /** Topics that had unclean election on after the first baseline. */
+  readonly uncleanSeen: readonly string[]
   /** Topics that kdr itself creates and deletes. */
   readonly isOwnTopic: (topic: string) => boolean
 }
@@ -148,14 +158,29 @@ const judgeByDisks = (table: PartitionTable, row: PartitionRow, recorded: readon
   return { ...outcome, doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them` }
 }
 
-/** Why the topic is no longer the one that kdr recorded, or may have had a stale leader; null: neither. */
-const topicDoubt = (table: PartitionTable, { name, id, unclean }: InSyncBefore['topics'][number]): string | null => {
+/** Why the topic is no longer the one that kdr recorded; null: it is. */
+const topicDoubt = (table: PartitionTable, { name, id }: InSyncBefore['topics'][number]): string | null => {
   const topic = table.topic(name)
   if (topic === undefined) return `${name} no longer exists`
-  if (id !== null && topic.id !== id) return topic.id === null ? `the topic id of ${name} could not be read` : `${name} was recreated`
-  if (unclean) return `unclean election was on for ${name}`
-  return isKnownFalse(topic.uncleanElection) ? null : `unclean election may be on for ${name}`
+  if (id === null || topic.id === id) return null
+  return topic.id === null ? `the topic id of ${name} could not be read` : `${name} was recreated`
 }
+
+/** Topics for which unclean election was on, or may have been. */
+const uncleanTopicsOf = (table: PartitionTable, { topics }: InSyncBefore, seen: readonly string[]): ReadonlySet<string> =>
+  new Set([
+    ...seen,
+    ...topics.filter(({ unclean }) => unclean).map(({ name }) => name),
+    ...table.topics.filter(({ uncleanElection }) => !isKnownFalse(uncleanElection)).map(({ name }) => name),
+  ])
+
+/** The operator has put a folder back, and the partition has had no leader in between: its records were not missing after all. */
+const withoutRepaired = (recorded: readonly EndsBefore[]): readonly EndsBefore[] =>
+  recorded.map((earlier, at) => {
+    const { leaderEpoch } = earlier
+    const isRepair = (later: EndsBefore): boolean => leaderEpoch !== null && later.missing === 0 && later.damaged === 0 && later.diskEpoch <= leaderEpoch
+    return earlier.missing > 0 && recorded.slice(at + 1).some(isRepair) ? { ...earlier, missing: 0, damaged: 0 } : earlier
+  })
 
 /** Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica only when the new ones are. */
 const servedThroughout = (now: Survey, { processes }: Baseline): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
@@ -170,7 +195,7 @@ const servedThroughout = (now: Survey, { processes }: Baseline): ((row: Partitio
 const worse = (a: Outcome, b: Outcome): Outcome => ({ lost: Math.max(a.lost, b.lost), doubt: a.doubt ?? b.doubt })
 
 /** The number of acknowledged records that were lost since the baselines. Its source says what it rests on. */
-export const measureLoss = (now: Survey, { baselines, after, isOwnTopic }: LossFacts): Known<number> => {
+export const measureLoss = (now: Survey, { baselines, after, uncleanSeen, isOwnTopic }: LossFacts): Known<number> => {
   const [first] = baselines
   const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
   if (first === undefined || before === null) return unknown('the partitions could not be read before the recovery', 'journal')
@@ -181,6 +206,7 @@ export const measureLoss = (now: Survey, { baselines, after, isOwnTopic }: LossF
   const inSync = new Map(
     before.groups.flatMap(({ brokers, partitions }) => partitions.flatMap((text) => partitionsIn(text) ?? []).map((name) => [name, brokers])),
   )
+  const unclean = uncleanTopicsOf(table, before, uncleanSeen)
   const counts = { lost: 0, served: 0, compared: 0 }
   for (const row of table.rows()) {
     const name = partitionName(row)
@@ -188,10 +214,14 @@ export const measureLoss = (now: Survey, { baselines, after, isOwnTopic }: LossF
     // A partition that has had no leader since before the run has not changed.
     if (brokers === undefined || isOwnTopic(row.topic) || (row.leader < 0 && brokers.length === 0)) continue
     const { id } = table.topic(row.topic) ?? { id: null }
-    const recorded = baselines.flatMap(({ ends }) => ends[name] ?? []).filter(({ topicId }) => topicId === null || id === null || topicId === id)
-    const subtracted = recorded.map((ends) => subtract(name, ends, after)).reduce(worse, { lost: 0, doubt: null })
-    const isServed = served(row, brokers)
-    const { lost, doubt } = isServed ? { lost: subtracted.lost, doubt: null } : judgeByDisks(table, row, recorded, subtracted)
+    const recorded = withoutRepaired(
+      baselines.flatMap(({ ends }) => ends[name] ?? []).filter(({ topicId }) => topicId === null || id === null || topicId === id),
+    )
+    // A broker that was out of touch for a moment may have lost the partition to a stale replica, and joined the ISR again.
+    const isServed = served(row, brokers) && (!unclean.has(row.topic) || brokers.includes(row.leader))
+    const subtracted = recorded.map((ends) => subtract(name, ends, after, isServed)).reduce(worse, { lost: 0, doubt: null })
+    const { lost, doubt } = isServed ? subtracted : judgeByDisks(table, row, recorded, subtracted)
+    if (!isServed && unclean.has(row.topic)) doubts.push(`unclean election may have been on for ${row.topic}`)
     counts.lost += lost
     counts[isServed ? 'served' : 'compared'] += 1
     if (doubt !== null) doubts.push(doubt)

@@ -11,7 +11,7 @@ import { awaitRejoin } from '../../steps/brokers/rejoined.ts'
 import { awaitExpiry, stopRemains } from '../../steps/brokers/restart.ts'
 import { startBroker } from '../../steps/brokers/start-broker.ts'
 import { noteBefore } from '../../steps/checks/found-before.ts'
-import { lossMeter, staleLeaders } from '../../steps/checks/loss-meter.ts'
+import { lossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkRoom } from '../../steps/disks/check-room.ts'
 import { clearLeftovers } from '../../steps/disks/clear.ts'
 import { growVolume } from '../../steps/disks/grow.ts'
@@ -47,7 +47,7 @@ export const steps = (options: Options): readonly Part[] => {
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: lossMeter(disks, () => staleLeaders(failed.value().inDoubt)),
+    loss: lossMeter(disks),
     thresholds,
   }
   const noted = noteBefore(proof)

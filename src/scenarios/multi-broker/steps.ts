@@ -40,14 +40,6 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
   const switched = seeUnclean()
   const revived = reviveEach(outage, starts, 'revive', disks)
   const others = reviveEach(outage, rest, 'rest', disks)
-  const inDoubt = () => [
-    ...(outage.taken()?.inDoubt ?? []),
-    ...(switched.taken()?.on ?? []),
-    ...(moves.taken()?.lost ?? []),
-    ...revived.uncleanSeen(),
-    ...others.uncleanSeen(),
-  ]
-  const isUnelected = (name: string) => judged.taken()?.elections.some((election) => election.name === name) !== true
   const overrides = () => [...(switched.taken()?.on ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()]
   const proof = {
     through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
@@ -56,11 +48,11 @@ export const steps = ({ thresholds, stability, gone }: Options): readonly Part[]
     also: keptEnds(snapshot, judged),
     alsoLooks: ['logs'] as const,
     scope: withoutGone(outage),
-    loss: lossMeter(
-      disks,
-      () => unboundedLoss(judged) ?? staleLeaders(inDoubt().filter(isUnelected)),
-      () => rest.taken()?.atRisk ?? [],
-    ),
+    loss: lossMeter(disks, {
+      doubt: () => unboundedLoss(judged) ?? staleLeaders(moves.taken()?.lost ?? []),
+      atRisk: () => rest.taken()?.atRisk ?? [],
+      uncleanSeen: overrides,
+    }),
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const noted = noteBefore({ ...proof, through: () => [...proof.through(), ...gone] })

@@ -10,7 +10,7 @@ import { awaitRejoin } from '../../steps/brokers/rejoined.ts'
 import { awaitExpiry, stopRemains } from '../../steps/brokers/restart.ts'
 import { startBroker } from '../../steps/brokers/start-broker.ts'
 import { noteBefore } from '../../steps/checks/found-before.ts'
-import { lossMeter, staleLeaders } from '../../steps/checks/loss-meter.ts'
+import { lossMeter } from '../../steps/checks/loss-meter.ts'
 import { electForBroker } from '../../steps/partitions/elect-whole.ts'
 import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { awaitIsr } from '../../steps/partitions/replicas.ts'
@@ -25,7 +25,7 @@ export const steps = (options: Options): readonly Part[] => {
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: lossMeter(disks, () => staleLeaders(failed.value().inDoubt)),
+    loss: lossMeter(disks),
     thresholds,
   }
   const noted = noteBefore(proof)

@@ -135,12 +135,12 @@ export const steps = ({ thresholds, stability, snapshot }: Options): readonly Pa
   const repairing = repair(from, { kept, compared }, snapshot, plan)
   const again = disks.record('compare-replicas')
   const revived = reviveDead(outage, noted, disks)
-  const inDoubt = () => [...(quorum.value().case === '4b' ? (compared.taken()?.inDoubt ?? ['every partition']) : []), ...revived.inDoubt()]
+  const doubt = () => (quorum.value().case === '4b' ? staleLeaders(compared.taken()?.inDoubt ?? ['every partition']) : null)
   const proof = {
     through: brokers,
     before: () => null,
     noted,
-    loss: lossMeter(disks, () => staleLeaders(inDoubt()), revived.atRisk),
+    loss: lossMeter(disks, { doubt, atRisk: revived.atRisk, uncleanSeen: revived.uncleanSeen }),
     thresholds,
     also: quorumChecks,
   }

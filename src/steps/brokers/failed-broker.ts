@@ -8,8 +8,6 @@ import { classifyFailure } from '../../judgement/failures/classify.ts'
 import { governed } from '../../judgement/guards/guards.ts'
 import type { Diagnosis } from '../../model/diagnosis.ts'
 import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
-import { isrOnRecord } from '../../model/may-lead.ts'
-import { partitionName } from '../../model/partitions.ts'
 import { memberOfBroker, type Survey, unmatchedBrokers } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
 import { lookUntilTold } from '../checks/look-until-told.ts'
@@ -27,8 +25,6 @@ export interface FailedBroker {
   /** The broker looks up. The gate then warns before a restart. */
   readonly healthy: boolean
   readonly verdict: string
-  /** Partitions (a limited number of names) that may have lost records before the run. A resumed run has no other source for this. */
-  readonly inDoubt: readonly string[]
 }
 
 export interface SingleBrokerOptions {
@@ -127,23 +123,8 @@ export const targetOf = (now: Survey, broker: number, verdict: string): Resoluti
       because,
       healthy: status === 'up',
       verdict,
-      inDoubt: inDoubt(now),
     },
   }
-}
-
-/** Enough names to find the cause; a single one is enough for doubt. */
-const DOUBTS = 20
-
-const inDoubt = (now: Survey): readonly string[] => {
-  if (!now.partitions.known) return ['every partition: the partition table could not be read']
-  const table = now.partitions.value
-  const unclean = new Set(table.topics.filter(({ uncleanElection }) => !isKnownFalse(uncleanElection)).map(({ name }) => name))
-  const doubtful: string[] = []
-  for (const row of table.rows()) {
-    if (doubtful.length < DOUBTS && (unclean.has(row.topic) || isrOnRecord(row) === null)) doubtful.push(partitionName(row))
-  }
-  return doubtful
 }
 
 /** The decision, and the cluster as this process found it: the loss check compares against it. */

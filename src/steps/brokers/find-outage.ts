@@ -3,8 +3,6 @@ import type { Resolution } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
 import { brokerStatus, nobodyRuns } from '../../judgement/diagnosis/status.ts'
 import type { Diagnosis } from '../../model/diagnosis.ts'
-import { mayLead } from '../../model/may-lead.ts'
-import { partitionName } from '../../model/partitions.ts'
 import { type Survey, unmatchedBrokers } from '../../model/survey.ts'
 import { coordinationProblem, type FailedBroker, targetOf } from './failed-broker.ts'
 
@@ -13,14 +11,9 @@ export interface Outage {
   readonly survivors: readonly number[]
   /** Brokers that will not come back, as the operator says: dead, or without a node. */
   readonly gone: readonly number[]
-  /** Partitions and topics (a limited number of names) that may have had a stale leader when the run began. */
-  readonly inDoubt: readonly string[]
   /** Brokers with replicas but without a node. */
   readonly unrun: readonly number[]
 }
-
-/** Enough names to find the cause; a single one is enough for doubt. */
-const DOUBTS = 20
 
 const wrongQuorum = (now: Survey, diagnosis: Diagnosis): Resolution<never> | null => {
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
@@ -64,14 +57,6 @@ export const resolveOutage = (now: Survey, diagnosis: Diagnosis, gone: readonly 
   return 'target' in found ? outageOf(now, found.target, gone) : found
 }
 
-/** What kdr cannot read while brokers are down, it reads before each start. `compareCrashed` finds what a last leader may lack. */
-export const inDoubt = ({ partitions }: Survey): readonly string[] => {
-  if (!partitions.known) return []
-  const unread = [...partitions.value.rows()].filter((row) => mayLead(row) === null).map(partitionName)
-  const unclean = partitions.value.topics.filter(({ uncleanElection }) => uncleanElection.known && uncleanElection.value).map(({ name }) => name)
-  return [...unclean, ...unread].slice(0, DOUBTS)
-}
-
 const giveUp = (ids: readonly number[]): string => `kdr recover multi-broker --gone ${ids.join(',')}`
 
 /** Why this is not an outage of several brokers; null when it is one. */
@@ -97,7 +82,7 @@ const outageOf = (now: Survey, found: Sorted, gone: readonly number[]): Resoluti
     if (!('target' in one)) return one as Resolution<never>
     failed.push(one.target)
   }
-  return { target: { dead: failed, survivors, gone, inDoubt: inDoubt(now), unrun } }
+  return { target: { dead: failed, survivors, gone, unrun } }
 }
 
 export const lineOf = ({ dead, survivors, gone, unrun }: Outage): string => {

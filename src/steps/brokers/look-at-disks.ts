@@ -46,7 +46,12 @@ const lastReplicaOf =
   (now: Survey): readonly Member[] => {
     const { broker } = from.value()
     const member = memberOfBroker(now, broker)
-    return member !== undefined && isUnlooked(member) && !comesByItself(member) && checkStart(now, { broker }) !== null ? [member] : []
+    return member !== undefined &&
+      isUnlooked(member) &&
+      !comesByItself(member) &&
+      (checkStart(now, { broker }) !== null || disksToList(now, [broker]).includes(broker))
+      ? [member]
+      : []
   }
 
 const words = (member: Member | undefined, missed: string | undefined): string => {

@@ -86,6 +86,7 @@ export const startBroker = ({ from, disks, guards = startGuards(), goOn }: Start
     }),
     act: async (world, { broker, member, uid, question }, signal) => {
       tried = true
+      disks.expire([broker])
       if (question !== null) noteStart(from, broker, question)
       await world.change.platform.start({ name: member, uid }, signal)
       return undefined

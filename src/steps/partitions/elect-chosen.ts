@@ -9,7 +9,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { withOrder } from '../../survey/project-partitions.ts'
+import { withOrders } from '../../survey/project-partitions.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { nobodyMoves } from './reassign.ts'
 import { forPartitions, reassigning } from './typed-commands.ts'
@@ -104,7 +104,7 @@ export const restoreOrders = (partitions: readonly (TopicPartition & { readonly 
       if (refused.size > 0) throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, { code: 'reassignment-refused' })
       return undefined
     },
-    expect: (now, { orders }) => orders.reduce((after, order) => withOrder(after, order, order.replicas), now),
+    expect: (now, { orders }) => withOrders(now, orders),
     done: (now, { orders }) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const left = orders.filter((order) => rowOf(now, order)?.replicas.join() !== order.replicas.join())

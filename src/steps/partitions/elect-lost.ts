@@ -91,7 +91,7 @@ const electLost = (election: () => UncleanElection, grounds: Grounds): Step =>
       commands: electionCommands(commands, [target]),
     }),
     act: (world, target, signal) => electChosen(world, [target], signal),
-    expect: (now, target) => withElected(now, target, target.candidate.broker),
+    expect: (now, target) => withElected(now, [{ ...target, leader: target.candidate.broker }]),
     done: (now, target) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const row = rowOf(now, target)

@@ -24,7 +24,7 @@ interface Election extends Choice {
   /** The leader epoch at the time of the judgement: a later one means that a leader was elected since. */
   readonly leaderEpoch: number
   readonly because: string
-  /** Acknowledged records that the new leader lacks; null: a disk that may have more could not be read. */
+  /** Acknowledged records that the new leader lacks; null: a disk that could not be read, or a folder without the topic's id, may have more. */
   readonly lost: number | null
 }
 
@@ -38,7 +38,7 @@ const electionsOf = (now: Survey, disks: ReplicaDisks, broker: number): readonly
   const rows = new Map(disks.endangered().map((at) => [partitionName(at), rowOf(now, at)]))
   return [...rows.values()].flatMap((row): Election[] => {
     if (row === undefined || (row.leader >= 0 && !outOfService(now, row.leader))) return []
-    const { name, behind, whole, eligible, crashed, unread, missing } = compareRow(now, facts, row)
+    const { name, copies, behind, whole, eligible, crashed, unread, missing } = compareRow(now, facts, row)
     const live = liveReplicas(now, row)
     const leader = live.find((id) => whole.some((copy) => copy.broker === id))
     const harmful = behind.filter((each) => each.harmful)
@@ -48,7 +48,10 @@ const electionsOf = (now: Survey, disks: ReplicaDisks, broker: number): readonly
     if (leader === undefined || cause === undefined || (waits && eligible?.includes(leader))) return []
     const reordered = live[0] === leader ? null : [leader, ...row.replicas.filter((id) => id !== leader)]
     const { topic, partition, leaderEpoch } = row
-    return [{ topic, partition, name, leader, leaderEpoch, reordered, because: describeBehind(name, cause), lost: unread.length > 0 ? null : missing }]
+    // A folder without the right topic id may be this topic's all the same.
+    const reach = Math.max(...whole.map(({ end }) => end))
+    const isOpen = unread.length > 0 || copies.some(({ broker: id, foreignRecords }) => foreignRecords > reach && eligible?.includes(id))
+    return [{ topic, partition, name, leader, leaderEpoch, reordered, because: describeBehind(name, cause), lost: isOpen ? null : missing }]
   })
 }
 
@@ -87,7 +90,7 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
 
 const describeLoss = ({ name, lost }: Election): string =>
   lost === null
-    ? `${name}: the disk of another replica could not be read, and may have more records`
+    ? `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
     : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. If a folder was only moved, answer no and put it back`
 
 const lossOf = ({ elections }: Elections) => ({
@@ -122,7 +125,7 @@ const electWhole = (disks: ReplicaDisks, broker: number, withLoss: boolean): Ste
       commands: electionCommands(commands, elections),
     }),
     act: (world, { elections }, signal) => electChosen(world, elections, signal),
-    expect: (now, { elections }) => elections.reduce((after, election) => withElected(after, election, election.leader), now),
+    expect: (now, { elections }) => withElected(now, elections),
     done: (now, { elections }) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const left = elections.filter((election) => {

@@ -24,7 +24,8 @@ import { type Millis, minutes, plural, seconds } from '../../units.ts'
 const LISTING_TIMEOUT = minutes(5)
 const LISTING_TIMEOUT_PER_PARTITION: Millis = 10
 const PARALLEL_LISTINGS = 8
-const EPOCH_TIMEOUT = minutes(1)
+const EPOCH_TIMEOUT = seconds(30)
+const EPOCH_ATTEMPTS = 3
 /** The screen names no more partitions than this. */
 const MAX_DETAILS = 20
 
@@ -35,7 +36,7 @@ interface Failed {
 }
 
 /** A partition that a broker would lead without all its records. */
-export interface Endangered extends TopicPartition {
+interface Endangered extends TopicPartition {
   /** Its replicas, in their order before any election of the run. */
   readonly assigned: readonly number[]
 }
@@ -59,25 +60,32 @@ export interface ReplicaDisks {
   readonly record: (id: keyof typeof TITLES) => Decision<Recorded>
   /** Reads what the guard needs before these brokers start. */
   readonly refresh: (world: ReadWorld, now: Survey, brokers: readonly number[]) => Promise<void>
+  /** These brokers start now: if they stop again, their disks are listed again. */
+  readonly expire: (brokers: readonly number[]) => void
   readonly facts: () => ReplicaFacts
   readonly baselines: () => readonly Baseline[]
   readonly endangered: () => readonly Endangered[]
   readonly lateNodes: () => readonly string[]
 }
 
-/** Asks the leaders where these epochs end. */
-export const readEpochEnds = async ({ kafka, clock }: ReadWorld, asked: readonly (TopicPartition & { readonly epoch: number })[]): Promise<EpochEnds> => {
+type EpochQuestion = TopicPartition & { readonly epoch: number }
+
+/** Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so open questions are asked again. */
+export const readEpochEnds = async ({ kafka, clock }: ReadWorld, asked: readonly EpochQuestion[], attempts: number): Promise<EpochEnds> => {
   const found = new Map<string, EpochEnd>()
-  // One request has one epoch for each partition.
-  for (let left = asked; left.length > 0; ) {
+  const keyOf = (question: EpochQuestion): string => epochKey(partitionName(question), question.epoch)
+  for (let [left, failures] = [asked, 0]; left.length > 0 && failures < attempts; left = left.filter((question) => !found.has(keyOf(question)))) {
+    // One request has one epoch for each partition.
     const round = new Map(left.map((question) => [partitionName(question), question]))
     const limit = clock.deadline(EPOCH_TIMEOUT)
     for (const answer of await within(kafka.endOfEpoch([...round.values()], limit), limit).catch(() => [])) {
       const question = round.get(partitionName(answer))
       if (question !== undefined && answer.endOffset.known)
-        found.set(epochKey(partitionName(answer), question.epoch), { epoch: answer.epoch ?? question.epoch, end: Number(answer.endOffset.value) })
+        found.set(keyOf(question), { epoch: answer.epoch ?? question.epoch, end: Number(answer.endOffset.value) })
     }
-    left = left.filter((question) => round.get(partitionName(question))?.epoch !== question.epoch)
+    if ([...round.values()].every((question) => found.has(keyOf(question)))) continue
+    failures += 1
+    if (failures < attempts) await clock.sleep(seconds(1))
   }
   return found
 }
@@ -132,7 +140,7 @@ const listDisk = async ({ platform, clock }: ReadWorld, now: Survey, member: Mem
 
 const summarize = (compared: readonly Comparison[], { disks }: ReplicaFacts, partitions: number | null): string => {
   if (compared.length === 0 && disks.size === 0)
-    return partitions === null ? 'no disk needs to be read yet' : `all ${plural(partitions, 'partition')} have a running replica in sync`
+    return partitions === null ? 'no disk needs to be read yet' : `every partition has a running replica in sync (${partitions} checked)`
   const behind = compared.flatMap(({ name, behind: all }) => all.filter(({ harmful }) => harmful).map((one) => describeBehind(name, one)))
   const missing = compared.flatMap(({ name, missing: records }) => (records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : []))
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
@@ -146,7 +154,7 @@ const summarize = (compared: readonly Comparison[], { disks }: ReplicaFacts, par
 
 /** A damaged copy weighs more than any number of stale ones. */
 const lateNodesOf = (now: Survey, compared: readonly Comparison[]): readonly string[] => {
-  const lacking = compared.flatMap(({ behind }) => behind.filter(({ committed, harmful }) => committed || harmful))
+  const lacking = compared.flatMap(({ behind }) => behind.filter(({ lost, harmful }) => lost || harmful))
   const count = (broker: number, harmful: boolean): number => lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
   return [...new Set(lacking.map(({ copy }) => copy.broker))]
     .sort((a, b) => count(a, true) - count(b, true) || count(a, false) - count(b, false))
@@ -159,16 +167,19 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
   const listedAt = new Map<number, string>()
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const decisions: Decision<Recorded>[] = []
+  /** From listings after the journalled baselines: of a broker that died again, or in a resumed run. */
+  const later: Baseline[] = []
   const recorded = (): readonly Recorded[] => decisions.flatMap((decision) => decision.taken() ?? [])
   const facts = (): ReplicaFacts => ({ disks, leaderEnds, gone, uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)) })
 
-  /** A log without a leader does not change, so a listing holds while its broker runs. It is taken again once the broker has stopped. */
-  const list = async (world: ReadWorld, now: Survey, brokers: readonly number[], retry: readonly number[]): Promise<void> => {
+  /** A log without a leader does not change, so a listing holds while its broker runs. It is taken again once the broker has stopped. Returns how many were taken. */
+  const list = async (world: ReadWorld, now: Survey, brokers: readonly number[], retry: readonly number[]): Promise<number> => {
     const isStale = (broker: number): boolean => {
       const member = memberOfBroker(now, broker)
       if (!disks.has(broker) || (retry.includes(broker) && disks.get(broker)?.known !== true)) return true
       return member !== undefined && isStopped(member) && !isProjected(now) && listedAt.get(broker) !== incarnationOf(member)
     }
+    for (const broker of listedAt.keys()) if (!outOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
     const wanted = brokers.filter(isStale)
     let done = 0
     await each(wanted, PARALLEL_LISTINGS, async (broker) => {
@@ -178,6 +189,7 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
       if (member !== undefined) listedAt.set(broker, incarnationOf(member))
       done += 1
     })
+    return done
   }
 
   const askLeaders = async (world: ReadWorld, now: Survey, broker: number): Promise<void> => {
@@ -190,7 +202,7 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
       const epoch = lastEpoch(own)
       return leader < 0 || outOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
-    const ends = await readEpochEnds(world, asked)
+    const ends = await readEpochEnds(world, asked, EPOCH_ATTEMPTS)
     const answers = asked.flatMap((question) => {
       const answer = ends.get(epochKey(partitionName(question), question.epoch))
       return answer === undefined ? [] : [[partitionName(question), answer.end] as const]
@@ -237,13 +249,18 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
 
   return {
     facts,
-    baselines: recorded,
+    baselines: () => [...recorded(), ...later],
+    expire: (brokers) => {
+      for (const broker of brokers) listedAt.delete(broker)
+    },
     endangered: () => recorded().flatMap(({ endangered }) => endangered),
     lateNodes: () => recorded()[0]?.lateNodes ?? [],
     refresh: async (world, now, brokers) => {
       // After a recovery without a replica in sync, the leader may lack what a later broker has.
       const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      await list(world, now, [...new Set([...disksToList(now, brokers), ...(compared ? brokers : [])])], brokers)
+      const listed = await list(world, now, [...new Set([...disksToList(now, brokers), ...(compared ? brokers : [])])], brokers)
+      const exposed = listed > 0 && now.partitions.known ? compareExposed(now, facts(), brokers) : []
+      if (exposed.length > 0) later.push({ processes: [], inSync: null, ends: Object.fromEntries(exposed.map((one) => [one.name, recordEnds(one)])) })
       for (const broker of brokers) await askLeaders(world, now, broker)
     },
     record: (id) => {
@@ -268,7 +285,7 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
 const SURVEY_ATTEMPTS = 10
 
 /** One slow answer must not leave the run without a baseline. Without a quorum there is no table to wait for. */
-const surveyWithTable = async (world: ReadWorld): Promise<Survey> => {
+export const surveyWithTable = async (world: ReadWorld): Promise<Survey> => {
   let last: Survey | null = null
   for (let attempt = 1; ; attempt += 1) {
     const now = await world.survey(['members', 'brokers', 'coordination', 'partitions'])

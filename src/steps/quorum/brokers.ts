@@ -5,7 +5,7 @@ import { brokerStatus, nobodyRuns } from '../../judgement/diagnosis/status.ts'
 import { sessionsOver } from '../../judgement/plans/sessions.ts'
 import { alienHint, identityProblem } from '../../judgement/quorum/quorum-identity.ts'
 import { known } from '../../model/known.ts'
-import { memberOfBroker, type Survey } from '../../model/survey.ts'
+import { memberOfBroker, type Survey, unmatchedBrokers } from '../../model/survey.ts'
 import { withBroker } from '../../survey/project.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { comesByItself } from '../brokers/start-broker.ts'
@@ -93,10 +93,10 @@ export const awaitBrokers = ({ from }: From): Step =>
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now, { brokers }) =>
-      brokers.reduce(
-        (survey, id) =>
-          withBroker(survey, id, { registered: known(true, 'projected'), reachable: known(true, 'projected'), advertised: known(true, 'projected') }),
-        now,
-      ),
+      brokers.reduce((survey, id) => {
+        // Replica lists may still name a broker that no node runs.
+        const back = known(memberOfBroker(now, id) !== undefined || unmatchedBrokers(now).length > 0, 'projected')
+        return withBroker(survey, id, { registered: back, reachable: back, advertised: back })
+      }, now),
     done: reregistered,
   })

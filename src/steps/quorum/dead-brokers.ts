@@ -13,7 +13,6 @@ import { minutes, seconds } from '../../units.ts'
 import { awaitReplicas } from '../brokers/await-replicas.ts'
 import { type FailedBroker, targetOf } from '../brokers/failed-broker.ts'
 import type { Outage } from '../brokers/find-outage.ts'
-import { inDoubt } from '../brokers/find-outage.ts'
 import { planStarts, reviveEach, type StartPlan } from '../brokers/revive.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 
@@ -46,7 +45,6 @@ const resolveDead = (now: Survey): Resolution<Outage> => {
       survivors,
       gone: [],
       unrun: now.brokers.value.map(({ id }) => id).filter((id) => nobodyRuns(now, id)),
-      inDoubt: dead.length === 0 ? [] : now.partitions.known ? inDoubt(now) : ['every partition: the partition table could not be read'],
     },
   }
 }
@@ -114,8 +112,8 @@ const demandBrokers = (outage: Decision<Outage>, plan: Decision<StartPlan>): Ste
 
 export interface Revived {
   readonly each: Part
-  /** Topics that may have elected a stale replica during the recovery. */
-  readonly inDoubt: () => readonly string[]
+  /** Topics that had unclean election on before one of the starts. */
+  readonly uncleanSeen: () => readonly string[]
   /** Partitions for which no start order keeps every record. */
   readonly atRisk: () => readonly string[]
 }
@@ -143,6 +141,6 @@ export const reviveDead = (outage: Decision<Outage>, noted: Decision<FoundBefore
   return {
     each,
     atRisk: () => rest.taken()?.atRisk ?? [],
-    inDoubt: () => [...(outage.taken()?.inDoubt ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()],
+    uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
   }
 }

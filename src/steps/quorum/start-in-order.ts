@@ -81,6 +81,7 @@ const startOne = (broker: number, disks: ReplicaDisks): Step =>
       commands: [commands.start(member)],
     }),
     act: async (world, { member }, signal) => {
+      disks.expire([broker])
       await world.change.platform.start({ name: member, uid: null }, signal)
       return undefined
     },

@@ -37,6 +37,8 @@ const startsLater = (member: string): string => `${member} lacks records of othe
 export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 'start-member'): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the node. */
   let tried = false
+  /** The brokers on this node and on those that start with it. */
+  let brokers: readonly number[] = []
   return act<MemberNow>({
     id,
     title: 'Start the node and wait until it takes part',
@@ -73,7 +75,8 @@ export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 
       })
       if ('target' in resolution && of.from.value().broken.some(({ combined }) => combined)) {
         const now = await world.survey()
-        await of.disks.refresh(world, now, brokersOn(now, [of.member, ...resolution.target.besides]))
+        brokers = brokersOn(now, [of.member, ...resolution.target.besides])
+        await of.disks.refresh(world, now, brokers)
       }
       return resolution
     },
@@ -87,6 +90,7 @@ export const startMember = (of: Of, id: 'start-member' | 'start-member-again' = 
     }),
     act: async (world, { member, uid }, signal) => {
       tried = true
+      of.disks.expire(brokers)
       await world.change.platform.start({ name: member, uid }, signal)
       return undefined
     },

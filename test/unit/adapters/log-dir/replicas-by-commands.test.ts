@@ -93,6 +93,22 @@ describe('a log directory in a pod', () => {
     expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
   })
 
+  it('reads the whole index of a segment only where its entries are closer than by default', async () => {
+    writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
+    const count = 20_000
+    const dense = Buffer.alloc(10 << 20)
+    for (let at = 1; at < count; at += 1) dense.writeBigUInt64BE((BigInt(at) << 32n) | BigInt(at * 100), (at - 1) * 8)
+    partition('', 'dense-0', { [segment(0)]: Buffer.concat(Array.from({ length: count }, (_, at) => batch(at, 1, -1n, 39))), [segment(0, 'index')]: dense })
+    for (let at = 0; at < 5; at += 1) partition('', `long-${at}`, { [segment(0)]: long(0), [segment(0, 'index')]: Buffer.concat([index(0)], 10 << 20) })
+    let commands = 0
+    const counted: Run = (argv) => {
+      commands += 1
+      return here(argv)
+    }
+    expect(sorted(await replicasAt(counted, [root])).map(({ end }) => end)).toEqual([count, ...Array(5).fill(LONG + 3)])
+    expect(commands).toBe(4)
+  })
+
   it('is unreadable if it is missing, or if a long segment has an empty index', async () => {
     await expect(replicasAt(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({ code: 'data-unreachable' })
     writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')

@@ -79,6 +79,8 @@ describe('the last broker in sync', () => {
   it('does not start on a disk that could not be read, unless it has the only replica', () => {
     expect(refusalOf(LAST_IN_SYNC, factsOf([null, whole, whole]), 1)).toMatchObject({ blind: true, force: { partitions: ['orders-0'] } })
     expect(refused(LAST_IN_SYNC, [whole, null, null])).toEqual([])
+    for (const damaged of [log(40, { highWatermark: 100 }), []])
+      expect(refusalOf(LAST_IN_SYNC, factsOf([damaged, null, null]), 1)?.because).toContain('the disk of broker 2, 3 may have records that it lacks')
     expect(refused(allDown('zookeeper', waitingFor([1], 0, [1])), [null])).toEqual([])
   })
 
@@ -106,7 +108,7 @@ describe('several brokers in sync', () => {
     ['its segment was changed later', { modifiedAt: hours(2) + seconds(3), machineSince: 0 }],
     ['its machine has started again', { machineSince: hours(3) }],
   ])('do not start with a shorter one if %s', (_, sign) => {
-    const longer = log(100, { highWatermark: 0, writtenAt: hours(2), modifiedAt: hours(2) })
+    const longer = log(100, { highWatermark: 0, writtenAt: hours(2), modifiedAt: hours(2), machineSince: 0 })
     expect(refused(now, [log(50, { highWatermark: 0, writtenAt: hours(2), ...sign }), longer, longer])).toEqual([1])
   })
 
@@ -172,6 +174,13 @@ describe('a broker whose partition has a running leader', () => {
   const now = { ...dead(healthy(), 2), partitions: table([topic('orders')], [row('orders', 0, [1, 2], { leader: 1, isr: [1] })]) }
   const withLeaderAt = (end: number, change: Partial<ReplicaFacts> = {}) =>
     refusalOf(now, factsOf([null, log(1003, { highWatermark: 1000 })], { leaderEnds: new Map([[2, new Map([['orders-0', end]])]]), ...change }), 2)
+
+  it('does not start either while a broker that lacks them runs and is about to be elected', () => {
+    const electing = { ...now, partitions: table([topic('orders')], [row('orders', 0, [1, 2], { leader: -1, isr: [1] })]) }
+    const whole = log(1000, { highWatermark: 1000 })
+    expect(refusalOf(electing, factsOf([log(0), whole]), 2)?.instead).toContain('stop broker 1')
+    expect(refusalOf(electing, factsOf([whole, whole]), 2)).toBeNull()
+  })
 
   it('does not start if the leader lacks its acknowledged records', () => {
     expect(withLeaderAt(0)?.because).toContain('orders-0: the leader, broker 1, lacks 1000 records')

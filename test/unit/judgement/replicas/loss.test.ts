@@ -25,6 +25,7 @@ const lossOf = (baseline: Baseline, now: Survey, answer?: EpochEnd) =>
   measureLoss(now, {
     baselines: [baseline],
     after: new Map(answer === undefined ? [] : [[epochKey('orders-0', 4), answer]]),
+    uncleanSeen: [],
     isOwnTopic: (name) => name === 'canary',
   })
 
@@ -36,6 +37,7 @@ describe('a partition whose replica in sync served throughout', () => {
 
   it('has lost nothing, and the figure says what it rests on', () => {
     expect(lossOf(before, AFTER)).toEqual({ known: true, value: 0, by: '1 partition: 1 served throughout, 0 compared with the disks' })
+    expect(lossOf(before, withOrders(healthy(), {}, { uncleanElection: seen(true) }))).toMatchObject({ value: 0 })
     expect(lossOf(before, withOrders(healthy(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject({ value: 0 })
   })
 
@@ -47,9 +49,14 @@ describe('a partition whose replica in sync served throughout', () => {
     ['it has lost its leader', before, withOrders(healthy(), { isr: [1], leader: -1 }), 'served throughout'],
     ['its topic is gone', before, { ...AFTER, partitions: table([], []) }, 'no longer exists'],
     ['its topic was recreated', before, withOrders(healthy(), {}, { id: 'new' }), 'recreated'],
-    ['unclean election was on', baselineOf(withOrders(healthy(), {}, { uncleanElection: seen(true) })), AFTER, 'unclean'],
-    ['unclean election is on', before, withOrders(healthy(), {}, { uncleanElection: seen(true) }), 'unclean'],
-    ['unclean election cannot be read', before, withOrders(healthy(), {}, { uncleanElection: blind }), 'unclean'],
+    [
+      'unclean election was on, and another broker leads',
+      baselineOf(withOrders(dead(healthy(), 2), { isr: [1] }, { uncleanElection: seen(true) })),
+      withOrders(healthy(), { leader: 2 }),
+      'unclean',
+    ],
+    ['unclean election is on, and another broker leads', before, withOrders(healthy(), { leader: 2 }, { uncleanElection: seen(true) }), 'unclean'],
+    ['unclean election cannot be read, and another broker leads', before, withOrders(healthy(), { leader: 2 }, { uncleanElection: blind }), 'unclean'],
   ]
   it.each(doubtful)('has an unknown loss if %s, and never a known one by seeing less', (_, then, now, words) => {
     expect(lossOf(then, now)).toMatchObject(unknownFor(words))
@@ -76,6 +83,11 @@ describe('a partition without a running replica in sync', () => {
   it('has lost the whole epoch if the leader has other records of an earlier one there', () => {
     const late = log(1000, { highWatermark: 1000, epochStart: 990 })
     expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({ known: true, value: 10 })
+  })
+
+  it('has lost nothing if its last epoch had no records, and Kafka has replaced it', () => {
+    const idle = log(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
+    expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({ known: true, value: 0 })
   })
 
   it('has an unknown loss without both numbers', () => {

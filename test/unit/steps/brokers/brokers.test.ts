@@ -21,7 +21,6 @@ const decided: FailedBroker = {
   because: 'it was hung',
   healthy: false,
   verdict: 'single-broker',
-  inDoubt: [],
 }
 const from = { from: { step: {} as Step, value: () => decided, taken: () => decided }, disks: readReplicaDisks(() => [decided]) }
 

@@ -93,8 +93,8 @@ const tookOver = ({ written }: Copy, { epoch, epochStart, end }: Copy, kraft: bo
 
 /** Clocks of machines and of producers may differ by this much. */
 const CLOCK_SKEW = minutes(10)
-/** Longer than a replica may lag and still count as in sync (replica.lag.time.max.ms). */
-const REPLICA_LAG = minutes(1)
+/** How long before the others a replica in sync may have died. While there is no controller, nothing removes it from the ISR. */
+const REPLICA_LAG = minutes(10)
 /** A follower that is in sync has a new record within this time. */
 const FETCH_DELAY = seconds(1)
 

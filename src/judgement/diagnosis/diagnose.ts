@@ -98,7 +98,9 @@ const withOneCommand = (incidents: readonly Incident[]): readonly Incident[] => 
   const instead = isBlocking(quorum)
     ? 'start no broker before the quorum has its metadata again'
     : `kdr ${quorum.next.slice(0, 2).join(' ')} also starts these brokers`
-  return incidents.map((each) => (each.layer === 'brokers' && each.next.length > 0 ? { ...each, next: [], instead } : each))
+  // A complete loss builds the quorum again too, so it waits for no repair by hand.
+  const waits = ({ layer, verdict, next }: Incident): boolean => layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
+  return incidents.map((each) => (waits(each) ? { ...each, next: [], instead } : each))
 }
 
 const openIn = (asked: readonly Asked[]): readonly string[] => [

@@ -65,3 +65,10 @@ it.each(['zookeeper', 'kraft'] as const)('a replica on a broker that no node run
   const result = await startRun(compose(simulation, { scenario: zookeeper, approver: granting('simulated', 'restart') }).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
+
+it('brings back the controllers and the only broker, which hangs', async () => {
+  const simulation = cut({ mode: 'kraft', brokers: 1, topics: [{ name: 'solo', partitions: 1, replicationFactor: 1 }] }, KEEPERS.kraft)
+  await simulation.faults.inject('hang-broker', {}, never)
+  const result = await startRun(compose(simulation, { scenario: zookeeper }).deps)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+})

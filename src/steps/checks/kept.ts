@@ -3,7 +3,7 @@
 
 import type { Decision } from '../../engine/step.ts'
 import { few } from '../../judgement/diagnosis/evidence.ts'
-import { type Check, notChecked, passed } from '../../judgement/health/check.ts'
+import { type Check, passed } from '../../judgement/health/check.ts'
 import { examined } from '../../model/evidence.ts'
 import type { Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -34,8 +34,10 @@ export const keptEnds =
     }
     if (wrong.length > 0) return [{ ...check, result: 'FAIL', detail: few(wrong), source: now.logs.by }]
     if (blind.length > 0) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${few(blind)}`, source: now.logs.by }]
+    // If no partition had a leader then, the loss is measured against the disks alone.
+    if (compared === 0) return []
     const words = `${plural(compared, 'partition')} compared with the snapshot`
-    return [{ ...check, ...passed(examined(compared, 'partition'), words, notChecked('the snapshot has no committed offsets')), source: now.logs.by }]
+    return [{ ...check, ...passed(examined(compared, 'partition'), words), source: now.logs.by }]
   }
 
 /** An election after lost disks has no upper limit for its loss, unless min.insync.replicas gives one. null: all have one. */

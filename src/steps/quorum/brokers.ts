@@ -37,9 +37,9 @@ export const checkClusterId = ({ from }: From): Step =>
       const view = now.coordination.known ? now.coordination.value : null
       if (view?.kind === 'zookeeper' && !view.clusterId.known) return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
       if (now.clusterId.known) return { state: 'done', detail: `cluster.id ${now.clusterId.value}` }
-      // After a power cut no broker runs to report the id. A controller refuses to start on the disk of another cluster.
-      const silent = now.brokers.known && now.brokers.value.every(({ id }) => staysDown(now, id))
-      return silent ? { state: 'done', detail: 'no broker runs, and no disk belongs to another cluster' } : { state: 'under-way', detail: now.clusterId.why }
+      // After a power cut no broker runs to report the id, and a hung one does not either. A controller refuses to start on the disk of another cluster.
+      const silent = now.brokers.known && now.brokers.value.every(({ id }) => staysDown(now, id) || brokerStatus(now, id).status === 'hung')
+      return silent ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' } : { state: 'under-way', detail: now.clusterId.why }
     },
   })
 

@@ -1,4 +1,4 @@
-// Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by its own records, whatever is on
+// Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by the last known ISR, not by
 // the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers may lead, and which have every record.
 import { isKnownFalse, known } from '../../model/known.ts'
 import { mayLead } from '../../model/may-lead.ts'

@@ -267,7 +267,7 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
       const decision = decide<Recorded>({
         id,
         title: TITLES[id],
-        why: 'Kafka elects a broker whatever is on its disk, and the other replicas then delete the records that it lacks.',
+        why: 'Kafka elects a broker without a look at its disk. The other replicas then delete the records that it lacks.',
         effect: 'read',
         aspects: [],
         budget: { expected: seconds(5), deadline: minutes(20) },

@@ -10,6 +10,11 @@ const KILLS = readdirSync(path.join(import.meta.dirname, 'simulated'))
   .filter((name) => name.endsWith('-kill.test.ts'))
   .map((name) => `test/simulated/${name}`)
 
+const filesOf = (folder, names) => names.map((name) => `test/${folder}/${name}.test.ts`)
+/** What an adapter does beyond whole recoveries, images and the shipped manifests. CI leaves these to `npm run test:long`. */
+const DOCKER_ADAPTER = filesOf('docker', ['adapter', 'engine', 'lab', 'rebuild'])
+const KUBERNETES_ADAPTER = filesOf('kubernetes', ['given-up', 'in-cluster', 'looks', 'obstacles', 'owner', 'reach', 'rebuild', 'tls', 'writes'])
+
 // Tests of real clusters mostly wait for sessions to expire, so two labs run side by side; more of them would starve each
 // other, and what was not seen in time is unknown.
 const SIDE_BY_SIDE = ['--maxWorkers=2']
@@ -29,11 +34,15 @@ const REST = [
 const BESIDE = [
   [
     { name: 'pages', minutes: 1, reason: chromiumReason, args: ALONE },
-    { name: 'docker', minutes: 13, reason: dockerReason, lab: dockerLab, args: ALONE },
+    { name: 'docker', minutes: 13, reason: dockerReason, lab: dockerLab, args: [...ALONE, ...without(DOCKER_ADAPTER)] },
     { name: 'contract', minutes: 7, reason: kafkaReason, args: ALONE },
     { name: 'hosts', minutes: 4, reason: hostsReason, lab: hostsLab, args: ALONE },
   ],
-  [{ name: 'kubernetes', minutes: 23, reason: kubernetesReason, lab: kubernetesLab, args: ALONE }],
+  [{ name: 'kubernetes', minutes: 18, reason: kubernetesReason, lab: kubernetesLab, args: [...ALONE, ...without(KUBERNETES_ADAPTER)] }],
+]
+const ADAPTERS = [
+  { name: 'docker-adapter', minutes: 3, reason: dockerReason, lab: dockerLab, args: ['--project', 'docker', ...ALONE, ...DOCKER_ADAPTER] },
+  { name: 'kubernetes-adapter', minutes: 10, reason: kubernetesReason, lab: kubernetesLab, args: ['--project', 'kubernetes', ...ALONE, ...KUBERNETES_ADAPTER] },
 ]
 
 /** What has no lab here is left out. */
@@ -48,11 +57,11 @@ const LONG = [{ name: 'long', minutes: 150, reason: longReason, args: SIDE_BY_SI
 const RUNS = {
   quick: { tiers: QUICK, beside: [] },
   rest: { tiers: REST, beside: BESIDE },
-  all: { tiers: [...QUICK, ...REST], beside: BESIDE },
+  all: { tiers: [...QUICK, ...REST], beside: BESIDE.map((lane, at) => [...lane, ADAPTERS[at]]) },
 }
-const EVERY = [...QUICK, ...REST, ...BESIDE.flat(), ...LONG]
+const EVERY = [...QUICK, ...REST, ...BESIDE.flat(), ...ADAPTERS, ...LONG]
 
-/** `asked`: nothing (the quick run), `all`, `rest` (all but the quick run), or names of tiers. */
+/** `asked`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), or names of tiers. */
 export const planOf = (asked) => {
   const [first = 'quick', ...more] = asked
   if (more.length === 0 && first in RUNS) return RUNS[first]
@@ -70,6 +79,6 @@ export const announce = async ({ tiers, beside }, { required }) => {
   const longest = Math.max(0, ...beside.map(minutes))
   console.log(`runs: ${runs.map(({ name }) => name).join(', ')}; about ${minutes(tiers) + longest} min on two cores`)
   for (const [at, { name }] of chosen.entries()) if (!runs.includes(chosen[at])) console.log(`cannot run: ${name}: ${whys[at]}`)
-  const left = [...REST, ...BESIDE.flat()].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
+  const left = [...REST, ...BESIDE.flat(), ...ADAPTERS].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
   if (left.length > 0 && chosen.includes(QUICK[0])) console.log(`left out: ${left.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
 }

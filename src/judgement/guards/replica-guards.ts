@@ -101,13 +101,19 @@ const checkLeaders = (now: Survey, { disks, leaderEnds, uncleanTopics }: Replica
 
 /** The same before that broker is elected, or where it has not said how far its log reaches: the listings of both disks tell. */
 const checkRunning = (now: Survey, facts: ReplicaFacts, broker: number): Refusal | null => {
-  if (!now.partitions.known || facts.disks.get(broker)?.known !== true) return null
+  if (facts.disks.get(broker)?.known !== true) return null
   const running = new Set([...facts.disks.keys()].filter((id) => id !== broker && !outOfService(now, id)))
-  const found = hosting(now.partitions.value, broker).flatMap((row) => {
-    if (facts.leaderEnds.get(broker)?.has(partitionName(row)) === true || !row.replicas.some((id) => running.has(id))) return []
-    const { name, behind, whole } = compareRow(now, facts, row)
-    const leads = ({ copy }: Behind): boolean => running.has(copy.broker) && (row.leader < 0 || row.leader === copy.broker)
-    const lacking = behind.find((each) => each.harmful && each.lost && leads(each))
+  const isOpen = (row: PartitionRow): boolean => facts.leaderEnds.get(broker)?.has(partitionName(row)) !== true && row.replicas.some((id) => running.has(id))
+  // Without a quorum, this start may complete it, and Kafka may elect any running broker.
+  const compared = now.partitions.known
+    ? hosting(now.partitions.value, broker)
+        .filter(isOpen)
+        .map((row) => ({ ...compareRow(now, facts, row), leader: row.leader }))
+    : compareExposed(now, facts, []).map((each) => ({ ...each, leader: -1 }))
+  const found = compared.flatMap(({ name, behind, whole, eligible, leader }) => {
+    const leads = ({ copy }: Behind): boolean => running.has(copy.broker) && (leader < 0 || leader === copy.broker)
+    // Without the table, the running broker may be the one with the right topic id.
+    const lacking = behind.find((each) => each.harmful && each.lost && leads(each) && (eligible !== null || each.copy.damage !== 'foreign'))
     return lacking === undefined || !whole.some((copy) => copy.broker === broker) ? [] : [{ name, lacking }]
   })
   const [first] = found

@@ -193,6 +193,12 @@ describe('without a partition table', () => {
   const now = { ...allDown('combined'), partitions: blind }
   const whole = log(1000, { highWatermark: 1000 })
 
+  it('no broker with the records starts while one runs that has lost them', () => {
+    const oneRuns = { ...[1, 2].reduce(dead, healthy('combined')), partitions: blind }
+    expect(refusalOf(oneRuns, factsOf([whole, whole, removed(1000)]), 1)?.instead).toContain('stop broker 3')
+    expect(refusalOf(oneRuns, factsOf([whole, whole, log(10, { highWatermark: 10 })]), 1)).toBeNull()
+  })
+
   it('only a damaged copy keeps its broker from starting: a shorter one may be stale', () => {
     expect(refused(now, [removed(1000), whole, log(10, { highWatermark: 10 })])).toEqual([1])
     expect(refused(now, [whole, log(1000, { topicId: 'other' }), whole])).toEqual([2])

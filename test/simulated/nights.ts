@@ -70,13 +70,15 @@ export const badNightOf = (seed: number, given: Partial<BadNight> = {}): BadNigh
   const ids = night.options.ids ?? [1, 2, 3]
   // What starts by itself on an empty disk may lose what no kdr could keep.
   const revives = blows.some(isLoss) ? 'never' : (night.options.revives ?? 'never')
+  // A broker that already runs without its records, on a disk that kdr may not read, leaves no sign that any kdr could see.
+  const visible = blows.includes('led empty') ? { hiddenDisks: [] } : {}
   const options = {
     ...night.options,
     ...topicsOf(night, random),
     registries: scenario === 'schema-registry' ? 2 : 0,
     revives,
     ...given.options,
-    faults: { ...faultsOf(random, ids), ...given.options?.faults },
+    faults: { ...faultsOf(random, ids), ...visible, ...given.options?.faults },
   }
   const drawn = {
     broker: pick(random, [null, ...ids]),
@@ -153,7 +155,7 @@ const stateOf = (simulation: Simulation, { meanwhile, options }: BadNight): Befo
   const wasLedWithout = ({ topic, partition }: AcknowledgedRecord) =>
     world.elections.some((each) => each.topic === topic && each.partition === partition && each.missing > 0)
   // kdr reads a disk for this only while the leader is alone in the ISR, and cannot read a hidden one.
-  const isFound = (record: AcknowledgedRecord) => meanwhile === null && options.faults?.hiddenDisks === undefined && isAlone(record)
+  const isFound = (record: AcknowledgedRecord) => meanwhile === null && (options.faults?.hiddenDisks ?? []).length === 0 && isAlone(record)
   return {
     kept: keptIn(simulation),
     givenUp: new Set([...givenUp, ...world.lost().filter(wasLedWithout)].map(keyOf)),

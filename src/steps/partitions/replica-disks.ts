@@ -208,6 +208,9 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
       return answer === undefined ? [] : [[partitionName(question), answer.end] as const]
     })
     leaderEnds.set(broker, new Map(answers))
+    // The disk of a leader that does not answer tells the same.
+    const silent = asked.filter((question) => !ends.has(epochKey(partitionName(question), question.epoch))).flatMap((at) => table.find(at)?.leader ?? [])
+    await list(world, now, [...new Set(silent)], [])
   }
 
   const take = async (world: ReadWorld, id: keyof typeof TITLES): Promise<Recorded> => {

@@ -10,8 +10,9 @@ const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
 /** Every command loads this; it is one file. */
 const MAIN = ['src/cli/main.ts']
 /** Most commands load this, too: what looks at a cluster and judges it, as `kdr diagnose` does. It is the second file. */
-const CLUSTER = ['src/cli/commands/diagnose/diagnose.ts', 'src/cli/wiring/compose-world.ts', 'src/adapters/process/open-process.ts', 'src/lab/labs.ts']
-const NEEDS_NO_CLUSTER = /cli\/commands\/(completion|config|help)\//
+const CLUSTER = ['src/cli/commands/diagnose.ts', 'src/cli/wiring/compose-world.ts', 'src/adapters/process/open-process.ts', 'src/lab/labs.ts']
+const NEEDS_NO_CLUSTER = /cli\/commands\/(completion|config|help)\b/
+const LAB_PROGRAMS = ['deploy/lab-programs/registry/main.ts', 'deploy/lab-programs/application/main.ts']
 
 /** Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs for old versions of Node. */
 const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|whatwg-url)$/
@@ -41,7 +42,7 @@ const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('
 
 /**
  * Node looks for a file on every first `import()` of a line, even if another line has loaded it. So each line is also a function in a list:
- * src/cli/wiring/load-everything.ts calls them all, and then a run needs no file any more.
+ * src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
  */
 const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
 const listed = (source) => {
@@ -126,7 +127,7 @@ rmSync('dist', { recursive: true, force: true })
 const built = await Promise.all([
   build({ ...options, entryPoints: MAIN, splitting: true, chunkNames: 'parts/[name]-[hash]', plugins: [files, together] }),
   // The lab's own programs also run in containers, so each is a single file.
-  build({ ...options, entryPoints: ['src/lab/registry/main.ts', 'src/lab/application/main.ts'], plugins: [files] }),
+  build({ ...options, entryPoints: LAB_PROGRAMS, outbase: 'deploy/lab-programs', outdir: 'dist/lab', plugins: [files] }),
 ])
 const broken = namedImportsOfCommonJs(built[0].metafile)
 if (broken.length > 0) {

@@ -1,5 +1,6 @@
 // A backup with any number of partitions and segments, made by kdr's own writer. Each segment has a few bytes instead of megabytes,
 // so the manifest of 100 TB needs 10 GB of disk. Node has to read TypeScript for it: `generateBackup` starts the newest one with this file.
+
 export const BACKUP = 'full_backup_20261123_031500'
 const PER_TOPIC = 20
 const RECORDS = 10_000
@@ -41,20 +42,20 @@ const metadataOf = (topics, placed) => {
 
 const writeBackup = async (folder, count, each) => {
   if (!process.features.typescript) throw new Error(`Node ${process.versions.node} cannot run TypeScript: 22.18 and newer can`)
-  const { openDirectory } = await import('../src/adapters/directory/open-directory.ts')
-  const { metadataEntries, segmentPath } = await import('../src/backup/format/layout.ts')
-  const { PartitionRows } = await import('../src/backup/format/rows/manifest-rows.ts')
+  const { openDirectoryStore } = await import('../src/adapters/directory/open-directory.ts')
+  const { buildMetadataEntries, buildSegmentPath } = await import('../src/backup/format/layout.ts')
+  const { PartitionBackupRows } = await import('../src/backup/format/packed-rows.ts')
   const { openArchiveWriter } = await import('../src/backup/write/write-archive.ts')
-  const { holdHeap } = await import('../src/model/heap-growth.ts')
-  holdHeap()
+  const { limitHeapGrowth } = await import('../src/model/memory.ts')
+  limitHeapGrowth()
   const topics = Array.from({ length: count / PER_TOPIC }, (_, at) => `topic-${String(at).padStart(6, '0')}`)
-  const store = openDirectory({ path: folder, create: true })
+  const store = openDirectoryStore({ path: folder, create: true })
   const writer = openArchiveWriter({ store, name: BACKUP, provisional: manifestOf(topics, []), encryption: null }, new AbortController().signal)
-  for (const { path, content } of metadataEntries(metadataOf(topics, each === 0))) await writer.add(path, content)
-  const rows = new PartitionRows()
+  for (const { path, content } of buildMetadataEntries(metadataOf(topics, each === 0))) await writer.add(path, content)
+  const rows = new PartitionBackupRows()
   for (const row of placesOf(topics)) {
     const firsts = Array.from({ length: each }, (_, at) => at * RECORDS)
-    const segments = await Promise.all(firsts.map((first) => writeSegment(writer, segmentPath(row.topic, row.partition, BigInt(first)), first)))
+    const segments = await Promise.all(firsts.map((first) => writeSegment(writer, buildSegmentPath(row.topic, row.partition, BigInt(first)), first)))
     rows.push(partitionOf(row, segments))
   }
   await writer.finish(manifestOf(topics, rows.list()))

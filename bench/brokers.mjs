@@ -3,8 +3,8 @@
 // the addresses. It runs kdr's own sources, so it needs a Node that reads TypeScript.
 import { createServer } from 'node:net'
 
-const { WireReader } = await import('../src/adapters/kafka/wire.ts')
-const { WireWriter } = await import('../src/adapters/kafka/wire-writer.ts')
+const { WireReader } = await import('../src/adapters/kafka/protocol/wire.ts')
+const { WireWriter } = await import('../src/adapters/kafka/protocol/wire.ts')
 const { encodeBatches } = await import('../src/model/batches/records.ts')
 
 const PER_TOPIC = 10

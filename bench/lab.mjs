@@ -49,9 +49,9 @@ export const openLab = async ({ home, run, kdr }) => {
     const files = Number((await run(['sh', '-c', 'ulimit -Hn'])).out) || Number.POSITIVE_INFINITY
     return { bootstrap, tools, classpath: `${jars}:${classes}`, files }
   }
-  const { bootstrap, tools, classpath, files } = await open().catch(async (thrown) => {
+  const { bootstrap, tools, classpath, files } = await open().catch(async (error) => {
     await down()
-    throw thrown
+    throw error
   })
   const java = (main, ...args) => run(['java', ...JVM, '-cp', classpath, main, ...args])
   const tool = (name, ...args) => run([path.join(tools, name), '--bootstrap-server', bootstrap, ...args])

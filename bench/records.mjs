@@ -1,4 +1,5 @@
 // A topic with a million records of 1 KiB, all on the first broker: what backups and restores of much data are measured with.
+
 const RECORDS = '1000000'
 export const PARTITIONS = 6
 const TOOLS = 'org.apache.kafka.tools'

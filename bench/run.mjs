@@ -62,8 +62,8 @@ const measureRows = async (machine, { sizes, rows }) => {
     console.error(`${row.what}${partitions === undefined ? '' : `, ${partitions} partitions`}`)
     try {
       done.push({ ...about, ...(await row.run(machine, await lab)) })
-    } catch (thrown) {
-      done.push({ ...about, why: thrown.message })
+    } catch (error) {
+      done.push({ ...about, why: error.message })
     }
   }
   for (const row of rows) if (row.lab === undefined) await note(row)
@@ -85,8 +85,8 @@ const measureRows = async (machine, { sizes, rows }) => {
 let asked
 try {
   asked = read()
-} catch (thrown) {
-  usage(thrown.message)
+} catch (error) {
+  usage(error.message)
 }
 const machine = openMachine()
 try {

@@ -22,12 +22,12 @@ export const EXIT_CODES = {
   terminated: { code: 143, means: 'terminated (SIGTERM) before any change' },
 } as const
 
-export type Exit = keyof typeof EXIT_CODES
+export type ExitName = keyof typeof EXIT_CODES
 
-export interface ErrorParts {
+export interface KdrErrorOptions {
   /** Stable, machine-readable, kebab-case: `lab-not-found`, `broker-unreachable`. */
   readonly code: string
-  readonly exit?: Exit
+  readonly exit?: ExitName
   /** What to do next, imperative. */
   readonly hint?: string
   readonly cause?: unknown
@@ -39,16 +39,16 @@ export interface ErrorParts {
 export class KdrError extends Error {
   override readonly name = 'KdrError'
   readonly code: string
-  readonly exit: Exit
+  readonly exit: ExitName
   readonly hint: string | undefined
   readonly lines: readonly string[]
 
-  constructor(message: string, parts: ErrorParts) {
-    super(message, parts.cause === undefined ? undefined : { cause: parts.cause })
-    this.code = parts.code
-    this.exit = parts.exit ?? 'failed'
-    this.hint = parts.hint
-    this.lines = parts.lines ?? [message]
+  constructor(message: string, options: KdrErrorOptions) {
+    super(message, options.cause === undefined ? undefined : { cause: options.cause })
+    this.code = options.code
+    this.exit = options.exit ?? 'failed'
+    this.hint = options.hint
+    this.lines = options.lines ?? [message]
   }
 }
 
@@ -57,17 +57,31 @@ export class TransientError extends KdrError {
   /** In milliseconds, how long the service has asked kdr to wait; null: it has not. */
   readonly retryAfter: number | null
 
-  constructor(message: string, parts: ErrorParts & { readonly retryAfter?: number | null }) {
-    super(message, parts)
-    this.retryAfter = parts.retryAfter ?? null
+  constructor(message: string, options: KdrErrorOptions & { readonly retryAfter?: number | null }) {
+    super(message, options)
+    this.retryAfter = options.retryAfter ?? null
   }
 }
 
 /** A mistake in the command line or in a file that the operator wrote: kdr has touched nothing, exit 2. */
-export const usage = (message: string, hint: string, code = 'usage'): KdrError => new KdrError(message, { code, exit: 'usage', hint })
+export const usageError = (message: string, hint: string, code = 'usage'): KdrError => new KdrError(message, { code, exit: 'usage', hint })
 
-/** The words of any thrown thing, without its stack. */
-export const wordsOf = (thrown: unknown): string => (thrown instanceof Error ? thrown.message || thrown.name : String(thrown))
+/** The message of any thrown value, without its stack. */
+export const errorMessage = (error: unknown): string => (error instanceof Error ? error.message || error.name : String(error))
 
-/** The same, line by line: a line end within one belongs to what is quoted there. */
-export const linesOf = (thrown: unknown): readonly string[] => (thrown instanceof KdrError ? thrown.lines : [wordsOf(thrown)])
+/** The message, line by line. A line break within one line belongs to the text that it quotes. */
+export const errorLines = (error: unknown): readonly string[] => (error instanceof KdrError ? error.lines : [errorMessage(error)])
+
+/** The code of a KdrError (`no-such-object`) or of an error of Node (`ENOENT`); undefined if it has none. */
+export const errorCode = (error: unknown): string | undefined =>
+  error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined
+
+export const hasCode = (error: unknown, ...codes: readonly string[]): boolean => codes.some((code) => code === errorCode(error))
+
+/** For `catch`: gives `fallback` after an error with one of these codes, and throws any other again. `read().catch(onCode(null, 'ENOENT'))` */
+export const onCode =
+  <T>(fallback: T, ...codes: readonly string[]) =>
+  (error: unknown): T => {
+    if (hasCode(error, ...codes)) return fallback
+    throw error
+  }

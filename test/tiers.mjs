@@ -35,8 +35,8 @@ export const kubernetesReason = async (env) => {
     const { metadata } = await config.makeApiClient(CoreV1Api).readNamespace({ name: 'default' })
     const marks = { ...metadata?.annotations, ...metadata?.labels }
     if (marks[DISPOSABLE] !== 'true') return `the cluster is not marked disposable (kubectl label namespace default ${DISPOSABLE}=true)`
-  } catch (thrown) {
-    return `the cluster of ${kubeconfig} does not answer: ${String(thrown).split('\n')[0]}`
+  } catch (error) {
+    return `the cluster of ${kubeconfig} does not answer: ${String(error).split('\n')[0]}`
   }
   return null
 }
@@ -72,11 +72,11 @@ const lab = (file, envOf) => ({
   up: async () => {
     try {
       return { env: await envOf(await script(file, 'up')) }
-    } catch (thrown) {
-      return { why: thrown.message }
+    } catch (error) {
+      return { why: error.message }
     }
   },
-  down: () => script(file, 'down').catch((thrown) => console.error(thrown.message)),
+  down: () => script(file, 'down').catch((error) => console.error(error.message)),
 })
 
 export const dockerLab = lab('docker/daemon', async () => {

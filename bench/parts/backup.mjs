@@ -25,7 +25,7 @@ const measureAll = (machine, lab, codec) =>
       return measured()
     }
     const [, port] = lab.bootstrap.split(/[:,]/)
-    const reader = await compileReader(machine).catch((thrown) => thrown)
+    const reader = await compileReader(machine).catch((error) => error)
     const runs = {
       backup: fresh(() => kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json'])),
       ...(reader instanceof Error ? {} : { reader: fresh(() => run([reader, port, topic, String(PARTITIONS), place])) }),

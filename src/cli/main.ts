@@ -2,29 +2,28 @@
 import { type Command, CommanderError } from 'commander'
 import { EXIT_CODES, KdrError } from '../errors.ts'
 import { VERSION } from '../version.ts'
-import { SCENARIO_IDS } from './commands/recover/tree.ts'
+import { SCENARIO_IDS_TEXT } from './commands/recover/tree.ts'
+import type { CommandDispatcher } from './flags.ts'
 import type { Invocation } from './invocation.ts'
-import { withSourceLines } from './output/source-lines.ts'
-import { exitOf, type Interruption, listenForSignals } from './signals.ts'
-import { drained, type Format, type Globals, openTerminal, reportError, type Terminal } from './terminal.ts'
-import { buildTree, pathOf } from './tree.ts'
-import type { Dispatch } from './tree-parts.ts'
+import { getSignalExitCode, type Interruption, listenForSignals } from './signals.ts'
+import { flushOutput, type GlobalOptions, mapStackToSource, type OutputFormat, openTerminal, printError, type Terminal } from './terminal.ts'
+import { buildCommandTree, getCommandPath } from './tree.ts'
 
-const FORMATS: readonly Format[] = ['text', 'json', 'ndjson', 'csv']
-const isFormat = (word: unknown): word is Format => FORMATS.some((format) => format === word)
+const OUTPUT_FORMATS: readonly OutputFormat[] = ['text', 'json', 'ndjson', 'csv']
+const isOutputFormat = (word: unknown): word is OutputFormat => OUTPUT_FORMATS.some((format) => format === word)
 
-const globalsOf = (options: Readonly<Record<string, unknown>>): Globals => ({
+const parseGlobalOptions = (options: Readonly<Record<string, unknown>>): GlobalOptions => ({
   ...(typeof options['cluster'] === 'string' ? { cluster: options['cluster'] } : {}),
   ...(typeof options['config'] === 'string' ? { config: options['config'] } : {}),
-  ...(isFormat(options['output']) ? { output: options['output'] } : {}),
+  ...(isOutputFormat(options['output']) ? { output: options['output'] } : {}),
   ...(typeof options['timeout'] === 'number' ? { timeout: options['timeout'] } : {}),
   color: options['color'] !== false,
   quiet: options['quiet'] === true,
   verbose: options['verbose'] === true,
 })
 
-/** `--output` must be a format of this command. KDR_OUTPUT is a wish: a command without that format uses its own. */
-const formatFor = (globals: Globals, formats: readonly Format[], path: string, environment: NodeJS.ProcessEnv): Format => {
+/** `--output` must be a format of this command. KDR_OUTPUT is only a preference: a command without that format uses its own. */
+const resolveOutputFormat = (globals: GlobalOptions, formats: readonly OutputFormat[], path: string, environment: NodeJS.ProcessEnv): OutputFormat => {
   const [first = 'text'] = formats
   if (globals.output !== undefined) {
     if (formats.includes(globals.output)) return globals.output
@@ -34,70 +33,70 @@ const formatFor = (globals: Globals, formats: readonly Format[], path: string, e
       hint: `kdr ${path} --help`,
     })
   }
-  const wished = environment['KDR_OUTPUT']
-  if (wished === undefined || wished === '') return first
-  if (!isFormat(wished))
+  const preferred = environment['KDR_OUTPUT']
+  if (preferred === undefined || preferred === '') return first
+  if (!isOutputFormat(preferred))
     throw new KdrError('KDR_OUTPUT is not text, json, ndjson or csv', { code: 'usage', exit: 'usage', hint: 'unset KDR_OUTPUT or set one of the four' })
-  return formats.includes(wished) ? wished : wished === 'ndjson' && formats.includes('json') ? 'json' : first
+  return formats.includes(preferred) ? preferred : preferred === 'ndjson' && formats.includes('json') ? 'json' : first
 }
 
 /** The format for an error in the arguments themselves, before commander has parsed them. */
-const guessFormat = (argv: readonly string[], environment: NodeJS.ProcessEnv): Format => {
+const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessEnv): OutputFormat => {
   const at = argv.findIndex((word) => word === '-o' || word === '--output' || word.startsWith('--output='))
   const word = at < 0 ? environment['KDR_OUTPUT'] : argv[at]?.includes('=') ? argv[at]?.split('=')[1] : argv[at + 1]
-  return isFormat(word) ? word : 'text'
+  return isOutputFormat(word) ? word : 'text'
 }
 
 /** Commander's error as a KdrError: its message, its suggestion, exit 2. */
-const usageError = (error: CommanderError): KdrError =>
+const fromCommanderError = (error: CommanderError): KdrError =>
   new KdrError(error.message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' '), {
     code: 'usage',
     exit: 'usage',
-    hint: error.message.includes("argument 'scenario'") ? `${SCENARIO_IDS}: kdr diagnose says which one fits` : 'kdr --help, or --help after the command',
+    hint: error.message.includes("argument 'scenario'") ? `${SCENARIO_IDS_TEXT}: kdr diagnose says which one fits` : 'kdr --help, or --help after the command',
   })
 
-/** What the command has come to: the exit code, and the terminal once anything is printed. */
-class Outcome {
+/** The exit code of the command, and the terminal once anything is printed. */
+class ProcessOutcome {
   exitCode = 0
   terminal: Terminal | null = null
 
-  open(globals: Globals, format: Format, host: NodeJS.Process): Terminal {
+  open(globals: GlobalOptions, format: OutputFormat, host: NodeJS.Process): Terminal {
     this.terminal = openTerminal(globals, format, host)
     return this.terminal
   }
 }
 
-const eachCommand = (command: Command, change: (command: Command) => void): void => {
+const forEachCommand = (command: Command, change: (command: Command) => void): void => {
   change(command)
-  for (const child of command.commands) eachCommand(child, change)
+  for (const child of command.commands) forEachCommand(child, change)
 }
 
 /** Runs the command line and exits with its code; never returns while a handle is open. */
 export const start = async (argv: readonly string[], host: NodeJS.Process = process): Promise<void> => {
-  const outcome = new Outcome()
-  // Node prints it and exits: a fault in kdr, outside of what the command waits for.
-  host.once('uncaughtExceptionMonitor', (thrown) => {
-    thrown.stack = withSourceLines(thrown.stack ?? '')
+  const outcome = new ProcessOutcome()
+  // A bug in kdr, outside of what the command awaits. Node prints the error and exits.
+  host.once('uncaughtExceptionMonitor', (error) => {
+    error.stack = mapStackToSource(error.stack ?? '')
   })
   const interruption = listenForSignals(host, (text) => (outcome.terminal === null ? void host.stderr.write(`${text}\n`) : outcome.terminal.err(text)))
-  const dispatch: Dispatch = async (plan, command, args) => {
+  const dispatch: CommandDispatcher = async (plan, command, args) => {
     const options = command.optsWithGlobals()
-    const globals = globalsOf(options)
-    const terminal = outcome.open(globals, formatFor(globals, plan.formats, pathOf(command), host.env), host)
+    const globals = parseGlobalOptions(options)
+    const terminal = outcome.open(globals, resolveOutputFormat(globals, plan.formats, getCommandPath(command), host.env), host)
     const { run } = await plan.load()
     const invocation: Invocation = {
-      args: args.map(textOrWords),
+      args: args.map(joinArgument),
       options,
       globals,
       terminal,
       env: host.env,
       interruption,
-      program: command.parent === null ? command : rootOf(command),
+      program: command.parent === null ? command : getRootCommand(command),
     }
     outcome.exitCode = EXIT_CODES[await run(invocation)].code
   }
-  const program = buildTree(VERSION, dispatch, argv)
-  eachCommand(program, (command) => {
+  const program = buildCommandTree(VERSION, dispatch, argv)
+  forEachCommand(program, (command) => {
     command.exitOverride()
     command.configureOutput({
       outputError: () => {},
@@ -108,33 +107,33 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
   })
   try {
     await program.parseAsync(argv)
-  } catch (thrown) {
-    if (!isHelp(thrown)) report(thrown, outcome, interruption, guessFormat(argv, host.env), host)
+  } catch (error) {
+    if (!isHelpOrVersion(error)) reportFailure(error, outcome, interruption, guessOutputFormat(argv, host.env), host)
   }
   // kdr has only printed help: no handle is open, so Node ends by itself after the output.
   if (outcome.terminal === null) return
-  await drained(host)
+  await flushOutput(host)
   host.exit(outcome.exitCode)
 }
 
-const isHelp = (thrown: unknown): boolean =>
-  thrown instanceof CommanderError && (thrown.code === 'commander.helpDisplayed' || thrown.code === 'commander.version')
+const isHelpOrVersion = (error: unknown): boolean =>
+  error instanceof CommanderError && (error.code === 'commander.helpDisplayed' || error.code === 'commander.version')
 
 /** Prints the error, or that a signal ended the command, and sets the exit code. */
-const report = (thrown: unknown, outcome: Outcome, interruption: Interruption, format: Format, host: NodeJS.Process): void => {
+const reportFailure = (error: unknown, outcome: ProcessOutcome, interruption: Interruption, format: OutputFormat, host: NodeJS.Process): void => {
   const terminal = outcome.terminal ?? outcome.open({ color: true, quiet: false, verbose: false }, format, host)
   const cause = interruption.cause()
-  if (thrown instanceof CommanderError) {
-    outcome.exitCode = thrown.code === 'commander.help' ? EXIT_CODES.usage.code : reportError(terminal, usageError(thrown))
+  if (error instanceof CommanderError) {
+    outcome.exitCode = error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, fromCommanderError(error))
   } else if (cause === null) {
-    outcome.exitCode = reportError(terminal, thrown)
+    outcome.exitCode = printError(terminal, error)
   } else {
     terminal.err(cause === 'SIGINT' ? 'kdr: interrupted' : 'kdr: terminated')
-    outcome.exitCode = exitOf(cause, interruption.acted())
+    outcome.exitCode = getSignalExitCode(cause, interruption.acted())
   }
 }
 
-const rootOf = (command: Command): Command => (command.parent === null ? command : rootOf(command.parent))
+const getRootCommand = (command: Command): Command => (command.parent === null ? command : getRootCommand(command.parent))
 
-const textOrWords = (argument: unknown): string | undefined =>
+const joinArgument = (argument: unknown): string | undefined =>
   Array.isArray(argument) ? argument.join(' ') : argument === undefined ? undefined : String(argument)

@@ -1,19 +1,101 @@
-// All output of kdr: results to stdout, everything else to stderr, control characters and secrets removed. Knows what the
-// streams can show and whether kdr can ask questions.
+// All output of kdr: results to stdout, everything else to stderr, errors with their hints and stack traces. Knows what
+// the streams can show and whether kdr can ask questions.
+//
+// All text is sanitised: secrets are hidden first, then control characters are shown as text. Only kdr's own colours
+// pass, between random marks that foreign text cannot contain.
+import { readFileSync } from 'node:fs'
+import { SourceMap } from 'node:module'
+import { fileURLToPath } from 'node:url'
+import { mapStrings } from '../engine/journal-values.ts'
+import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
+import { EXIT_CODES, type ExitName, errorLines, errorMessage, KdrError } from '../errors.ts'
+import { escapeControlChars } from '../model/escaping.ts'
 
-import { mapStrings } from '../engine/codec.ts'
-import { secretsOf } from '../engine/redact.ts'
-import { EXIT_CODES, type Exit, KdrError, linesOf, wordsOf } from '../errors.ts'
-import { learn, redact, safeJson, shown } from './output/safe-text.ts'
-import { withSourceLines } from './output/source-lines.ts'
+/** One set for the whole process, because functions that cut or wrap text also need the secrets. */
+const knownSecrets = new Set<string>()
+let redactor = createRedactor([])
 
-export type Format = 'text' | 'json' | 'ndjson' | 'csv'
+/** Hides these values from now on. */
+const registerSecrets = (more: readonly string[]): void => {
+  for (const secret of more) knownSecrets.add(secret)
+  redactor = createRedactor([...knownSecrets])
+}
 
-export interface Globals {
+const redactKnownSecrets = (text: string): string => redactor(text)
+
+/** Hides secrets and control characters. Do this before a text is measured, wrapped or cut. */
+export const sanitiseText = (text: string): string => escapeControlChars(redactKnownSecrets(text))
+
+// A colour is a number between marks. The marks begin with random bytes, so that foreign text cannot contain them.
+interface ColourMarks {
+  readonly begin: string
+  readonly colour: RegExp
+}
+let colourMarks: ColourMarks | undefined
+
+/** Called at the first colour: loading node:crypto would take a fifth of the time of `kdr --help`. */
+const createColourMarks = (): ColourMarks => {
+  const begin = `\ufdd0${process.getBuiltinModule('node:crypto').randomBytes(6).toString('hex')}:`
+  return { begin, colour: new RegExp(`${begin}(\\d+)\ufdd1`, 'g') }
+}
+
+export const createPainter = ([on, off]: readonly [on: number, off: number]): ((text: string) => string) => {
+  colourMarks ??= createColourMarks()
+  const { begin } = colourMarks
+  return (text) => `${begin}${on}\ufdd1${text}${begin}${off}\ufdd1`
+}
+
+const replaceColours = (text: string, by: string): string =>
+  colourMarks !== undefined && text.includes(colourMarks.begin) ? text.replace(colourMarks.colour, by) : text
+
+export const stripColours = (text: string): string => replaceColours(text, '')
+
+/** Turns the marks into the terminal's colour codes. Must be the last change to a text. */
+export const applyColours = (text: string): string => replaceColours(text, '\u001b[$1m')
+
+/** A safe line for a terminal, with kdr's colours. */
+export const toTerminalText = (text: string): string => applyColours(sanitiseText(text))
+
+/** Characters that JSON does not escape and a terminal obeys. */
+const JSON_CONTROL_PATTERN = /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g
+
+/** `JSON.stringify`, with those characters escaped: parsers read the same value. */
+const toTerminalJson = (value: unknown, indent: number): string =>
+  (JSON.stringify(value, null, indent) ?? 'null').replace(JSON_CONTROL_PATTERN, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+
+const sourceMaps = new Map<string, SourceMap | null>()
+
+/** null without a source map, as when kdr runs from its source. */
+const loadSourceMap = (url: string): SourceMap | null => {
+  const known = sourceMaps.get(url)
+  if (known !== undefined) return known
+  let map: SourceMap | null = null
+  try {
+    map = new SourceMap(JSON.parse(readFileSync(`${fileURLToPath(url)}.map`, 'utf8')))
+  } catch {}
+  sourceMaps.set(url, map)
+  return map
+}
+
+/**
+ * Rewrites each stack frame of the bundle as `main.ts:12:3`. For a package, the source map has only the file. Reads source maps only when it is called: most
+ * commands never need one.
+ */
+export const mapStackToSource = (stack: string): string =>
+  stack.replace(/(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g, (frame, url: string, line: string, column: string) => {
+    const found = loadSourceMap(url)?.findOrigin(Number(line), Number(column))
+    if (found === undefined || !('fileName' in found)) return frame
+    const file = found.fileName.replace(/^(\.\.\/)+/, '')
+    return file.startsWith('src/') ? `${file}:${found.lineNumber}:${found.columnNumber}` : file
+  })
+
+export type OutputFormat = 'text' | 'json' | 'ndjson' | 'csv'
+
+export interface GlobalOptions {
   readonly cluster?: string
   readonly config?: string
-  readonly output?: Format
-  /** The longest wait for one survey, in ms. */
+  readonly output?: OutputFormat
+  /** The timeout of one survey, in ms. */
   readonly timeout?: number
   readonly color: boolean
   readonly quiet: boolean
@@ -21,7 +103,7 @@ export interface Globals {
 }
 
 export interface Terminal {
-  readonly format: Format
+  readonly format: OutputFormat
   /** kdr can ask questions: standard input, output and error are a terminal, and CI is not set. */
   readonly interactive: boolean
   /** Standard error may be rewritten in place. */
@@ -46,101 +128,101 @@ export interface Terminal {
   learn(secrets: readonly string[]): void
 }
 
-type Environment = Readonly<Record<string, string | undefined>>
+type TerminalEnv = Readonly<Record<string, string | undefined>>
 
-const set = (value: string | undefined): boolean => value !== undefined && value !== '' && value !== '0' && value !== 'false'
+const isEnvEnabled = (value: string | undefined): boolean => value !== undefined && value !== '' && value !== '0' && value !== 'false'
 
-const wantsColour = (globals: Globals, environment: Environment, stream: NodeJS.WriteStream): boolean => {
-  if (!globals.color || set(environment['NO_COLOR'])) return false
-  if (environment['FORCE_COLOR'] !== undefined) return set(environment['FORCE_COLOR']) || environment['FORCE_COLOR'] === ''
+const shouldUseColour = (globals: GlobalOptions, environment: TerminalEnv, stream: NodeJS.WriteStream): boolean => {
+  if (!globals.color || isEnvEnabled(environment['NO_COLOR'])) return false
+  if (environment['FORCE_COLOR'] !== undefined) return isEnvEnabled(environment['FORCE_COLOR']) || environment['FORCE_COLOR'] === ''
   return stream.isTTY === true && environment['TERM'] !== 'dumb'
 }
 
-const widthOf = (environment: Environment, stream: NodeJS.WriteStream): number => {
-  const wanted = Number(environment['COLUMNS'])
-  const width = Number.isInteger(wanted) && wanted > 0 ? wanted : (stream.columns ?? 80)
+const getTerminalWidth = (environment: TerminalEnv, stream: NodeJS.WriteStream): number => {
+  const configured = Number(environment['COLUMNS'])
+  const width = Number.isInteger(configured) && configured > 0 ? configured : (stream.columns ?? 80)
   return Math.max(40, Math.min(width, 120))
 }
 
-const speaksUnicode = (environment: Environment): boolean => {
+const supportsUnicode = (environment: TerminalEnv): boolean => {
   const locale = environment['LC_ALL'] || environment['LC_CTYPE'] || environment['LANG'] || ''
   return environment['TERM'] !== 'dumb' && environment['TERM'] !== 'linux' && /utf-?8/i.test(locale)
 }
 
-/** A closed pipe (`| head`) is not an error. */
-const quietly = (stream: NodeJS.WriteStream): NodeJS.WriteStream =>
+/** A closed pipe, as after `| head`, is not an error. */
+const ignoreClosedPipe = (stream: NodeJS.WriteStream): NodeJS.WriteStream =>
   stream.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error
   })
 
-export const openTerminal = (globals: Globals, format: Format, host: NodeJS.Process): Terminal => {
-  const stdout = quietly(host.stdout)
-  const stderr = quietly(host.stderr)
+export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host: NodeJS.Process): Terminal => {
+  const stdout = ignoreClosedPipe(host.stdout)
+  const stderr = ignoreClosedPipe(host.stderr)
   const environment = host.env
-  const atTerminal = !set(environment['CI'])
-  learn(secretsOf(environment))
-  const written = (lines: readonly string[]): string => lines.map((line) => `${shown(line)}\n`).join('')
+  const atTerminal = !isEnvEnabled(environment['CI'])
+  registerSecrets(findEnvSecrets(environment))
+  const joinLines = (lines: readonly string[]): string => lines.map((line) => `${toTerminalText(line)}\n`).join('')
   return {
     format,
     // Standard input last: Node opens it when it is first asked for.
     interactive: atTerminal && stdout.isTTY === true && stderr.isTTY === true && host.stdin.isTTY === true,
     live: atTerminal && stderr.isTTY === true && environment['TERM'] !== 'dumb',
-    colour: wantsColour(globals, environment, stderr),
-    unicode: speaksUnicode(environment),
+    colour: shouldUseColour(globals, environment, stderr),
+    unicode: supportsUnicode(environment),
     get columns() {
-      return widthOf(environment, stderr.isTTY ? stderr : stdout)
+      return getTerminalWidth(environment, stderr.isTTY ? stderr : stdout)
     },
     quiet: globals.quiet,
     verbose: globals.verbose,
-    out: (...lines) => void stdout.write(written(lines)),
-    json: (value) => void stdout.write(`${safeJson(mapStrings(value, redact), format === 'ndjson' ? 0 : 2)}\n`),
-    err: (...lines) => void stderr.write(written(lines)),
-    inPlace: (line) => void stderr.write(`\r\u001b[2K${shown(line)}`),
-    redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${written(lines)}`),
-    redact,
-    learn,
+    out: (...lines) => void stdout.write(joinLines(lines)),
+    json: (value) => void stdout.write(`${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
+    err: (...lines) => void stderr.write(joinLines(lines)),
+    inPlace: (line) => void stderr.write(`\r\u001b[2K${toTerminalText(line)}`),
+    redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
+    redact: redactKnownSecrets,
+    learn: registerSecrets,
   }
 }
 
-const BUG = 'this is a bug in kdr: run again with -v for the stack'
-const OF_DISKS: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'])
+const BUG_HINT = 'this is a bug in kdr: run again with -v for the stack'
+const DISK_ERROR_CODES: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'])
 
 /** The hint for an error. An error of the operating system or a timeout is not a bug in kdr. */
-const nextOf = (thrown: unknown): string | null => {
-  if (thrown instanceof KdrError) return thrown.hint ?? null
-  if (!(thrown instanceof Error)) return BUG
-  if (thrown.name === 'TimeoutError') return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
-  if ('code' in thrown && OF_DISKS.has(thrown.code)) return 'free space there, or check who may write there'
-  return 'syscall' in thrown ? 'check this path or address; -v shows what kdr tried to do' : BUG
+const getErrorHint = (error: unknown): string | null => {
+  if (error instanceof KdrError) return error.hint ?? null
+  if (!(error instanceof Error)) return BUG_HINT
+  if (error.name === 'TimeoutError') return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
+  if ('code' in error && DISK_ERROR_CODES.has(error.code)) return 'free space there, or check who may write there'
+  return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
 }
 
 /**
  * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns the exit
  * code.
  */
-export const reportError = (terminal: Terminal, thrown: unknown): number => {
-  const exit: Exit = thrown instanceof KdrError ? thrown.exit : 'failed'
+export const printError = (terminal: Terminal, error: unknown): number => {
+  const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
-  const code = thrown instanceof KdrError ? thrown.code : 'internal'
-  const hint = nextOf(thrown)
+  const code = error instanceof KdrError ? error.code : 'internal'
+  const hint = getErrorHint(error)
   if (terminal.format === 'json' || terminal.format === 'ndjson') {
-    terminal.err(safeJson(mapStrings({ schema: 'kdr/error/1', code, message: wordsOf(thrown), hint, exitCode }, terminal.redact), 0))
+    terminal.err(toTerminalJson(mapStrings({ schema: 'kdr/error/1', code, message: errorMessage(error), hint, exitCode }, terminal.redact), 0))
     return exitCode
   }
-  const [first = '', ...more] = linesOf(thrown)
+  const [first = '', ...more] = errorLines(error)
   terminal.err(`kdr: ${first}`, ...more.map((line) => `     ${line}`))
   if (hint !== null) terminal.err(`     next: ${hint}`)
-  if (terminal.verbose) for (const line of causesOf(thrown)) terminal.err(`     ${line}`)
+  if (terminal.verbose) for (const line of formatErrorCauses(error)) terminal.err(`     ${line}`)
   return exitCode
 }
 
-const causesOf = (thrown: unknown): readonly string[] => {
+const formatErrorCauses = (error: unknown): readonly string[] => {
   const lines: string[] = []
-  for (let at: unknown = thrown; at instanceof Error; at = at.cause) {
-    lines.push(at === thrown ? `code: ${at instanceof KdrError ? at.code : at.name}` : `because: ${at.message}`)
+  for (let at: unknown = error; at instanceof Error; at = at.cause) {
+    lines.push(at === error ? `code: ${at instanceof KdrError ? at.code : at.name}` : `because: ${at.message}`)
     if (!(at instanceof KdrError))
       lines.push(
-        ...withSourceLines(at.stack ?? '')
+        ...mapStackToSource(at.stack ?? '')
           .split('\n')
           .slice(1),
       )
@@ -149,6 +231,6 @@ const causesOf = (thrown: unknown): readonly string[] => {
 }
 
 /** Resolves when the operating system has all output. */
-export const drained = async (host: NodeJS.Process): Promise<void> => {
+export const flushOutput = async (host: NodeJS.Process): Promise<void> => {
   await Promise.all([host.stdout, host.stderr].map((stream) => new Promise<void>((done) => (stream.writable ? stream.write('', () => done()) : done()))))
 }

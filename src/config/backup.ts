@@ -1,9 +1,52 @@
-// The settings for backups: those of the cluster override the general ones.
+// The settings for backups and the location of their store. Those of the cluster override the general ones.
+import { type KdrError, usageError } from '../errors.ts'
+import { type ConfigRequest, getConfigBaseDir, type LoadedConfig } from './load.ts'
+import { resolveConfigPath, resolveSecret } from './references.ts'
+import type { BackupSection } from './section-schemas.ts'
 
-import type { BackupFile } from './backup-schema.ts'
-import { type Config, type ConfigRequest, configBase } from './load.ts'
-import { resolveSecret } from './references.ts'
-import { storePath } from './store-location.ts'
+// Parses the location of a backup store, from the configuration or from a flag. A remote location that kdr cannot reach must not become a local
+// folder: the backups would be on the machine that the disaster takes.
+
+const S3_URL_PATTERN = /^s3:\/\/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:\/(.*))?$/
+
+/** As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. */
+const REMOTE_PATTERN = /^[^/]*:|^s3\/\//i
+
+/** The first match gives the hint. */
+const SCHEME_HINTS: readonly (readonly [RegExp, string])[] = [
+  [/^file:/i, 'write the path of the folder, without file://'],
+  [/^gs:/i, 'for Google Cloud Storage, write s3://bucket/prefix and set backup.s3.endpoint to https://storage.googleapis.com'],
+  [/^https?:/i, 'for an S3 server, write s3://bucket/prefix and put the address of the server into backup.s3.endpoint'],
+  [/^[^/]*:\/\//, 'use s3://bucket/prefix, or mount the storage and name its folder'],
+]
+const DEFAULT_STORE_HINT = 'use s3://bucket/prefix or a folder; write ./ before a folder that has a colon in its name'
+
+/** A URL may have a password or a signed query. */
+const redactLocation = (location: string): string => location.replace(/\/\/[^/@:]*:.*@/, '//…@').replace(/\?.*/, '?…')
+
+const badStoreError = (message: string, hint: string): KdrError => usageError(message, hint, 'bad-store')
+
+/** null for a folder. `location` comes from `resolveStoreLocation`. */
+export const parseS3Location = (location: string): { readonly bucket: string; readonly prefix: string } | null => {
+  const [, bucket, prefix = ''] = S3_URL_PATTERN.exec(location) ?? []
+  return bucket === undefined ? null : { bucket, prefix }
+}
+
+/**
+ * `s3://bucket/prefix`, or the absolute path of a folder. `base` is the folder of the configuration file, or the current folder for a path from the
+ * command line. Throws a usage error (exit 2) for any other location.
+ */
+export const resolveStoreLocation = (location: string, base: string, home: string | null = null): string => {
+  if (location.trim() === '') throw badStoreError('the name of the backup store is empty', 'name a folder or s3://bucket/prefix')
+  if (!REMOTE_PATTERN.test(location)) return resolveConfigPath(location, base, home)
+  const address = location.replace(/\/+$/, '')
+  if (parseS3Location(address) !== null) return address
+  const quoted = redactLocation(location)
+  if (/^\s*s3[an]?[:/]/i.test(location))
+    throw usageError(`${quoted} is not the address of a bucket`, 'write s3://bucket or s3://bucket/prefix; s3 and the bucket are in lower case')
+  const hint = SCHEME_HINTS.find(([pattern]) => pattern.test(location))?.[1] ?? DEFAULT_STORE_HINT
+  throw badStoreError(`kdr cannot store backups in ${quoted}: it supports only folders and s3://`, hint)
+}
 
 export interface BackupSettings {
   readonly s3: {
@@ -26,23 +69,23 @@ export interface BackupSecrets {
 }
 
 /** The settings for a cluster; with null, the general ones. */
-const fileOf = ({ settings }: Config, cluster: string | null): BackupFile => {
+const mergeBackupSections = ({ settings }: LoadedConfig, cluster: string | null): BackupSection => {
   const { backup: general = {}, clusters } = settings
   const own = (cluster === null || !Object.hasOwn(clusters ?? {}, cluster) ? undefined : clusters?.[cluster]?.backup) ?? {}
   return { ...general, ...own }
 }
 
 /**
- * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `storePath`. Only commands that need the store call it, so
+ * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `resolveStoreLocation`. Only commands that need the store call it, so
  * that a wrong store does not block the recovery of a broker.
  */
-export const configuredStore = (config: Config, cluster: string | null, cwd: string): string | null => {
-  const { store } = fileOf(config, cluster)
-  return store === undefined ? null : storePath(store, configBase(config, cwd), config.home)
+export const resolveConfiguredStore = (config: LoadedConfig, cluster: string | null, cwd: string): string | null => {
+  const { store } = mergeBackupSections(config, cluster)
+  return store === undefined ? null : resolveStoreLocation(store, getConfigBaseDir(config, cwd), config.home)
 }
 
-export const backupSettings = (config: Config, cluster: string | null): BackupSettings => {
-  const { s3 = {}, encryption = {}, keep = {} } = fileOf(config, cluster)
+export const resolveBackupSettings = (config: LoadedConfig, cluster: string | null): BackupSettings => {
+  const { s3 = {}, encryption = {}, keep = {} } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
     s3: { endpoint, region, pathStyle, storageClass, sse: sse === undefined ? null : { kind: sse.kind, keyId: sse.keyId ?? null }, objectLock },
@@ -52,18 +95,18 @@ export const backupSettings = (config: Config, cluster: string | null): BackupSe
 }
 
 /** Reads the keys. Call it only to encrypt or decrypt: a listing needs no key. Throws `bad-reference`. */
-export const backupSecrets = (config: Config, cluster: string | null, request: ConfigRequest): BackupSecrets => {
-  const { identity, passphrase } = fileOf(config, cluster).encryption ?? {}
+export const readBackupSecrets = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): BackupSecrets => {
+  const { identity, passphrase } = mergeBackupSections(config, cluster).encryption ?? {}
   const inCluster = cluster !== null && config.settings.clusters?.[cluster]?.backup?.encryption !== undefined
   const at = `${inCluster ? `clusters.${cluster}.` : ''}backup.encryption`
-  const base = configBase(config, request.cwd)
+  const base = getConfigBaseDir(config, request.cwd)
   // An identity file may have several lines; each is a secret of its own.
-  const lines = (text: string): string => {
-    request.learn(text.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))
+  const registerIdentity = (text: string): string => {
+    request.registerSecrets(text.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))
     return text
   }
   return {
-    identity: identity === undefined ? null : lines(resolveSecret(`${at}.identity`, identity, base, request)),
+    identity: identity === undefined ? null : registerIdentity(resolveSecret(`${at}.identity`, identity, base, request)),
     passphrase: passphrase === undefined ? null : resolveSecret(`${at}.passphrase`, passphrase, base, request),
   }
 }

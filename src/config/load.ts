@@ -1,40 +1,114 @@
-// Finds the configuration, and says which settings a cluster has. Flags override the environment, the environment overrides the
-// file, and the file overrides the defaults. The environment and the current folder are arguments.
-import { dirname, join } from 'node:path'
+// Finds and reads the configuration file, and has the types of a cluster's settings. Flags override the environment,
+// the environment overrides the file, and the file overrides the defaults. The environment and the current folder are
+// arguments.
+import { existsSync, readFileSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import { errorMessage, KdrError, usageError } from '../errors.ts'
+import type { KafkaLogin } from '../model/connection.ts'
 import type { Known } from '../model/known.ts'
-import type { Login } from '../model/login.ts'
-import type { Role } from '../model/member.ts'
-import { REGISTRY_DEFAULTS } from '../model/registry.ts'
+import type { NodeRole } from '../model/node.ts'
+import { REGISTRY_DEFAULTS } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
-import { findAt, findNamed } from './find.ts'
 import { parseConfig } from './parse.ts'
-import type { Pem, User } from './references.ts'
-import type { ClusterFile, FileSettings } from './schema.ts'
+import type { TlsPem, UserCredentials } from './references.ts'
+import type { ClusterSection, ConfigFileContent } from './schema.ts'
 
-type Environment = Readonly<Record<string, string | undefined>>
+// Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does not guess any other encoding.
+
+interface ConfigFileText {
+  readonly path: string
+  readonly text: string
+}
+
+/**
+ * Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain character.
+ */
+const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
+  const [first, second] = bytes
+  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
+  if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0 && second !== undefined)) return 'utf-16be'
+  return 'utf-8'
+}
+
+/** Throws RangeError. */
+const decodeStrictly = (bytes: Uint8Array): string => {
+  try {
+    return new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes)
+  } catch (cause) {
+    // Latin-1 has a character for every byte, so that the lines before the first wrong one can be counted.
+    const lines = new TextDecoder('latin1').decode(bytes).split(/\r\n?|\n/)
+    const isUtf8 = (line: string) => Buffer.from(Buffer.from(line, 'latin1').toString('utf8')).equals(Buffer.from(line, 'latin1'))
+    throw new RangeError(`line ${lines.findIndex((line) => !isUtf8(line)) + 1} is not UTF-8 text`, { cause })
+  }
+}
+
+/**
+ * The text without its byte-order mark, with `\n` as line end and plain blanks instead of no-break spaces from web pages. Throws
+ * RangeError for any other encoding.
+ */
+const decodeConfigText = (bytes: Uint8Array): string => decodeStrictly(bytes).replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
+
+const readConfigIfExists = (path: string): string | null => {
+  try {
+    return decodeConfigText(readFileSync(path))
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    const hint = error instanceof RangeError ? 'save it as UTF-8' : 'fix its permissions, or name another file with --config'
+    throw new KdrError(`cannot read the configuration ${path}: ${errorMessage(error)}`, { code: 'config-unreadable', exit: 'usage', hint, cause: error })
+  }
+}
+
+const swapYamlExtension = (path: string): string => (path.endsWith('.yml') ? path.replace(/\.yml$/, '.yaml') : path.replace(/\.yaml$/, '.yml'))
+
+/**
+ * Finds a file as .yaml or .yml. Throws `config-ambiguous` if both exist. A folder that this user may not enter counts as empty.
+ */
+const findConfigFile = (path: string): ConfigFileText | null => {
+  const twin = swapYamlExtension(path)
+  const tryRead = (file: string) => (existsSync(file) ? readConfigIfExists(file) : null)
+  const [text, other] = [tryRead(path), tryRead(twin)]
+  if (text !== null && other !== null) throw usageError(`${path} and ${twin} both exist`, 'remove one of them, or name one with --config', 'config-ambiguous')
+  if (text !== null) return { path, text }
+  return other === null ? null : { path: twin, text: other }
+}
+
+/** Throws `config-not-found`. */
+const readNamedConfigFile = (file: string, cwd: string): ConfigFileText => {
+  const path = resolve(cwd, file)
+  const text = readConfigIfExists(path)
+  if (text !== null) return { path, text }
+  const twin = swapYamlExtension(path)
+  throw usageError(
+    `there is no configuration file ${path}`,
+    twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example',
+    'config-not-found',
+  )
+}
+
+type ConfigEnvironment = Readonly<Record<string, string | undefined>>
 
 export interface ConfigRequest {
   /** `--config` */
   readonly file: string | undefined
-  readonly env: Environment
+  readonly env: ConfigEnvironment
   readonly cwd: string
   /** Receives every secret before kdr prints anything. */
-  readonly learn: (secrets: readonly string[]) => void
+  readonly registerSecrets: (secrets: readonly string[]) => void
 }
 
-export interface Config {
+export interface LoadedConfig {
   /** The path of the file; null if there is none. */
   readonly path: string | null
-  readonly settings: FileSettings
+  readonly settings: ConfigFileContent
   /** The folder that `~` means. */
   readonly home: string | null
 }
 
 /** $XDG_STATE_HOME/kdr, else ~/.local/state/kdr: runs, locks and labs. */
-export const stateRoot = (env: Environment): string => join(env['XDG_STATE_HOME'] || join(env['HOME'] || '/', '.local', 'state'), 'kdr')
+export const resolveStateDir = (env: ConfigEnvironment): string => join(env['XDG_STATE_HOME'] || join(env['HOME'] || '/', '.local', 'state'), 'kdr')
 
 /** The paths where kdr looks for a configuration, in order, if the operator names none. */
-export const searchPath = (env: Environment, cwd: string): readonly string[] => [
+export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): readonly string[] => [
   join(cwd, 'kdr.yaml'),
   join(env['XDG_CONFIG_HOME'] || join(env['HOME'] || '/', '.config'), 'kdr', 'config.yaml'),
 ]
@@ -43,11 +117,16 @@ export const searchPath = (env: Environment, cwd: string): readonly string[] => 
  * Throws `config-not-found` if a named file does not exist, `bad-config` if a file is invalid. Without a file, the configuration
  * is empty.
  */
-export const loadConfig = ({ file, env, cwd, learn }: ConfigRequest): Config => {
+export const loadConfig = ({ file, env, cwd, registerSecrets }: ConfigRequest): LoadedConfig => {
   const home = env['HOME'] || null
-  const said = file ?? (env['KDR_CONFIG'] || undefined)
-  const found = said === undefined ? searchPath(env, cwd).reduce<ReturnType<typeof findAt>>((first, path) => first ?? findAt(path), null) : findNamed(said, cwd)
-  return found === null ? { path: null, settings: {}, home } : { path: found.path, settings: parseConfig(found.text, found.path, learn).settings, home }
+  const namedFile = file ?? (env['KDR_CONFIG'] || undefined)
+  const found =
+    namedFile === undefined
+      ? listConfigSearchPaths(env, cwd).reduce<ReturnType<typeof findConfigFile>>((first, path) => first ?? findConfigFile(path), null)
+      : readNamedConfigFile(namedFile, cwd)
+  return found === null
+    ? { path: null, settings: {}, home }
+    : { path: found.path, settings: parseConfig(found.text, found.path, registerSecrets).settings, home }
 }
 
 /** The platform that runs the nodes, and how to reach it. Paths are absolute. */
@@ -73,32 +152,32 @@ export type PlatformSettings =
       readonly context: string | null
       readonly namespace: string
       /** Label selectors by role; other roles have the defaults. */
-      readonly selectors: Readonly<Partial<Record<Role, string>>>
+      readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
     }
 
 /** A REST service beside Kafka. */
-export interface RestSettings {
+export interface RestServiceSettings {
   /** `http://host:port`; if empty, kdr ignores the service. */
   readonly urls: readonly string[]
   /** PEM; null for the system's authorities. */
   readonly ca: string | null
-  readonly auth: User | null
+  readonly auth: UserCredentials | null
 }
 
 /** The Schema Registry, with the topic of its schemas and the consumer group that elects its leader. */
-export interface RegistrySettings extends RestSettings {
+export interface SchemaRegistrySettings extends RestServiceSettings {
   readonly topic: string
   readonly group: string
 }
 
 /** Not configured: the platform's Schema Registry nodes, over plain HTTP, with Confluent's defaults. */
-export const NO_REGISTRY: RegistrySettings = { urls: [], ca: null, auth: null, ...REGISTRY_DEFAULTS }
+export const DEFAULT_REGISTRY_SETTINGS: SchemaRegistrySettings = { urls: [], ca: null, auth: null, ...REGISTRY_DEFAULTS }
 
 interface ZooKeeperAccess {
   /** '' is the root; null if not configured. */
   readonly chroot: string | null
-  readonly tls: Pem | null
-  readonly login: { readonly sasl: User | null; readonly digest: User | null }
+  readonly tls: TlsPem | null
+  readonly login: { readonly sasl: UserCredentials | null; readonly digest: UserCredentials | null }
 }
 
 /** Settings to rebuild a lost cluster and to start its applications again. */
@@ -117,8 +196,8 @@ export interface ClusterSettings {
   /** Empty for the addresses that the platform's brokers advertise. */
   readonly bootstrap: readonly string[]
   /** `anyHost`: the certificate may have another host name. */
-  readonly tls: (Pem & { readonly anyHost?: true }) | null
-  readonly sasl: Login | null
+  readonly tls: (TlsPem & { readonly anyHost?: true }) | null
+  readonly sasl: KafkaLogin | null
   /** The client.properties that TLS and login come from, for printed commands; undefined: the configuration has them. */
   readonly commandConfig?: string
   /** `host:port`; empty for the servers that the platform runs or that the brokers use. */
@@ -126,12 +205,12 @@ export interface ClusterSettings {
   /** undefined for a plain connection without a login, and the chroot that the brokers use. */
   readonly zookeeperAccess?: ZooKeeperAccess
   /** null for the platform's Kafka Connect workers, over plain HTTP. */
-  readonly connect: RestSettings | null
-  readonly schemaRegistry: RegistrySettings
-  readonly thresholds: NonNullable<ClusterFile['thresholds']>
-  readonly readiness?: NonNullable<ClusterFile['readiness']>
+  readonly connect: RestServiceSettings | null
+  readonly schemaRegistry: SchemaRegistrySettings
+  readonly thresholds: NonNullable<ClusterSection['thresholds']>
+  readonly readiness?: NonNullable<ClusterSection['readiness']>
   /** undefined if not configured. */
-  readonly prometheus?: Omit<RestSettings, 'urls'> & { readonly url: string; readonly labels: Readonly<Record<string, string>> }
+  readonly prometheus?: Omit<RestServiceSettings, 'urls'> & { readonly url: string; readonly labels: Readonly<Record<string, string>> }
   readonly stabilityInterval: Millis
   /** undefined if not configured. */
   readonly rebuild?: RebuildSettings
@@ -143,7 +222,7 @@ export interface ClusterSettings {
   readonly notes: string | null
 }
 
-export const DEFAULT_STABILITY = seconds(60)
+export const DEFAULT_STABILITY_WAIT_MS = seconds(60)
 
 /** The folder for relative paths of the configuration. */
-export const configBase = ({ path }: Config, cwd: string): string => (path === null ? cwd : dirname(path))
+export const getConfigBaseDir = ({ path }: LoadedConfig, cwd: string): string => (path === null ? cwd : dirname(path))

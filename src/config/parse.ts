@@ -1,25 +1,164 @@
-// Turns YAML into settings, or into complaints with the line, the path and the expected value. Complaints never show a value from
-// the file: it may be a secret in the wrong place.
+// Turns YAML into settings, or into problems with the line, the path and the expected value. A problem never shows a
+// value from the file: it may be a secret in the wrong place.
+import { createRequire } from 'node:module'
 import * as v from 'valibot'
+import type { Document, LineCounter, Node } from 'yaml'
 import { KdrError } from '../errors.ts'
-import { type Complaint, type Read, readDocument } from './document.ts'
-import { type FileSettings, fileSchema, KNOWN_KEYS } from './schema.ts'
-import { didYouMean } from './suggest.ts'
+import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
+import { formatDidYouMean } from './suggest.ts'
 
-export type { Complaint } from './document.ts'
+// Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are left out. Reports problems that the
+// parser would silently ignore.
 
-interface Parsed {
-  readonly settings: FileSettings
+const requireModule = createRequire(import.meta.url)
+/** Loaded with the first file: it is large, and many commands have none. */
+const loadYaml = (): typeof import('yaml') => requireModule('yaml')
+
+export interface ConfigProblem {
+  readonly path: string
+  readonly line: number | null
+  readonly says: string
 }
 
-/** More complaints do not help: the file is probably of another kind, or has one mistake near its top. */
-const MOST = 20
+interface ParsedYaml {
+  readonly value: unknown
+  /** The line of a key, or of the nearest parent that is in the file. */
+  readonly lineOf: (path: readonly unknown[]) => number | null
+}
 
-/** The file is not valid. Lists all complaints at once, up to the limit. */
+const findKeyLine = (document: Document, counter: LineCounter, path: readonly unknown[]): number | null => {
+  for (let depth = path.length; depth > 0; depth -= 1) {
+    const parent = document.getIn(path.slice(0, depth - 1), true)
+    const items = typeof parent === 'object' && parent !== null && 'items' in parent && Array.isArray(parent.items) ? parent.items : []
+    const keyName = path[depth - 1]
+    const node = items.map((item: { key?: { value?: unknown; range?: readonly number[] } }) => item.key).find((key) => key?.value === keyName)
+    const start = node?.range?.[0]
+    if (start !== undefined) return counter.linePos(start).line
+  }
+  return null
+}
+
+/** The parser compares every alias with all others: more would take minutes. */
+const MAX_ALIASES = 10_000
+
+/**
+ * Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would loop
+ * forever.
+ */
+const findBadAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
+  const found: ConfigProblem[] = []
+  let count = 0
+  // An alias refers to the last earlier node with its name.
+  const anchors = new Map<string, Node>()
+  loadYaml().visit(document, {
+    Value: (_, node) => {
+      if (node.anchor !== undefined) anchors.set(node.anchor, node)
+    },
+    Alias: (_, alias, ancestors) => {
+      count += 1
+      const target = anchors.get(alias.source)
+      if (target !== undefined && !ancestors.includes(target)) return
+      const says = 'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
+      found.push({ path: '', line: counter.linePos(alias.range?.[0] ?? 0).line, says })
+    },
+  })
+  return count > MAX_ALIASES ? [{ path: '', line: null, says: `has more than ${MAX_ALIASES} aliases: write some of them out` }] : found
+}
+
+/** Finds duplicate keys. The parser's own check compares each key with every other, which takes minutes for a long file. */
+const findDuplicateKeys = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
+  const found: ConfigProblem[] = []
+  loadYaml().visit(document, {
+    Map: (_, map) => {
+      const seen = new Set<unknown>()
+      for (const { key } of map.items) {
+        if (!loadYaml().isScalar(key) || key.value === '<<') continue
+        if (seen.has(key.value)) found.push({ path: '', line: counter.linePos(key.range?.[0] ?? 0).line, says: 'is not valid YAML (duplicate key)' })
+        seen.add(key.value)
+      }
+    },
+  })
+  return found
+}
+
+const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
+
+/**
+ * Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates, except
+ * below `clusters`, where every key is a name.
+ */
+const normalizeObject = (value: object, path: readonly string[], cache: NormalizedYamlCache): unknown => {
+  if (Array.isArray(value)) return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
+  const names = path.length === 1 && path[0] === 'clusters'
+  const entries = Object.entries(value).map(([key, item]): [string, unknown] => [key, !names && key === 'tls' && isEmpty(item) ? {} : item])
+  const kept = entries.filter(([key, item]) => (names || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)))
+  return Object.fromEntries(kept.map(([key, item]) => [key, normalizeValue(item, [...path, key], cache)]))
+}
+
+type NormalizedYamlCache = Map<object, unknown>
+
+/** Keeps aliased values as one shared object: a few lines of nested aliases could fill all memory if they were copied. */
+const normalizeValue = (value: unknown, path: readonly string[] = [], cache: NormalizedYamlCache = new Map()): unknown => {
+  if (typeof value !== 'object' || value === null) return value
+  if (path.length < 2) return normalizeObject(value, path, cache)
+  const found = cache.get(value) ?? normalizeObject(value, path, cache)
+  cache.set(value, found)
+  return found
+}
+
+/** Names a common mistake that the parser's error code does not show. */
+const explainSyntaxError = (text: string, line: number): string | null =>
+  /^ *\t/.test(text.split('\n')[line - 1] ?? '') || /^ *\t/.test(text.split('\n')[line] ?? '') ? 'YAML does not allow tabs for indentation: use spaces' : null
+
+const MARKDOWN_FENCE_PATTERN = /^\s*(?:```|~~~)/m
+
+/** The only non-empty document of the file, or the problems of the file. */
+const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] => {
+  const counter = new (loadYaml().LineCounter)()
+  const at = (offset: number) => counter.linePos(offset).line
+  const all = loadYaml().parseAllDocuments(text, { lineCounter: counter, prettyErrors: false, logLevel: 'silent', merge: true, uniqueKeys: false })
+  const documents = Array.isArray(all)
+    ? all.filter(({ contents, errors }) => errors.length > 0 || !(contents === null || (loadYaml().isScalar(contents) && contents.value === null)))
+    : []
+  const errors = documents.flatMap((document) => document.errors)
+  if (errors.length > 0) {
+    const fence = MARKDOWN_FENCE_PATTERN.exec(text)
+    if (fence !== null) return [{ path: '', line: at(fence.index), says: 'is Markdown, not YAML: remove the lines with ```' }]
+    // The parser's messages quote the file and could quote a secret, so kdr uses only the error code and the line.
+    return errors.map(({ pos, code }) => {
+      const line = at(pos[0])
+      return { path: '', line, says: `is not valid YAML (${explainSyntaxError(text, line) ?? code.toLowerCase().replaceAll('_', ' ')})` }
+    })
+  }
+  const [document, second] = documents
+  if (document === undefined) return { value: {}, lineOf: () => null }
+  if (second !== undefined) {
+    const says = 'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:'
+    return [{ path: '', line: at(second.range?.[0] ?? 0), says }]
+  }
+  const problems = [...findDuplicateKeys(document, counter), ...findBadAliases(document, counter)]
+  if (problems.length > 0) return problems
+  try {
+    return { value: normalizeValue(document.toJS({ maxAliasCount: -1 })), lineOf: (path) => findKeyLine(document, counter, path) }
+  } catch {
+    return [{ path: '', line: null, says: 'has aliases that expand to too much data: write the values out' }]
+  }
+}
+
+interface ParsedConfig {
+  readonly settings: ConfigFileContent
+}
+
+/** More do not help: the file is probably of another kind, or has one mistake near its top. */
+const MAX_PROBLEMS = 20
+
+/** The file is not valid. Lists all problems at once, up to the limit. */
 export class ConfigError extends KdrError {
-  readonly complaints: readonly Complaint[]
-  constructor(origin: string, complaints: readonly Complaint[], more = Math.max(0, complaints.length - MOST)) {
-    const shown = complaints.slice(0, MOST).map(({ path, line, says }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${says}`)
+  readonly complaints: readonly ConfigProblem[]
+  constructor(origin: string, complaints: readonly ConfigProblem[], more = Math.max(0, complaints.length - MAX_PROBLEMS)) {
+    const shown = complaints
+      .slice(0, MAX_PROBLEMS)
+      .map(({ path, line, says }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${says}`)
     const lines = [...shown, ...(more > 0 ? [`and ${more} more`] : [])]
     super(lines.join('\n     '), {
       lines,
@@ -31,57 +170,57 @@ export class ConfigError extends KdrError {
   }
 }
 
-const SECRET_KEY = /passw(or)?d|passphrase|secret|token|credential|jaas|private[_-]?key|api[_-]?key/i
+const SECRET_KEY_PATTERN = /passw(or)?d|passphrase|secret|token|credential|jaas|private[_-]?key|api[_-]?key/i
 
 /** Finds every value whose key looks secret, so that kdr can hide it in messages. References are not secrets. */
-const literalSecrets = (value: unknown, secret = false, seen = new Map<object, boolean>()): readonly string[] => {
+const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<object, boolean>()): readonly string[] => {
   if (typeof value === 'string') return secret ? [value] : []
   if (typeof value === 'number' || typeof value === 'bigint') return secret ? [String(value)] : []
   if (value === null || typeof value !== 'object') return []
   // Searches an aliased value once, and once more if it also appears under a secret key.
   if (seen.get(value) === true || seen.get(value) === secret) return []
   seen.set(value, secret)
-  if (Array.isArray(value)) return value.flatMap((item) => literalSecrets(item, secret, seen))
+  if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, secret, seen))
   const entries = Object.entries(value)
   return entries.flatMap(([key, item]) =>
-    secret && entries.length === 1 && (key === 'env' || key === 'file') ? [] : literalSecrets(item, secret || SECRET_KEY.test(key), seen),
+    secret && entries.length === 1 && (key === 'env' || key === 'file') ? [] : findLiteralSecrets(item, secret || SECRET_KEY_PATTERN.test(key), seen),
   )
 }
 
-const known = (path: readonly string[]): readonly string[] =>
-  KNOWN_KEYS[path.map((key, index) => ((path[0] === 'clusters' && index === 1) || (index > 0 && /^\d+$/.test(key)) ? '*' : key)).join('.')] ?? []
+const listKnownKeys = (path: readonly string[]): readonly string[] =>
+  KNOWN_CONFIG_KEYS[path.map((key, index) => ((path[0] === 'clusters' && index === 1) || (index > 0 && /^\d+$/.test(key)) ? '*' : key)).join('.')] ?? []
 
-const OBJECTS = new Set(['strict_object', 'object_with_rest', 'record'])
+const OBJECT_ISSUE_TYPES = new Set(['strict_object', 'object_with_rest', 'record'])
 
-const saysOf = (issue: v.BaseIssue<unknown>, path: readonly string[]): string => {
+const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): string => {
   const key = path.at(-1) ?? ''
-  const isObject = OBJECTS.has(issue.type)
-  if (issue.type === 'never' || (isObject && issue.expected === 'never')) return `is not a known key${didYouMean(key, known(path.slice(0, -1)))}`
+  const isObject = OBJECT_ISSUE_TYPES.has(issue.type)
+  if (issue.type === 'never' || (isObject && issue.expected === 'never')) return `is not a known key${formatDidYouMean(key, listKnownKeys(path.slice(0, -1)))}`
   if (isObject && issue.received === 'undefined') return 'is missing'
   if (issue.received === 'undefined') return `is missing: ${issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message}`
   if (isObject) return 'expected keys and values'
   return issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message
 }
 
-const complain = (issue: v.BaseIssue<unknown>, { lineOf }: Read): Complaint => {
+const toProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigProblem => {
   const keys = (issue.path ?? []).map((item) => item.key)
   const path = keys.map(String)
-  return { path: path.join('.'), line: lineOf(keys), says: saysOf(issue, path) }
+  return { path: path.join('.'), line: lineOf(keys), says: describeIssue(issue, path) }
 }
 
-/** Passes every literal secret to `learn` before it can throw. Throws `ConfigError`. */
-export const parseConfig = (text: string, origin: string, learn: (secrets: readonly string[]) => void): Parsed => {
-  const read = readDocument(text)
+/** Passes every literal secret to `registerSecrets` before it can throw. Throws `ConfigError`. */
+export const parseConfig = (text: string, origin: string, registerSecrets: (secrets: readonly string[]) => void): ParsedConfig => {
+  const read = parseYamlDocument(text)
   if (!('value' in read)) throw new ConfigError(origin, read)
-  learn(literalSecrets(read.value))
-  const result = v.safeParse(fileSchema, read.value)
+  registerSecrets(findLiteralSecrets(read.value))
+  const result = v.safeParse(configFileSchema, read.value)
   if (!result.success) {
-    const issues = result.issues.slice(0, MOST).map((issue) => complain(issue, read))
+    const issues = result.issues.slice(0, MAX_PROBLEMS).map((issue) => toProblem(issue, read))
     throw new ConfigError(origin, issues, result.issues.length - issues.length)
   }
   const settings = result.output
   if (settings.default !== undefined && !Object.hasOwn(settings.clusters ?? {}, settings.default)) {
-    const says = `is not a cluster in this file${didYouMean(settings.default, Object.keys(settings.clusters ?? {}))}`
+    const says = `is not a cluster in this file${formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))}`
     throw new ConfigError(origin, [{ path: 'default', line: read.lineOf(['default']), says }])
   }
   return { settings }

@@ -1,72 +1,104 @@
 // Resolves the references of a configuration: files, and secrets in files or in the environment.
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { KdrError } from '../errors.ts'
+import { KdrError, usageError } from '../errors.ts'
 import type { SecretReference } from './schema.ts'
 
 /** The environment for the references, and a function that receives every secret before kdr prints anything. */
-interface Source {
+interface SecretSource {
   readonly env: Readonly<Record<string, string | undefined>>
-  readonly learn: (secrets: readonly string[]) => void
+  readonly registerSecrets: (secrets: readonly string[]) => void
 }
 
-export interface Pem {
+export interface TlsPem {
   readonly ca: string | null
   readonly cert: string | null
   readonly key: string | null
 }
 
-export interface User {
+export interface UserCredentials {
   readonly username: string
   readonly password: string
 }
 
 /** Makes a path of the file absolute: `~` is the home folder, other paths are relative to `base`. */
-export const placeOf = (file: string, base: string, home: string | null): string =>
+export const resolveConfigPath = (file: string, base: string, home: string | null): string =>
   home !== null && /^~(?:\/|$)/.test(file) ? join(home, file.slice(1)) : resolve(base, file)
 
-const broken = (path: string, why: string, hint: string, cause?: unknown): KdrError =>
+const badReferenceError = (path: string, why: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(`${path} ${why}`, { code: 'bad-reference', exit: 'usage', hint, cause })
 
-const readFileAt = (path: string, file: string, base: string, { env }: Source): string => {
-  const full = placeOf(file, base, env['HOME'] || null)
+const readReferencedFile = (path: string, file: string, base: string, { env }: SecretSource): string => {
+  const full = resolveConfigPath(file, base, env['HOME'] || null)
   try {
     return readFileSync(full, 'utf8')
-  } catch (thrown) {
-    throw broken(path, `refers to ${full}, which cannot be read`, 'create the file, or fix its permissions', thrown)
+  } catch (error) {
+    throw badReferenceError(path, `refers to ${full}, which cannot be read`, 'create the file, or fix its permissions', error)
   }
 }
 
-/** Reads the secret of a reference, without its last line end, and passes it to `learn`. */
-export const resolveSecret = (path: string, reference: SecretReference, base: string, request: Source): string => {
-  const value = 'env' in reference ? request.env[reference.env] : readFileAt(path, reference.file, base, request).replace(/\r?\n$/, '')
+/** Reads the secret of a reference, without its last line end, and registers it for redaction. */
+export const resolveSecret = (path: string, reference: SecretReference, base: string, request: SecretSource): string => {
+  const value = 'env' in reference ? request.env[reference.env] : readReferencedFile(path, reference.file, base, request).replace(/\r?\n$/, '')
   if (value === undefined || value === '') {
-    throw broken(
+    throw badReferenceError(
       path,
       'env' in reference ? `refers to $${reference.env}, which is not set` : `refers to ${reference.file}, which is empty`,
       'set it, then run kdr config check',
     )
   }
-  request.learn([value])
+  request.registerSecrets([value])
   return value
 }
 
-export type Resolve = (path: string) => {
-  readonly secret: (key: string, of: SecretReference) => string
-  readonly user: (of: { readonly username: string; readonly password: SecretReference }) => User
-  readonly pem: (of: Readonly<Partial<Record<'ca' | 'cert' | 'key', string | undefined>>>) => Pem
+export type ReferenceResolver = (path: string) => {
+  readonly secret: (key: string, value: SecretReference) => string
+  readonly user: (value: { readonly username: string; readonly password: SecretReference }) => UserCredentials
+  readonly pem: (value: Readonly<Partial<Record<'ca' | 'cert' | 'key', string | undefined>>>) => TlsPem
 }
 
 /** Reads the logins and PEM files that a part of the configuration refers to. */
-export const resolver =
-  (base: string, request: Source): Resolve =>
+export const createReferenceResolver =
+  (base: string, request: SecretSource): ReferenceResolver =>
   (path) => ({
-    secret: (key, of) => resolveSecret(`${path}.${key}`, of, base, request),
+    secret: (key, value) => resolveSecret(`${path}.${key}`, value, base, request),
     user: ({ username, password }) => ({ username, password: resolveSecret(`${path}.password`, password, base, request) }),
-    pem: (of) => {
-      const read = (key: 'ca' | 'cert' | 'key') => (of[key] === undefined ? null : readFileAt(`${path}.${key}`, of[key], base, request))
+    pem: (value) => {
+      const read = (key: 'ca' | 'cert' | 'key') => (value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request))
       const key = read('key')
-      if (key !== null) request.learn([key])
+      if (key !== null) request.registerSecrets([key])
       return { ca: read('ca'), cert: read('cert'), key }
     },
   })
+
+// Whether Node can use the certificates and the key of a configuration. It ignores a file of authorities that it cannot read, so only the first
+// connection would fail, with an error about the server.
+
+const badPemError = (path: string, why: string) => usageError(`${path} ${why}`, 'give a PEM file', 'bad-config')
+
+const parseCertificate = (path: string, text: string): X509Certificate => {
+  try {
+    return new X509Certificate(text)
+  } catch {
+    throw badPemError(path, 'is not a PEM certificate; export it from a Java keystore with keytool -exportcert -rfc')
+  }
+}
+
+const parsePrivateKey = (path: string, text: string): KeyObject => {
+  if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text))
+    throw badPemError(path, 'is encrypted, and the configuration has no setting for its passphrase')
+  try {
+    return createPrivateKey(text)
+  } catch {
+    throw badPemError(path, 'is not a PEM private key')
+  }
+}
+
+/** `path`: the setting that has `ca`, `cert` and `key`. Throws `bad-config`. */
+export const validateTlsPem = (path: string, { ca = null, cert = null, key = null }: Partial<TlsPem>): void => {
+  if (ca !== null) parseCertificate(`${path}.ca`, ca)
+  const certificate = cert === null ? null : parseCertificate(`${path}.cert`, cert)
+  const privateKey = key === null ? null : parsePrivateKey(`${path}.key`, key)
+  if (privateKey !== null && certificate?.checkPrivateKey(privateKey) === false) throw badPemError(`${path}.key`, `does not belong to ${path}.cert`)
+}

@@ -1,72 +1,126 @@
-// The settings of one cluster in effect, from its part of the configuration file, with every reference resolved.
-import { KdrError, wordsOf } from '../errors.ts'
-import { parseConnect } from '../model/chroot.ts'
+// The settings of one cluster in effect, from its section of the configuration file, with every reference resolved:
+// secrets become text, files are read.
+import { errorMessage, KdrError } from '../errors.ts'
+import type { KafkaLogin } from '../model/connection.ts'
+import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { type Known, known, unknown } from '../model/known.ts'
+import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
+import { type Millis, minutes } from '../units.ts'
 import {
   type ClusterSettings,
-  type Config,
   type ConfigRequest,
-  configBase,
-  DEFAULT_STABILITY,
-  NO_REGISTRY,
+  DEFAULT_REGISTRY_SETTINGS,
+  DEFAULT_STABILITY_WAIT_MS,
+  getConfigBaseDir,
+  type LoadedConfig,
   type PlatformSettings,
   type RebuildSettings,
-  type RegistrySettings,
-  type RestSettings,
+  type RestServiceSettings,
+  type SchemaRegistrySettings,
 } from './load.ts'
-import { loginOf } from './login.ts'
-import { placeOf, type Resolve, resolver } from './references.ts'
-import type { ClusterFile } from './schema.ts'
+import { createReferenceResolver, type ReferenceResolver, resolveConfigPath, resolveSecret } from './references.ts'
+import type { ClusterSection, SaslSection } from './schema.ts'
+import type { ChannelSection, EscalationSection } from './section-schemas.ts'
 
-const resolvePlatform = ({ process, docker, kubernetes, hosts }: NonNullable<ClusterFile['platform']>, at: (file: string) => string): PlatformSettings => {
+/** Throws `bad-reference`. */
+const resolveKafkaLogin = (section: SaslSection, path: string, resolver: ReferenceResolver): KafkaLogin => {
+  const {
+    mechanism,
+    username = '',
+    password,
+    token,
+    tokenUrl,
+    clientId = '',
+    clientSecret,
+    scope = null,
+    ca,
+    extensions = {},
+    region = null,
+    profile = null,
+  } = section
+  const { secret, pem } = resolver(path)
+  if (mechanism === 'aws-msk-iam') return { mechanism, region, profile }
+  if (mechanism !== 'oauthbearer') return { mechanism, username, password: password === undefined ? '' : secret('password', password) }
+  if (token !== undefined) {
+    // A missing file or variable is an error now, not when kdr connects.
+    secret('token', token)
+    return { mechanism, token: () => secret('token', token).trim(), extensions }
+  }
+  const server = {
+    url: tokenUrl ?? '',
+    ca: pem({ ca }).ca,
+    clientId,
+    clientSecret: clientSecret === undefined ? '' : secret('clientSecret', clientSecret),
+    scope,
+  }
+  return { mechanism, server, extensions }
+}
+
+const resolvePlatform = (
+  { process, docker, kubernetes, hosts }: NonNullable<ClusterSection['platform']>,
+  toAbsolute: (file: string) => string,
+): PlatformSettings => {
   if (hosts !== undefined) return { kind: 'hosts', ssh: hosts.ssh, units: hosts.unit ?? [] }
   if (docker !== undefined) {
     const { project, host = null, context = null, files = [] } = docker
-    return { kind: 'docker', project, host, context, files: files.map(at) }
+    return { kind: 'docker', project, host, context, files: files.map(toAbsolute) }
   }
   if (kubernetes !== undefined) {
     const { kubeconfig, context = null, namespace, selectors = {} } = kubernetes
     const given = Object.entries(selectors).filter(([, selector]) => selector !== undefined)
-    return { kind: 'kubernetes', kubeconfig: kubeconfig === undefined ? null : at(kubeconfig), context, namespace, selectors: Object.fromEntries(given) }
+    return {
+      kind: 'kubernetes',
+      kubeconfig: kubeconfig === undefined ? null : toAbsolute(kubeconfig),
+      context,
+      namespace,
+      selectors: Object.fromEntries(given),
+    }
   }
-  return process === undefined ? { kind: 'none' } : { kind: 'process', state: at(process.state) }
+  return process === undefined ? { kind: 'none' } : { kind: 'process', state: toAbsolute(process.state) }
 }
 
-const resolveRest = ({ urls, ca, auth }: NonNullable<ClusterFile['connect']>, path: string, at: Resolve): RestSettings => ({
+const resolveRestService = ({ urls, ca, auth }: NonNullable<ClusterSection['connect']>, path: string, resolver: ReferenceResolver): RestServiceSettings => ({
   urls,
-  ca: at(path).pem({ ca }).ca,
-  auth: auth === undefined ? null : at(`${path}.auth`).user(auth),
+  ca: resolver(path).pem({ ca }).ca,
+  auth: auth === undefined ? null : resolver(`${path}.auth`).user(auth),
 })
 
-const registryOf = (of: ClusterFile['schemaRegistry'], path: string, at: Resolve): RegistrySettings => {
-  if (of === undefined) return NO_REGISTRY
-  const { urls = NO_REGISTRY.urls, topic = NO_REGISTRY.topic, group = NO_REGISTRY.group, ...rest } = of
-  return { ...resolveRest({ ...rest, urls: [...urls] }, path, at), topic, group }
+const resolveRegistry = (section: ClusterSection['schemaRegistry'], path: string, resolver: ReferenceResolver): SchemaRegistrySettings => {
+  if (section === undefined) return DEFAULT_REGISTRY_SETTINGS
+  const { urls = DEFAULT_REGISTRY_SETTINGS.urls, topic = DEFAULT_REGISTRY_SETTINGS.topic, group = DEFAULT_REGISTRY_SETTINGS.group, ...rest } = section
+  return { ...resolveRestService({ ...rest, urls: [...urls] }, path, resolver), topic, group }
 }
 
-const prometheusOf = ({ prometheus: of }: ClusterFile, path: string, at: Resolve): Pick<ClusterSettings, 'prometheus'> => {
-  if (of === undefined) return {}
-  const { ca, auth } = resolveRest({ ...of, urls: [] }, path, at)
-  return { prometheus: { url: of.url, ca, auth, labels: of.labels ?? {} } }
+const resolvePrometheus = ({ prometheus: section }: ClusterSection, path: string, resolver: ReferenceResolver): Pick<ClusterSettings, 'prometheus'> => {
+  if (section === undefined) return {}
+  const { ca, auth } = resolveRestService({ ...section, urls: [] }, path, resolver)
+  return { prometheus: { url: section.url, ca, auth, labels: section.labels ?? {} } }
 }
 
-const zooKeeperOf = (of: ClusterFile['zookeeper'], path: string, at: Resolve): Pick<ClusterSettings, 'zookeeper' | 'zookeeperAccess'> => {
-  if (of === undefined) return { zookeeper: [] }
-  const { servers = [], tls, sasl, digest } = of
-  const connect = parseConnect(servers.map((server) => server.replace(/\/.*/, '')).join(','))
-  const [chroot] = servers.flatMap((server) => (server.includes('/') ? [parseConnect(server).chroot] : []))
-  const login = { sasl: sasl === undefined ? null : at(`${path}.sasl`).user(sasl), digest: digest === undefined ? null : at(`${path}.digest`).user(digest) }
-  return { zookeeper: connect.servers, zookeeperAccess: { chroot: chroot ?? null, tls: tls === undefined ? null : at(`${path}.tls`).pem(tls), login } }
+const resolveZooKeeper = (
+  section: ClusterSection['zookeeper'],
+  path: string,
+  resolver: ReferenceResolver,
+): Pick<ClusterSettings, 'zookeeper' | 'zookeeperAccess'> => {
+  if (section === undefined) return { zookeeper: [] }
+  const { servers = [], tls, sasl, digest } = section
+  const connect = parseZooKeeperConnect(servers.map((server) => server.replace(/\/.*/, '')).join(','))
+  const [chroot] = servers.flatMap((server) => (server.includes('/') ? [parseZooKeeperConnect(server).chroot] : []))
+  const login = {
+    sasl: sasl === undefined ? null : resolver(`${path}.sasl`).user(sasl),
+    digest: digest === undefined ? null : resolver(`${path}.digest`).user(digest),
+  }
+  return { zookeeper: connect.servers, zookeeperAccess: { chroot: chroot ?? null, tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls), login } }
 }
 
-const rebuildOf = ({ deployment = [], applications = [], event }: ClusterFile, at: (file: string) => string): RebuildSettings => ({
-  deployment: deployment.map(at),
+const resolveRebuild = ({ deployment = [], applications = [], event }: ClusterSection, toAbsolute: (file: string) => string): RebuildSettings => ({
+  deployment: deployment.map(toAbsolute),
   applications: applications.map(({ name, health = [] }) => ({ name, health })),
   event: event ?? null,
 })
 
-const scramPasswordOf =
-  ({ scramUsers = [], kafka }: ClusterFile, path: string, at: Resolve) =>
+const createScramPasswordLookup =
+  ({ scramUsers = [], kafka }: ClusterSection, path: string, resolver: ReferenceResolver) =>
   (name: string): Known<string> => {
     const by = 'configuration'
     const index = scramUsers.findIndex(({ username }) => username === name)
@@ -75,9 +129,9 @@ const scramPasswordOf =
     const found = scramUsers[index] ?? sasl
     if (found === undefined) return unknown(`scramUsers has no password for ${name}`, by)
     try {
-      return known(at(scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`).user(found).password, by)
-    } catch (thrown) {
-      return unknown(wordsOf(thrown), by)
+      return known(resolver(scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`).user(found).password, by)
+    } catch (error) {
+      return unknown(errorMessage(error), by)
     }
   }
 
@@ -85,31 +139,91 @@ const scramPasswordOf =
  * The settings of one cluster, with every reference resolved. Relative paths begin at the folder of the configuration file.
  * Throws `bad-reference`.
  */
-export const resolveCluster = (config: Config, name: string, request: ConfigRequest): ClusterSettings => {
+export const resolveClusterSettings = (config: LoadedConfig, name: string, request: ConfigRequest): ClusterSettings => {
   const clusters = config.settings.clusters ?? {}
   const cluster = Object.hasOwn(clusters, name) ? clusters[name] : undefined
   if (cluster === undefined)
     throw new KdrError(`there is no cluster ${name} in ${config.path ?? 'the configuration'}`, { code: 'cluster-not-found', exit: 'usage' })
-  const base = configBase(config, request.cwd)
+  const base = getConfigBaseDir(config, request.cwd)
   const path = `clusters.${name}`
-  const at = resolver(base, request)
-  const absolute = (file: string) => placeOf(file, base, config.home)
+  const resolver = createReferenceResolver(base, request)
+  const absolute = (file: string) => resolveConfigPath(file, base, config.home)
   const { bootstrap = [], tls, sasl } = cluster.kafka ?? {}
   return {
     name,
     platform: resolvePlatform(cluster.platform ?? {}, absolute),
     bootstrap,
-    tls: tls === undefined ? null : at(`${path}.kafka.tls`).pem(tls),
-    sasl: sasl === undefined ? null : loginOf(sasl, `${path}.kafka.sasl`, at),
-    ...zooKeeperOf(cluster.zookeeper, `${path}.zookeeper`, at),
-    connect: cluster.connect === undefined ? null : resolveRest(cluster.connect, `${path}.connect`, at),
-    schemaRegistry: registryOf(cluster.schemaRegistry, `${path}.schemaRegistry`, at),
+    tls: tls === undefined ? null : resolver(`${path}.kafka.tls`).pem(tls),
+    sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.kafka.sasl`, resolver),
+    ...resolveZooKeeper(cluster.zookeeper, `${path}.zookeeper`, resolver),
+    connect: cluster.connect === undefined ? null : resolveRestService(cluster.connect, `${path}.connect`, resolver),
+    schemaRegistry: resolveRegistry(cluster.schemaRegistry, `${path}.schemaRegistry`, resolver),
     thresholds: cluster.thresholds ?? {},
     ...(cluster.readiness === undefined ? {} : { readiness: cluster.readiness }),
-    ...prometheusOf(cluster, `${path}.prometheus`, at),
-    stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY,
-    rebuild: rebuildOf(cluster, absolute),
-    scramPassword: scramPasswordOf(cluster, path, at),
+    ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
+    stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
+    rebuild: resolveRebuild(cluster, absolute),
+    scramPassword: createScramPasswordLookup(cluster, path, resolver),
     notes: cluster.notes ?? null,
+  }
+}
+
+// Who is called for a cluster: its own escalation levels, else the general ones.
+
+/** A question that waits longer than this calls people. */
+const DEFAULT_ANSWER_TIMEOUT_MS: Millis = minutes(2)
+
+const PAGERDUTY_URL = 'https://events.pagerduty.com'
+const OPSGENIE_URL = 'https://api.opsgenie.com'
+
+type EscalationChannel =
+  | { readonly kind: 'slack' | 'webhook'; readonly url: () => string }
+  | { readonly kind: 'pagerduty' | 'opsgenie'; readonly url: string; readonly key: () => string }
+  | { readonly kind: 'email'; readonly to: readonly string[] }
+  | { readonly kind: 'command'; readonly command: readonly string[] }
+
+export interface EscalationSettings {
+  readonly patience: Millis
+  readonly levels: readonly {
+    readonly role: string
+    readonly contacts: readonly string[]
+    readonly at: EscalationPercent
+    readonly channels: readonly EscalationChannel[]
+  }[]
+}
+
+const resolveLevelPercent = (at: string | undefined, levelIndex: number): EscalationPercent =>
+  ESCALATION_PERCENTS.find((percent) => `${percent}%` === at) ?? ESCALATION_PERCENTS[levelIndex] ?? 100
+
+/** Throws `bad-reference` when a secret is read, not before. */
+const resolveChannel = (section: ChannelSection, path: string, base: string, request: ConfigRequest, home: string | null): EscalationChannel => {
+  const { slack, pagerduty, opsgenie, webhook, email, command = [], url } = section
+  const secret = (key: string, reference: Parameters<typeof resolveSecret>[1]) => () => resolveSecret(`${path}.${key}`, reference, base, request).trim()
+  const at = url?.replace(/\/+$/, '')
+  if (slack !== undefined) return { kind: 'slack', url: secret('slack', slack) }
+  if (pagerduty !== undefined) return { kind: 'pagerduty', url: at ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
+  if (opsgenie !== undefined) return { kind: 'opsgenie', url: at ?? OPSGENIE_URL, key: secret('opsgenie', opsgenie) }
+  if (webhook !== undefined) return { kind: 'webhook', url: typeof webhook === 'string' ? () => webhook : secret('webhook', webhook) }
+  if (email !== undefined) return { kind: 'email', to: email }
+  const [program = '', ...args] = command
+  return { kind: 'command', command: [program.includes('/') ? resolveConfigPath(program, base, home) : program, ...args] }
+}
+
+/** null: no escalation is configured. `cluster` null: the general levels. */
+export const resolveEscalation = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): EscalationSettings | null => {
+  const { clusters, escalation: general } = config.settings
+  const own: EscalationSection | undefined = cluster === null || !Object.hasOwn(clusters ?? {}, cluster) ? undefined : clusters?.[cluster]?.escalation
+  const section = own ?? general
+  if (section === undefined) return null
+  const base = getConfigBaseDir(config, request.cwd)
+  const path = own === undefined ? 'escalation' : `clusters.${cluster}.escalation`
+  return {
+    patience: section.patience ?? DEFAULT_ANSWER_TIMEOUT_MS,
+    levels: section.levels.map(({ role, contacts = [], at, notify = [] }, levelIndex) => ({
+      role,
+      contacts,
+      at: resolveLevelPercent(at, levelIndex),
+      channels: notify.map((each, index) => resolveChannel(each, `${path}.levels.${levelIndex}.notify.${index}`, base, request, config.home)),
+    })),
   }
 }

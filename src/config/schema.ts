@@ -1,184 +1,332 @@
-// The schema of the configuration file. An unknown key is an error: otherwise the operator would notice a mistyped threshold only
-// during an incident.
+// The schema of the configuration file. An unknown key is an error: otherwise the operator would notice a mistyped
+// threshold only during an incident.
 import * as v from 'valibot'
-import { backup, backupKeys } from './backup-schema.ts'
-import { ESCALATION_KEYS, escalation } from './escalation-schema.ts'
-import { contradiction, listeners, wantTls } from './listeners.ts'
-import { LOGIN_KEYS, sasl } from './login-schema.ts'
-import { PLATFORM_KEYS, PLATFORMS, platform } from './platform-schema.ts'
-import { address, duration, listOf, listOfOne, multiple, named, oneOf, orText, path, reference, share, strict, url, whole, zooKeeperServers } from './values.ts'
+import {
+  backupSectionSchema,
+  ESCALATION_KEYS,
+  escalationSectionSchema,
+  listBackupKeys,
+  PLATFORM_KEYS,
+  PLATFORM_MESSAGE,
+  platformSectionSchema,
+} from './section-schemas.ts'
+import {
+  choiceSchema,
+  commaListSchema,
+  durationSchema,
+  endpointUrlSchema,
+  factorSchema,
+  isHostPort,
+  listOrSingleSchema,
+  minIntegerSchema,
+  pathSchema,
+  ratioSchema,
+  secretReferenceSchema,
+  serviceUrlSchema,
+  shorthandSchema,
+  strictObjectSchema,
+  textSchema,
+  zooKeeperServersSchema,
+} from './value-schemas.ts'
 
-const tls = strict({
-  ca: v.optional(path('the path of a PEM file')),
-  cert: v.optional(path('the path of a PEM file')),
-  key: v.optional(path('the path of a PEM file')),
+// Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a connection needs
+// TLS and a login. If kdr ignored it, it could send a password over a plain connection.
+
+interface ListenerSecurity {
+  readonly tls: boolean
+  readonly sasl: boolean
+}
+
+/** Kafka's protocols (SecurityProtocol). Any other name is a listener's name, and only the brokers know its protocol. */
+const SECURITY_PROTOCOLS: ReadonlyMap<string, ListenerSecurity> = new Map([
+  ['PLAINTEXT', { tls: false, sasl: false }],
+  ['SSL', { tls: true, sasl: false }],
+  ['SASL_PLAINTEXT', { tls: false, sasl: true }],
+  ['SASL_SSL', { tls: true, sasl: true }],
+])
+
+interface BootstrapListener {
+  /** `host:port` */
+  readonly address: string
+  /** One of Kafka's protocols; null if the address has none. */
+  readonly protocol: string | null
+}
+
+const listenerSchema = v.pipe(
+  v.string('expected host:port'),
+  v.transform((text): BootstrapListener => {
+    const [, name = '', address = text] = /^([A-Z][A-Z0-9_]*):\/\/(.*)$/.exec(text) ?? []
+    return { address, protocol: SECURITY_PROTOCOLS.has(name) ? name : null }
+  }),
+  v.check(({ address }) => isHostPort(address), 'expected host:port'),
+)
+
+const listenersSchema = v.pipe(commaListSchema(listenerSchema, 'expected a list of host:port'), v.minLength(1, 'expected at least one host:port'))
+
+/** The listeners of `--bootstrap`; null if the text is not a list of host:port. */
+export const parseBootstrap = (text: string): readonly BootstrapListener[] | null => {
+  const parsed = v.safeParse(listenersSchema, text)
+  return parsed.success ? parsed.output : null
+}
+
+const listProtocols = (all: readonly BootstrapListener[]): readonly string[] => [...new Set(all.flatMap(({ protocol }) => protocol ?? []))]
+
+export const listenersNeedTls = (all: readonly BootstrapListener[]): boolean =>
+  listProtocols(all).some((protocol) => SECURITY_PROTOCOLS.get(protocol)?.tls === true)
+
+/**
+ * Why the protocols contradict the configuration, as text that follows the name of the setting; null if they fit. Missing TLS
+ * settings are no contradiction.
+ */
+export const findProtocolConflict = (all: readonly BootstrapListener[], configured: ListenerSecurity): string | null => {
+  const [protocol, other] = listProtocols(all)
+  const security = SECURITY_PROTOCOLS.get(protocol ?? '')
+  if (security === undefined) return null
+  if (other !== undefined) return `names both ${protocol} and ${other}: name the same listener of every broker`
+  if (security.sasl && !configured.sasl) return `names ${protocol}, which needs a login: kafka.sasl is missing (mechanism, username, password)`
+  if (!security.sasl && configured.sasl) return `names ${protocol}, which takes no login, but kafka.sasl is set: remove the protocol or kafka.sasl`
+  if (!security.tls && configured.tls) return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
+  return null
+}
+
+// `kafka.sasl`: how kdr logs in to brokers. Each mechanism has keys of its own.
+
+const PASSWORD_MECHANISMS = ['plain', 'scram-sha-256', 'scram-sha-512'] as const
+const SASL_MECHANISMS = [...PASSWORD_MECHANISMS, 'oauthbearer', 'aws-msk-iam'] as const
+
+const saslKeysSchema = strictObjectSchema({
+  mechanism: choiceSchema(SASL_MECHANISMS),
+  username: v.optional(textSchema('a user name')),
+  password: v.optional(secretReferenceSchema),
+  /** A token, or a file with one. */
+  token: v.optional(secretReferenceSchema),
+  tokenUrl: v.optional(serviceUrlSchema),
+  clientId: v.optional(textSchema('the id of a client')),
+  clientSecret: v.optional(secretReferenceSchema),
+  scope: v.optional(
+    v.pipe(
+      listOrSingleSchema(textSchema('a scope'), 'expected a scope'),
+      v.transform((all) => all.join(' ')),
+    ),
+  ),
+  ca: v.optional(pathSchema('the path of a PEM file')),
+  extensions: v.optional(v.record(v.string(), textSchema('text'), 'expected names and values')),
+  region: v.optional(textSchema('a region of AWS')),
+  profile: v.optional(textSchema('a profile of AWS')),
 })
 
-const kafkaEntries = strict({ bootstrap: v.optional(listeners), tls: v.optional(tls), sasl: v.optional(sasl) })
+export type SaslSection = v.InferOutput<typeof saslKeysSchema>
+type SaslSectionKey = Exclude<keyof SaslSection, 'mechanism'>
 
-const inBootstrap = ({ bootstrap = [], tls, sasl }: v.InferOutput<typeof kafkaEntries>): string | null =>
-  contradiction(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
+const OAUTH_KEYS: readonly SaslSectionKey[] = ['token', 'tokenUrl', 'clientId', 'clientSecret', 'scope', 'ca', 'extensions']
+const listMechanismKeys = (mechanism: SaslSection['mechanism']): readonly SaslSectionKey[] =>
+  mechanism === 'oauthbearer' ? OAUTH_KEYS : mechanism === 'aws-msk-iam' ? ['region', 'profile'] : ['username', 'password']
 
-const kafka = v.pipe(
-  kafkaEntries,
+/** What contradicts the mechanism, or is missing for it; null: nothing. */
+const findSaslProblem = (section: SaslSection): string | null => {
+  const given = (Object.keys(section) as (keyof SaslSection)[]).filter((key): key is SaslSectionKey => key !== 'mechanism' && section[key] !== undefined)
+  const own = listMechanismKeys(section.mechanism)
+  const foreign = given.find((key) => !own.includes(key))
+  if (foreign !== undefined) return `has ${foreign}, which ${section.mechanism} does not use; it has ${own.join(', ')}`
+  const needed: readonly SaslSectionKey[] =
+    section.mechanism === 'oauthbearer'
+      ? section.token === undefined
+        ? ['tokenUrl', 'clientId', 'clientSecret']
+        : []
+      : own.filter((key) => key === 'username' || key === 'password')
+  const missing = needed.filter((key) => section[key] === undefined)
+  if (missing.length > 0) return `has no ${missing.join(', ')}${section.mechanism === 'oauthbearer' ? ', and no token' : ''}`
+  return section.token !== undefined && section.tokenUrl !== undefined ? 'has both token and tokenUrl: remove one' : null
+}
+
+const saslSchema = v.pipe(
+  saslKeysSchema,
+  v.check(
+    (section) => findSaslProblem(section) === null,
+    ({ input }) => findSaslProblem(input as SaslSection) ?? '',
+  ),
+)
+const SASL_KEYS: readonly string[] = Object.keys(saslKeysSchema.entries)
+
+const tlsSchema = strictObjectSchema({
+  ca: v.optional(pathSchema('the path of a PEM file')),
+  cert: v.optional(pathSchema('the path of a PEM file')),
+  key: v.optional(pathSchema('the path of a PEM file')),
+})
+
+const kafkaKeysSchema = strictObjectSchema({ bootstrap: v.optional(listenersSchema), tls: v.optional(tlsSchema), sasl: v.optional(saslSchema) })
+
+const findBootstrapConflict = ({ bootstrap = [], tls, sasl }: v.InferOutput<typeof kafkaKeysSchema>): string | null =>
+  findProtocolConflict(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
+
+const kafkaSchema = v.pipe(
+  kafkaKeysSchema,
   v.forward(
     v.check(
-      (all) => inBootstrap(all) === null,
-      ({ input }) => inBootstrap(input) ?? '',
+      (all) => findBootstrapConflict(all) === null,
+      ({ input }) => findBootstrapConflict(input) ?? '',
     ),
     ['bootstrap'],
   ),
   v.transform(({ bootstrap, ...rest }) => ({
     ...(bootstrap === undefined ? {} : { bootstrap: bootstrap.map(({ address }) => address) }),
     // Means the same as `tls: {}`: TLS with the system's authorities.
-    ...(wantTls(bootstrap ?? []) ? { tls: {} } : {}),
+    ...(listenersNeedTls(bootstrap ?? []) ? { tls: {} } : {}),
     ...rest,
   })),
 )
 
-const user = strict({ username: named('a user name'), password: reference })
+const userSchema = strictObjectSchema({ username: textSchema('a user name'), password: secretReferenceSchema })
 
 /** A REST service beside Kafka. */
-const rest = strict({
-  urls: listOf(url, 'expected a list of http://host:port'),
-  ca: v.optional(path('the path of a PEM file')),
-  auth: v.optional(user),
+const restServiceSchema = strictObjectSchema({
+  urls: commaListSchema(serviceUrlSchema, 'expected a list of http://host:port'),
+  ca: v.optional(pathSchema('the path of a PEM file')),
+  auth: v.optional(userSchema),
 })
 
-const schemaRegistry = strict({
-  ...rest.entries,
-  urls: v.optional(v.pipe(rest.entries.urls, v.minLength(1, 'expected at least one http://host:port'))),
-  topic: v.optional(named('a topic')),
-  group: v.optional(named('a group')),
+const registrySchema = strictObjectSchema({
+  ...restServiceSchema.entries,
+  urls: v.optional(v.pipe(restServiceSchema.entries.urls, v.minLength(1, 'expected at least one http://host:port'))),
+  topic: v.optional(textSchema('a topic')),
+  group: v.optional(textSchema('a group')),
 })
 
-const thresholds = strict({
-  diskUsed: v.optional(share),
-  leaderImbalance: v.optional(share),
-  roundTripP99: v.optional(duration),
-  uptime: v.optional(duration),
-  lagInterval: v.optional(duration),
-  throughput: v.optional(share),
-  slowdown: v.optional(multiple),
-  ignoreGroups: v.optional(listOf(named('the name of a consumer group'), 'expected a list of consumer groups')),
+const thresholdsSchema = strictObjectSchema({
+  diskUsed: v.optional(ratioSchema),
+  leaderImbalance: v.optional(ratioSchema),
+  roundTripP99: v.optional(durationSchema),
+  uptime: v.optional(durationSchema),
+  lagInterval: v.optional(durationSchema),
+  throughput: v.optional(ratioSchema),
+  slowdown: v.optional(factorSchema),
+  ignoreGroups: v.optional(commaListSchema(textSchema('the name of a consumer group'), 'expected a list of consumer groups')),
 })
 
 /** The server that has the metrics of the cluster. `labels` choose the cluster if it has several. */
-const prometheus = strict({
-  url,
-  ca: v.optional(path('the path of a PEM file')),
-  auth: v.optional(user),
-  labels: v.optional(v.record(v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/, 'expected the name of a label')), named('the value of a label'))),
+const prometheusSchema = strictObjectSchema({
+  url: serviceUrlSchema,
+  ca: v.optional(pathSchema('the path of a PEM file')),
+  auth: v.optional(userSchema),
+  labels: v.optional(v.record(v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/, 'expected the name of a label')), textSchema('the value of a label'))),
 })
 
 /** When kdr readiness reports a finding, and findings that the operator accepts. */
-const readiness = strict({
-  backup: v.optional(duration),
-  verified: v.optional(duration),
-  drill: v.optional(duration),
-  certificate: v.optional(duration),
-  replicas: v.optional(whole(1)),
-  accept: v.optional(listOf(named('the id of a finding'), 'expected a list of ids, as kdr readiness prints them')),
+const readinessSchema = strictObjectSchema({
+  backup: v.optional(durationSchema),
+  verified: v.optional(durationSchema),
+  drill: v.optional(durationSchema),
+  certificate: v.optional(durationSchema),
+  replicas: v.optional(minIntegerSchema(1)),
+  accept: v.optional(commaListSchema(textSchema('the id of a finding'), 'expected a list of ids, as kdr readiness prints them')),
 })
 
-const zookeeper = strict({
-  servers: v.optional(zooKeeperServers),
-  tls: v.optional(tls),
-  sasl: v.optional(strict({ mechanism: v.optional(oneOf(['digest-md5'], 'expected digest-md5: Kerberos (GSSAPI) is not supported')), ...user.entries })),
-  digest: v.optional(user),
+const zooKeeperSchema = strictObjectSchema({
+  servers: v.optional(zooKeeperServersSchema),
+  tls: v.optional(tlsSchema),
+  sasl: v.optional(
+    strictObjectSchema({
+      mechanism: v.optional(choiceSchema(['digest-md5'], 'expected digest-md5: Kerberos (GSSAPI) is not supported')),
+      ...userSchema.entries,
+    }),
+  ),
+  digest: v.optional(userSchema),
 })
 
 /** An application that uses Kafka, and the URLs that must answer before kdr starts the next one. */
-const application = strict({ name: named('the name of an application'), health: v.optional(listOfOne(address, 'expected a list of http://host:port/path')) })
+const applicationSchema = strictObjectSchema({
+  name: textSchema('the name of an application'),
+  health: v.optional(listOrSingleSchema(endpointUrlSchema, 'expected a list of http://host:port/path')),
+})
 
-const event = strict({ url: address, topic: named('a topic') })
+const eventSchema = strictObjectSchema({ url: endpointUrlSchema, topic: textSchema('a topic') })
 
-const clusterEntries = strict({
-  platform: v.optional(platform),
-  kafka: v.optional(kafka),
-  zookeeper: v.optional(zookeeper),
-  connect: v.optional(rest),
-  schemaRegistry: v.optional(schemaRegistry),
-  thresholds: v.optional(thresholds),
-  readiness: v.optional(readiness),
-  prometheus: v.optional(prometheus),
-  stability: v.optional(strict({ interval: duration })),
-  deployment: v.optional(listOfOne(path('a file or folder of the deployment'), 'expected a list of files or folders')),
-  applications: v.optional(listOf(orText('name', application), 'expected a list of names, or of { name, health }')),
-  event: v.optional(event),
-  scramUsers: v.optional(v.array(user, 'expected a list of { username, password }')),
-  backup: v.optional(backup),
-  escalation: v.optional(escalation),
+const clusterKeysSchema = strictObjectSchema({
+  platform: v.optional(platformSectionSchema),
+  kafka: v.optional(kafkaSchema),
+  zookeeper: v.optional(zooKeeperSchema),
+  connect: v.optional(restServiceSchema),
+  schemaRegistry: v.optional(registrySchema),
+  thresholds: v.optional(thresholdsSchema),
+  readiness: v.optional(readinessSchema),
+  prometheus: v.optional(prometheusSchema),
+  stability: v.optional(strictObjectSchema({ interval: durationSchema })),
+  deployment: v.optional(listOrSingleSchema(pathSchema('a file or folder of the deployment'), 'expected a list of files or folders')),
+  applications: v.optional(commaListSchema(shorthandSchema('name', applicationSchema), 'expected a list of names, or of { name, health }')),
+  event: v.optional(eventSchema),
+  scramUsers: v.optional(v.array(userSchema, 'expected a list of { username, password }')),
+  backup: v.optional(backupSectionSchema),
+  escalation: v.optional(escalationSectionSchema),
   notes: v.optional(v.string('expected text')),
 })
 
-const NO_PLATFORM = `is missing: ${PLATFORMS}; with kafka.bootstrap alone, kdr can diagnose and back up the cluster, but not recover it`
+const NO_PLATFORM_MESSAGE = `is missing: ${PLATFORM_MESSAGE}; with kafka.bootstrap alone, kdr can diagnose and back up the cluster, but not recover it`
 
-const cluster = v.pipe(
-  clusterEntries,
+const clusterSchema = v.pipe(
+  clusterKeysSchema,
   v.forward(
-    v.check(({ platform, kafka }) => platform !== undefined || kafka?.bootstrap !== undefined, NO_PLATFORM),
+    v.check(({ platform, kafka }) => platform !== undefined || kafka?.bootstrap !== undefined, NO_PLATFORM_MESSAGE),
     ['platform'],
   ),
 )
 
-const clusterName = v.pipe(v.string(), v.regex(/^[A-Za-z0-9][\w.-]*$/, 'expected a name of letters, digits, dots, dashes'))
-const LIST = 'is a list; write each cluster below its name: clusters: { prod: { … } }'
+const clusterNameSchema = v.pipe(v.string(), v.regex(/^[A-Za-z0-9][\w.-]*$/, 'expected a name of letters, digits, dots, dashes'))
+const CLUSTER_LIST_MESSAGE = 'is a list; write each cluster below its name: clusters: { prod: { … } }'
 
-export const fileSchema = strict({
-  default: v.optional(named("a cluster's name")),
-  backup: v.optional(backup),
-  escalation: v.optional(escalation),
+export const configFileSchema = strictObjectSchema({
+  default: v.optional(textSchema("a cluster's name")),
+  backup: v.optional(backupSectionSchema),
+  escalation: v.optional(escalationSectionSchema),
   // A file without a cluster is valid: the example has none.
   clusters: v.nullish(
     v.pipe(
       v.unknown(),
-      v.check((value) => !Array.isArray(value), LIST),
-      v.record(clusterName, cluster),
+      v.check((value) => !Array.isArray(value), CLUSTER_LIST_MESSAGE),
+      v.record(clusterNameSchema, clusterSchema),
     ),
   ),
 })
 
-export type FileSettings = v.InferOutput<typeof fileSchema>
-export type ClusterFile = v.InferOutput<typeof cluster>
-export type SecretReference = v.InferOutput<typeof reference>
+export type ConfigFileContent = v.InferOutput<typeof configFileSchema>
+export type ClusterSection = v.InferOutput<typeof clusterSchema>
+export type SecretReference = v.InferOutput<typeof secretReferenceSchema>
 
-const escalationKeys = (at: string): Readonly<Record<string, readonly string[]>> =>
+const listEscalationKeys = (at: string): Readonly<Record<string, readonly string[]>> =>
   Object.fromEntries(Object.entries(ESCALATION_KEYS).map(([path, keys]) => [`${at}${path}`, keys]))
 
 /** The allowed keys of each path, for "did you mean". An asterisk means any cluster name. */
-export const KNOWN_KEYS: Readonly<Record<string, readonly string[]>> = {
-  '': Object.keys(fileSchema.entries),
-  'clusters.*': Object.keys(clusterEntries.entries),
+export const KNOWN_CONFIG_KEYS: Readonly<Record<string, readonly string[]>> = {
+  '': Object.keys(configFileSchema.entries),
+  'clusters.*': Object.keys(clusterKeysSchema.entries),
   ...Object.fromEntries(Object.entries(PLATFORM_KEYS).map(([path, keys]) => [`clusters.*.platform${path}`, keys])),
-  'clusters.*.kafka': Object.keys(kafkaEntries.entries),
-  'clusters.*.kafka.tls': Object.keys(tls.entries),
-  'clusters.*.kafka.sasl': LOGIN_KEYS,
+  'clusters.*.kafka': Object.keys(kafkaKeysSchema.entries),
+  'clusters.*.kafka.tls': Object.keys(tlsSchema.entries),
+  'clusters.*.kafka.sasl': SASL_KEYS,
   ...Object.fromEntries(['password', 'token', 'clientSecret'].map((key) => [`clusters.*.kafka.sasl.${key}`, ['env', 'file']])),
-  'clusters.*.zookeeper': Object.keys(zookeeper.entries),
-  'clusters.*.zookeeper.tls': Object.keys(tls.entries),
+  'clusters.*.zookeeper': Object.keys(zooKeeperSchema.entries),
+  'clusters.*.zookeeper.tls': Object.keys(tlsSchema.entries),
   'clusters.*.zookeeper.sasl': ['mechanism', 'username', 'password'],
   'clusters.*.zookeeper.sasl.password': ['env', 'file'],
   'clusters.*.zookeeper.digest': ['username', 'password'],
   'clusters.*.zookeeper.digest.password': ['env', 'file'],
   'clusters.*.scramUsers.*': ['username', 'password'],
   'clusters.*.scramUsers.*.password': ['env', 'file'],
-  'clusters.*.connect': Object.keys(rest.entries),
+  'clusters.*.connect': Object.keys(restServiceSchema.entries),
   'clusters.*.connect.auth': ['username', 'password'],
   'clusters.*.connect.auth.password': ['env', 'file'],
-  'clusters.*.schemaRegistry': Object.keys(schemaRegistry.entries),
+  'clusters.*.schemaRegistry': Object.keys(registrySchema.entries),
   'clusters.*.schemaRegistry.auth': ['username', 'password'],
   'clusters.*.schemaRegistry.auth.password': ['env', 'file'],
-  'clusters.*.thresholds': Object.keys(thresholds.entries),
-  'clusters.*.readiness': Object.keys(readiness.entries),
-  'clusters.*.prometheus': Object.keys(prometheus.entries),
+  'clusters.*.thresholds': Object.keys(thresholdsSchema.entries),
+  'clusters.*.readiness': Object.keys(readinessSchema.entries),
+  'clusters.*.prometheus': Object.keys(prometheusSchema.entries),
   'clusters.*.prometheus.auth': ['username', 'password'],
   'clusters.*.prometheus.auth.password': ['env', 'file'],
   'clusters.*.stability': ['interval'],
-  'clusters.*.applications.*': Object.keys(application.entries),
-  'clusters.*.event': Object.keys(event.entries),
-  ...backupKeys('backup'),
-  ...backupKeys('clusters.*.backup'),
-  ...escalationKeys('escalation'),
-  ...escalationKeys('clusters.*.escalation'),
+  'clusters.*.applications.*': Object.keys(applicationSchema.entries),
+  'clusters.*.event': Object.keys(eventSchema.entries),
+  ...listBackupKeys('backup'),
+  ...listBackupKeys('clusters.*.backup'),
+  ...listEscalationKeys('escalation'),
+  ...listEscalationKeys('clusters.*.escalation'),
 }

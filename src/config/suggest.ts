@@ -1,6 +1,6 @@
 // "Did you mean": finds the known word that is nearest to a mistyped one.
 
-const distance = (a: string, b: string): number => {
+const computeEditDistance = (a: string, b: string): number => {
   let before = Array.from({ length: b.length + 1 }, (_, index) => index)
   for (let i = 1; i <= a.length; i += 1) {
     const row = [i]
@@ -14,16 +14,19 @@ const distance = (a: string, b: string): number => {
 }
 
 /** The nearest word within a third of its length (at least 2 edits), or one that starts with it. */
-export const suggest = (word: string, among: readonly string[]): string | undefined => {
+export const findNearestWord = (word: string, candidates: readonly string[]): string | undefined => {
   const typed = word.toLowerCase()
-  const scored = among
-    .map((candidate) => ({ candidate, off: candidate.toLowerCase().startsWith(typed) && typed.length > 1 ? 0.5 : distance(typed, candidate.toLowerCase()) }))
-    .filter(({ candidate, off }) => off <= Math.max(2, Math.floor(candidate.length / 3)) && off < candidate.length)
+  const scored = candidates
+    .map((candidate) => ({
+      candidate,
+      off: candidate.toLowerCase().startsWith(typed) && typed.length > 1 ? 0.5 : computeEditDistance(typed, candidate.toLowerCase()),
+    }))
+    .filter(({ candidate, off: edits }) => edits <= Math.max(2, Math.floor(candidate.length / 3)) && edits < candidate.length)
   return scored.sort((a, b) => a.off - b.off)[0]?.candidate
 }
 
 /** ` (did you mean x?)`, or nothing. */
-export const didYouMean = (word: string, among: readonly string[]): string => {
-  const near = suggest(word, among)
+export const formatDidYouMean = (word: string, candidates: readonly string[]): string => {
+  const near = findNearestWord(word, candidates)
   return near === undefined ? '' : ` (did you mean ${near}?)`
 }

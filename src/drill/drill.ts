@@ -1,104 +1,100 @@
-// Runs a drill: writes a ledger, causes a fault, diagnoses it, recovers with the same steps as in an incident, and checks the
-// ledger. Only disposable clusters have a Faults port, so a drill cannot break any other cluster.
+// Runs a drill: writes a ledger, causes a fault, diagnoses it, recovers with the same steps as in an incident, and checks the ledger. Only disposable clusters
+// have a `FaultInjector`, so a drill cannot break any other cluster.
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'
 import { startRun } from '../engine/runner.ts'
-import { KdrError, wordsOf } from '../errors.ts'
-import type { Restored } from '../judgement/assess/types.ts'
-import type { Diagnosis } from '../model/diagnosis.ts'
+import { errorMessage, KdrError } from '../errors.ts'
+import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { ALL_ASPECTS, type Survey } from '../model/survey.ts'
-import type { Faults } from '../ports/faults.ts'
-import { assessLosses, restoredIn } from '../steps/checks/losses.ts'
-import { takeSavedSurvey } from '../survey/saved.ts'
+import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
+import type { FaultInjector } from '../ports/faults.ts'
+import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
+import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
-import type { Saved } from './backups.ts'
-import { type Ledger, openLedger, removeOldLedgers } from './ledger.ts'
-import { type Drilled, type DrillReport, reportOf, type Told } from './report.ts'
-import type { Prepared } from './schemas.ts'
+import { type DrillLedger, openLedger, removeOldLedgers } from './ledger.ts'
+import { type BackedUpDrill, DRILL_SURVEY_TIMEOUT_MS, type PreparedDrill } from './prepare.ts'
+import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetup } from './report.ts'
 
-export interface DrillRequest<Options> extends Drilled<Options> {
-  readonly faults: Faults
+export interface DrillRequest<Options> extends DrillSetup<Options> {
+  readonly faults: FaultInjector
   /** Prepares the cluster before the fault, and returns the run that can recover it. Undefined if nothing has to be prepared. */
-  readonly prepare?: (healthy: Survey) => Promise<Prepared<Options>>
+  readonly prepare?: (healthy: Survey) => Promise<PreparedDrill<Options>>
   /**
    * Backs up the ledger during its writes, then stops it, for a recovery from backups only. The records after the last backup are
    * lost. Undefined if the drill needs no backups.
    */
-  readonly save?: (ledger: Ledger, healthy: Survey) => Promise<Saved<Options>>
+  readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill<Options>>
   /** Reports the beginning of each phase. */
-  readonly tell: (line: string) => void
+  readonly onPhase: (line: string) => void
   /** Phases before the drill, such as the start of the lab. */
   readonly before: DrillReport['phases']
 }
 
 /** The diagnosis must find the fault within this time. */
-const SEEN: Millis = seconds(60)
+const DIAGNOSIS_TIMEOUT_MS: Millis = seconds(60)
 /** During this time, an election or a session expiry may cause another verdict. */
-const SETTLED: Millis = seconds(10)
-/** The limit for a survey of the small cluster. */
-const LOOK: Millis = seconds(20)
+const VERDICT_SETTLE_MS: Millis = seconds(10)
 /** How long the drill writes records before the fault. */
-const WARM: Millis = seconds(3)
+const WARM_UP_MS: Millis = seconds(3)
 
 /** Throws `not-healthy` (exit 5) if the cluster is not healthy before the fault. */
 export const runDrill = async <Options>(request: DrillRequest<Options>): Promise<DrillReport> => {
-  const { deps, tell } = request
+  const { deps, onPhase } = request
   const { clock } = deps.ports
   const signal = deps.interrupt.signal
   const phases = [...request.before]
   // Scripts read these names in the JSON report, so released ones must not change.
   const timed = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
-    tell(name)
+    onPhase(name)
     const start = clock.monotonic()
     const result = await work()
     phases.push({ name, seconds: (clock.monotonic() - start) / 1000 })
     return result
   }
   const ports = { clock, kafka: deps.ports.kafka, probe: deps.write.probe }
-  const healthy = await timed('check that it is healthy', () => soundCluster(deps, signal))
-  await removeOldLedgers(ports, signal, tell)
+  const healthy = await timed('check that it is healthy', () => waitUntilHealthy(deps, signal))
+  await removeOldLedgers(ports, signal, onPhase)
   const { prepare } = request
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
   const brokers = healthy.brokers.known ? healthy.brokers.value.map(({ id }) => id) : []
   const { save } = request
   const ledger = await openLedger(ports, brokers, signal)
   const settled: RunEvent[] = []
-  let saved: Saved<Options> | null = null
+  let saved: BackedUpDrill<Options> | null = null
   let recovered = false
   /**
    * Scales nodes up again after a failed recovery. Otherwise kdr could not read the ledger, and the next drill could not begin. A
    * second call changes nothing.
    */
   const scaleUp = async (): Promise<void> => {
-    const told = (thrown: unknown) => tell(`kdr could not scale everything up again: ${wordsOf(thrown)}`)
+    const told = (error: unknown) => onPhase(`kdr could not scale everything up again: ${errorMessage(error)}`)
     await request.faults.restore?.(clock.deadline(minutes(5))).catch(told)
   }
   try {
-    await timed('write a ledger of acknowledged records', () => clock.sleep(WARM, signal))
+    await timed('write a ledger of acknowledged records', () => clock.sleep(WARM_UP_MS, signal))
     if (save !== undefined) saved = await timed('make a full and an incremental backup', () => save(ledger, healthy))
-    const before = saved?.before ?? (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, within: LOOK }, signal))
+    const before = saved?.before ?? (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
     const broken = await timed(`break it: ${request.fault}`, () => request.faults.inject(request.fault, {}, signal))
-    const told = await timed('diagnose', () => settledVerdict(request))
-    const run = await recoverTimed({ ...request, deps: saved?.deps ?? prepared?.deps ?? deps }, phases, settled)
+    const diagnoses = await timed('diagnose', () => waitForVerdict(request))
+    const run = await runTimedRecovery({ ...request, deps: saved?.deps ?? prepared?.deps ?? deps }, phases, settled)
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())
-    const patience = run.outcome === 'recovered' ? minutes(2) : seconds(30)
-    const score = await timed('read the ledger back', () => ledger.score(clock.deadline(patience, signal)))
-    const restored = restoredIn(settled, before.takenAt)
-    const lost = await timed('assess the losses', () => lostSince(deps, { before, restored, topic: ledger.topic }, signal))
-    const report = reportOf(request, { healthy, broken, told, run, score, lost, phases })
+    const readTimeout = run.outcome === 'recovered' ? minutes(2) : seconds(30)
+    const score = await timed('read the ledger back', () => ledger.score(clock.deadline(readTimeout, signal)))
+    const restored = findRestoresInEvents(settled, before.takenAt)
+    const lost = await timed('assess the losses', () => assessLedgerLoss(deps, { before, restored, topic: ledger.topic }, signal))
+    const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases })
     recordScore(deps, report)
     return report
   } finally {
     if (!recovered) await scaleUp()
     await ledger.stop()
-    await ledger.remove(clock.deadline(seconds(30))).catch(() => tell(`kdr could not delete the topic ${ledger.topic}`))
+    await ledger.remove(clock.deadline(seconds(30))).catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}`))
     // After a failed recovery, a resumed run still needs the backups.
     for (const each of recovered ? [prepared, saved] : [prepared])
-      await each?.clear(clock.deadline(seconds(30))).catch(() => tell('kdr could not delete the data that the drill prepared'))
+      await each?.clear(clock.deadline(seconds(30))).catch(() => onPhase('kdr could not delete the data that the drill prepared'))
   }
 }
 
@@ -112,9 +108,9 @@ const recordScore = <Options>({ store, ports, redact }: RunDeps<Options>, { run,
   }
 }
 
-interface Since {
+interface LossBaseline {
   readonly before: SavedSurvey
-  readonly restored: readonly Restored[]
+  readonly restored: readonly RestoredPartitionReport[]
   readonly topic: string
 }
 
@@ -122,9 +118,13 @@ interface Since {
  * The losses in the ledger's topic only: applications write to other topics, and the drill does not count their records. null if
  * unknown.
  */
-const lostSince = async <Options>({ ports }: RunDeps<Options>, { before, restored, topic }: Since, signal: AbortSignal): Promise<number | null> => {
+const assessLedgerLoss = async <Options>(
+  { ports }: RunDeps<Options>,
+  { before, restored, topic }: LossBaseline,
+  signal: AbortSignal,
+): Promise<number | null> => {
   try {
-    const now = await takeSavedSurvey(ports, { cluster: before.cluster, within: LOOK }, signal)
+    const now = await takeSavedSurvey(ports, { cluster: before.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
     const { partitions } = await assessLosses(ports.kafka, { against: { kind: 'survey', name: 'before', survey: before }, now, restored }, signal)
     const own = partitions.filter((each) => each.topic === topic)
     return own.length === 0 ? null : own.reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
@@ -134,12 +134,12 @@ const lostSince = async <Options>({ ports }: RunDeps<Options>, { before, restore
   }
 }
 
-const recoverTimed = async <Options>(
-  { deps, tell }: DrillRequest<Options>,
+const runTimedRecovery = async <Options>(
+  { deps, onPhase }: DrillRequest<Options>,
   phases: { name: string; seconds: number }[],
   settled: RunEvent[],
 ): Promise<RunResult> => {
-  tell('recover')
+  onPhase('recover')
   const events = (event: RunEvent): void => {
     if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
     if (event.type === 'step.settled') settled.push(event)
@@ -148,15 +148,15 @@ const recoverTimed = async <Options>(
   return startRun({ ...deps, events })
 }
 
-const soundCluster = async ({ observe, ports, diagnose }: Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose'>, signal: AbortSignal): Promise<Survey> => {
+const waitUntilHealthy = async ({ observe, ports, diagnose }: Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose'>, signal: AbortSignal): Promise<Survey> => {
   const { clock } = ports
   const { kind } = ports.platform
-  const end = clock.monotonic() + SEEN
+  const deadline = clock.monotonic() + DIAGNOSIS_TIMEOUT_MS
   for (;;) {
-    const survey = await observe(ALL_ASPECTS, null, signal)
+    const survey = await observe(STANDARD_ASPECTS, null, signal)
     const { verdict, because } = diagnose(survey)
     if (verdict === 'healthy') return survey
-    if (clock.monotonic() > end) {
+    if (clock.monotonic() > deadline) {
       throw new KdrError(`the cluster is not healthy, so the drill does not break it: ${verdict}, ${because}`, {
         code: 'not-healthy',
         exit: 'refused',
@@ -171,7 +171,7 @@ const soundCluster = async ({ observe, ports, diagnose }: Pick<RunDeps<never>, '
  * Waits for a verdict other than healthy or unknown. If it is not the expected one, waits a little longer: for example, a quorum
  * is really lost while it elects a new leader.
  */
-const settledVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<Told> => {
+const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<DrillDiagnoses> => {
   const { clock } = deps.ports
   const signal = deps.interrupt.signal
   const expected = expects?.verdict ?? deps.scenario.verdict
@@ -179,18 +179,18 @@ const settledVerdict = async <Options>({ deps, expects }: DrillRequest<Options>)
   let first: Diagnosis | null = null
   let seenAt: Instant | null = null
   for (;;) {
-    const now = deps.diagnose(await deps.observe(ALL_ASPECTS, null, signal))
+    const now = deps.diagnose(await deps.observe(STANDARD_ASPECTS, null, signal))
     // This fault must not change the verdict, so the cluster must stay healthy for a while.
     if (expected === 'healthy') {
       first ??= now
       seenAt = now.verdict === 'healthy' ? (seenAt ?? clock.now()) : null
-      if (seenAt !== null && clock.now() - seenAt > SETTLED) return { first, got: now }
+      if (seenAt !== null && clock.now() - seenAt > VERDICT_SETTLE_MS) return { first, got: now }
     } else if (now.verdict !== 'healthy' && now.verdict !== 'unknown') {
       first ??= now
       seenAt ??= clock.now()
-      if (now.verdict === expected || clock.now() - seenAt > SETTLED) return { first, got: now }
+      if (now.verdict === expected || clock.now() - seenAt > VERDICT_SETTLE_MS) return { first, got: now }
     }
-    if (clock.now() - since > SEEN) return { first: first ?? now, got: now }
+    if (clock.now() - since > DIAGNOSIS_TIMEOUT_MS) return { first: first ?? now, got: now }
     await clock.sleep(seconds(1), signal)
   }
 }

@@ -1,11 +1,13 @@
 // The result of a drill: the fault, the diagnosis, the outcome of the recovery, and the losses in the ledger.
+import { removeIfPermitted, toObjectSource } from '../backup/write/marker-files.ts'
+import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
-import { EVERY_PARTITION, lossesOf } from '../engine/loss.ts'
-import type { Diagnosis } from '../model/diagnosis.ts'
-import { claim, examined, type GoodNews } from '../model/evidence.ts'
-import type { Survey, Verdict } from '../model/survey.ts'
+import { claimGoodNews, type GoodNews, toEvidence } from '../model/evidence.ts'
+import type { Diagnosis, Survey, Verdict } from '../model/survey.ts'
+import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
-import type { LedgerScore } from './read-ledger.ts'
+import { formatInstant, type Instant, parseInstant } from '../units.ts'
+import type { LedgerScore } from './ledger.ts'
 
 export interface DrillReport {
   readonly schema: 'kdr/drill/1'
@@ -32,13 +34,12 @@ export interface DrillReport {
   readonly problems: readonly string[]
 }
 
-export interface Told {
+export interface DrillDiagnoses {
   readonly first: Diagnosis
   readonly got: Diagnosis
 }
 
-/** The request for a drill. */
-export interface Drilled<Options> {
+export interface DrillSetup<Options> {
   readonly deps: RunDeps<Options>
   readonly fault: Fault
   readonly kafka: string
@@ -46,11 +47,10 @@ export interface Drilled<Options> {
   readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused' }
 }
 
-/** The results that a drill has collected. */
-export interface Parts {
+interface DrillResults {
   readonly healthy: Survey
   readonly broken: readonly string[]
-  readonly told: Told
+  readonly diagnoses: DrillDiagnoses
   readonly run: RunResult
   readonly score: LedgerScore
   readonly lost: number | null
@@ -61,47 +61,53 @@ export interface Parts {
  * The accepted losses: each partition with the number of records that was typed at its gate, or null without a number. `all`
  * means every partition.
  */
-const acceptedIn = ({ gates }: RunResult): ReadonlyMap<string, number | null> =>
+const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> =>
   new Map(
     gates.flatMap((gate) =>
-      lossesOf(gate).map((name): [string, number | null] => [name, name !== EVERY_PARTITION && /^\d+$/.test(gate.challenge) ? Number(gate.challenge) : null]),
+      listGateLosses(gate).map((name): [string, number | null] => [
+        name,
+        name !== ALL_PARTITIONS && /^\d+$/.test(gate.challenge) ? Number(gate.challenge) : null,
+      ]),
     ),
   )
 
 /**
  * The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable partitions.
  */
-const lossProblems = ({ acknowledged, lost, lostSaved = 0, lostIn, unread }: LedgerScore, accepted: ReadonlyMap<string, number | null>): readonly string[] => {
+const listLossProblems = (
+  { acknowledged, lost, lostSaved = 0, lostIn, unread }: LedgerScore,
+  accepted: ReadonlyMap<string, number | null>,
+): readonly string[] => {
   const names = Object.keys(lostIn)
-  const beyond = accepted.has(EVERY_PARTITION) ? [] : names.filter((name) => !accepted.has(name))
-  const more = names.filter((name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY))
-  const blind = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
+  const unaccepted = accepted.has(ALL_PARTITIONS) ? [] : names.filter((name) => !accepted.has(name))
+  const exceeded = names.filter((name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY))
+  const unreadable = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
   return [
-    ...(beyond.length === 0
+    ...(unaccepted.length === 0
       ? []
       : [
-          `${lost} of ${acknowledged} acknowledged records were lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${beyond.join(', ')}`}`,
+          `${lost} of ${acknowledged} acknowledged records were lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
         ]),
     ...(lostSaved === 0 ? [] : [`${lostSaved} lost records are in a backup`]),
-    ...more.map((name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`),
-    ...(blind.length === 0 ? [] : [`kdr could not read the whole ledger: ${blind.join('; ')}`]),
+    ...exceeded.map((name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`),
+    ...(unreadable.length === 0 ? [] : [`kdr could not read the whole ledger: ${unreadable.join('; ')}`]),
   ]
 }
 
-export const reportOf = <Options>(
-  { deps, fault, kafka, expects }: Drilled<Options>,
-  { healthy, broken, told: { first, got }, run, score, lost, phases }: Parts,
+export const buildDrillReport = <Options>(
+  { deps, fault, kafka, expects }: DrillSetup<Options>,
+  { healthy, broken, diagnoses: { first, got }, run, score, lost, phases }: DrillResults,
 ): DrillReport => {
   const expected = expects?.verdict ?? deps.scenario.verdict
   const expectedOutcome = expects?.outcome ?? 'recovered'
-  const named = membersOf(healthy, got.brokers)
-  const right = got.verdict === expected && named.every((member) => broken.includes(member))
-  const accepted = acceptedIn(run)
-  const records = examined(score.acknowledged, 'acknowledged record')
+  const named = listBrokerNodeNames(healthy, got.brokers)
+  const right = got.verdict === expected && named.every((node) => broken.includes(node))
+  const accepted = listAcceptedLosses(run)
+  const records = toEvidence(score.acknowledged, 'acknowledged record')
   const problems = [
     ...(right ? [] : [`diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ${broken.join(', ')}: ${got.because}`]),
     ...(run.outcome === expectedOutcome ? [] : [`the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`]),
-    ...lossProblems(score, accepted),
+    ...listLossProblems(score, accepted),
     ...(records === null ? ['no record was acknowledged: the ledger proves nothing'] : []),
   ]
   return {
@@ -120,12 +126,47 @@ export const reportOf = <Options>(
     lossAccepted: [...accepted.keys()],
     run: run.run,
     rtoSeconds: run.rtoSeconds,
-    result: records === null || problems.length > 0 ? 'FAIL' : claim('PASS', records),
+    result: records === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', records),
     problems,
   }
 }
 
-const membersOf = ({ brokers }: Survey, ids: readonly number[]): readonly string[] =>
+const listBrokerNodeNames = ({ brokers }: Survey, ids: readonly number[]): readonly string[] =>
   ids
     .map((id) => (brokers.known ? brokers.value.find((broker) => broker.id === id)?.member : undefined))
-    .flatMap((member) => (member?.known === true ? [member.value] : []))
+    .flatMap((node) => (node?.known === true ? [node.value] : []))
+
+// Keeps the last successful drill of each scenario beside the backups, so that kdr readiness finds it from any machine. The name says what
+// was drilled and when, so that nothing has to be read. Listings of backups ignore the folder.
+
+const DRILL_RECORD_FOLDER = 'drilled/'
+const DRILL_RECORD_PATTERN = /^drilled\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.json$/
+
+export interface StoredDrill {
+  readonly scenario: string
+  readonly at: Instant
+}
+
+const formatDrillObjectName = ({ scenario, at }: StoredDrill): string =>
+  `${DRILL_RECORD_FOLDER}${scenario}.${formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '')}Z.json`
+
+const parseDrillObjectName = (object: string): readonly StoredDrill[] => {
+  const [, scenario = '', year, month, day, hour, minute, second] = DRILL_RECORD_PATTERN.exec(object) ?? []
+  const at = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
+  return Number.isNaN(at) ? [] : [{ scenario, at }]
+}
+
+/** Throws the store's errors. */
+export const listStoredDrills = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly StoredDrill[]> => {
+  const found: StoredDrill[] = []
+  for await (const { name } of store.list({ prefix: DRILL_RECORD_FOLDER }, signal)) found.push(...parseDrillObjectName(name))
+  return found
+}
+
+/** Also removes the reports of earlier drills of this scenario. Throws the store's errors. */
+export const storeDrillReport = async (store: BackupStore, report: DrillReport, at: Instant, signal: AbortSignal): Promise<void> => {
+  const { scenario } = report
+  const old = (await listStoredDrills(store, signal)).filter((drill) => drill.scenario === scenario && drill.at < at)
+  await store.put(formatDrillObjectName({ scenario, at }), toObjectSource(`${JSON.stringify(report, null, 2)}\n`), signal)
+  if (old.length > 0) await removeIfPermitted(store, old.map(formatDrillObjectName), signal)
+}

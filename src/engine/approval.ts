@@ -1,111 +1,248 @@
-// Turns a target into a permission: guards, preview, gate, then all of it again with fresh facts. An approval is valid only for the facts
-// that it was given for.
-
+// Turns a target into a permission: guards, preview, gate, then all of it again with a fresh survey. An approval is
+// valid only for the facts that it was given for.
+import { KdrError } from '../errors.ts'
+import { shellQuote } from '../model/escaping.ts'
+import { getGuardName } from '../model/guards.ts'
 import type { Survey } from '../model/survey.ts'
 import { type Millis, seconds } from '../units.ts'
-import { sameTarget } from './codec.ts'
-import type { Context } from './context.ts'
+import { ALL_PARTITIONS, formatAcceptLossFlag, formatPartitionRanges, listGateLosses, parsePartitionRanges } from './accepted-loss.ts'
+import type { RunContext } from './context.ts'
 import type { Gate } from './events.ts'
-import { effectOf, gateFor } from './gate.ts'
-import { type Guarding, refusalHint, refusalWords, runGuards } from './guarding.ts'
-import { Halt, Trouble } from './halt.ts'
-import { lossesOf } from './loss.ts'
-import { type Act, isDestructive, type Preview, type Refusal, type Step } from './step.ts'
+import type { ApprovalGrants, Approver } from './interaction.ts'
+import { isSameTarget } from './journal-values.ts'
+import { RunHalt, StepFailure } from './outcome.ts'
+import { EFFECTS, type Effect, type GuardRefusal, isDestructiveEffect, isHarmlessEffect, type Step, type StepPreview, type WriteStep } from './step.ts'
 
-/** How often a target may change between approval and act. After that the run stops asking. */
-const MAX_CHANGES = 3
+// Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and empty disks cannot
+// be forced, so naming them has no effect.
 
-export interface Approved {
-  readonly target: unknown
-  readonly preview: Preview
-  readonly effect: Act<unknown>['effect']
+interface GuardResults {
+  readonly refused: GuardRefusal | null
+  /** Refusals that the operator has forced by name. */
+  readonly forced: readonly GuardRefusal[]
 }
 
-/** `resolveAgain` resolves the target again; undefined: there is nothing left to do. Throws Trouble for a refusal, Halt for a No. */
-export const approve = async (
-  context: Context,
-  step: Act<unknown> & Step,
+export const runGuards = (step: WriteStep<unknown>, now: Survey, target: unknown, force: readonly string[]): GuardResults => {
+  const forced: GuardRefusal[] = []
+  for (const guard of step.guards) {
+    const refusal = guard.check(now, target)
+    if (refusal === null) continue
+    if (refusal.force === null || !force.includes(refusal.guard)) return { refused: refusal, forced }
+    forced.push(refusal)
+  }
+  return { refused: null, forced }
+}
+
+/** One sentence that also names everything the guard protects. */
+export const describeRefusal = (refusal: GuardRefusal): string =>
+  `${getGuardName(refusal.guard)} refuses: ${refusal.because}${refusal.protects.length > 0 ? ` [${refusal.protects.join(', ')}]` : ''}`
+
+/** Usually names the missing permission, address or setting behind a value that could not be read. */
+export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'
+
+/** What to do instead, or how to make missing information readable, and what a forced step would risk. */
+export const formatRefusalHint = ({ guard, force, lacksData, instead = lacksData === true ? DOCTOR_HINT : undefined }: GuardRefusal): string | null => {
+  const forceEffect = force === null ? null : force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
+  const hints = [...(instead === undefined ? [] : [instead]), ...(forceEffect === null ? [] : [`--force=${getGuardName(guard)} ${forceEffect}`])]
+  return hints.length === 0 ? null : hints.join('; ')
+}
+
+// Gates by risk: the question before an effect, the text to type, and the flags that grant it when there is no terminal. A missing
+// terminal never means yes.
+
+/** The riskier of two effects. */
+const maxEffect = (a: Effect, b: Effect): Effect => (EFFECTS.indexOf(a) >= EFFECTS.indexOf(b) ? a : b)
+
+/** The step's effect for this target: raised by the step or by a forced guard, never lowered. */
+export const computeStepEffect = (step: WriteStep<unknown>, target: unknown, forced: readonly GuardRefusal[]): Effect => {
+  const raised = step.raiseEffect === undefined ? step.effect : maxEffect(step.effect, step.raiseEffect(target))
+  return forced.reduce((effect, { force }) => (force === null ? effect : maxEffect(effect, force.as)), raised)
+}
+
+interface GateRequest {
+  readonly step: WriteStep<unknown>
+  readonly target: unknown
+  readonly preview: StepPreview
+  /** Refusals that `--force` overrides. Each one may lose what it names. */
+  readonly forced: readonly GuardRefusal[]
+  readonly cluster: string
+}
+
+/** The gate before this effect; null: it needs none. */
+export const buildGate = ({ step, target, preview, forced, cluster }: GateRequest): Gate | null => {
+  const effect = computeStepEffect(step, target, forced)
+  if (isHarmlessEffect(effect)) return null
+  const stepLosses = step.losses?.(target)
+  const byForce = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
+  const losses = [...(stepLosses?.partitions ?? []), ...byForce]
+  const every = effect === 'lose-data' && stepLosses?.allPartitions === true
+  const flags = [`--allow ${effect}`]
+  if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
+  if (effect === 'lose-data') flags.push(...(every ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
+  const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes, ...(stepLosses?.statement ?? [])]
+  for (const refusal of forced)
+    text.push(
+      `${getGuardName(refusal.guard)} is overridden by --force: ${refusal.because}`,
+      ...(refusal.force?.partitions ?? []).map((name) => `  may lose records: ${name}`),
+    )
+  const passed = step.guards.filter(({ name }) => !forced.some(({ guard }) => guard === name)).map(({ name }) => getGuardName(name))
+  const details = { commands: preview.commands, passed: [...new Set(passed)] }
+  if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', text, flags, ...details }
+  const challenge = effect === 'lose-data' ? (stepLosses?.challenge ?? `${losses.length}`) : (step.challenge?.(target) ?? cluster)
+  return {
+    effect,
+    ask: 'type',
+    challenge,
+    text,
+    flags,
+    ...details,
+    ...(every ? { losses: formatPartitionRanges(stepLosses.partitions) } : {}),
+    ...(effect === 'lose-data' && step.optional === true ? { optional: true as const } : {}),
+  }
+}
+
+/** Flags that a gate needs and these grants lack. */
+const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): readonly string[] =>
+  gate.flags.filter((flag) => {
+    const [name, value = ''] = flag.split(' ')
+    if (name === '--allow') return !grants.allow.some((effect) => effect === value)
+    if (name === '--confirm') return grants.confirm !== cluster
+    if (value === ALL_PARTITIONS) return !acceptsAllLosses(gate, grants)
+    return !grants.acceptLoss.includes(value.replace(/:(\d+)$/, '-$1'))
+  })
+
+/** Granted by `all`, or by the name of every partition. */
+const acceptsAllLosses = ({ losses = [] }: Gate, { acceptLoss }: ApprovalGrants): boolean => {
+  if (acceptLoss.includes(ALL_PARTITIONS)) return true
+  const accepted = new Set(acceptLoss)
+  return losses.length > 0 && losses.every((topic) => parsePartitionRanges(topic)?.every((name) => accepted.has(name)) === true)
+}
+
+/** One error for all missing flags, so that the operator sees them at once. */
+export const approvalMissingError = (flags: readonly string[]): KdrError => {
+  const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
+  const others = flags.filter((flag) => !flag.startsWith('--allow '))
+  const all = [...(allow.length > 0 ? [`--allow ${[...new Set(allow)].join(',')}`] : []), ...new Set(others)].join(' ')
+  return new KdrError(`approval is missing, and there is no terminal to ask for it: ${all}`, {
+    code: 'approval-missing',
+    exit: 'approvalMissing',
+    hint: `run the command in a terminal, or add --non-interactive ${all}`,
+  })
+}
+
+/** Approves exactly what the flags grant. Throws `approval-missing` for everything else. */
+export const createGrantApprover = (
+  grants: ApprovalGrants,
+  cluster: string,
+): Approver & { readonly missingFlags: (gates: readonly Gate[]) => readonly string[] } => ({
+  missingFlags: (gates) => [...new Set(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)))],
+  ask: async (gate) => {
+    const missing = listMissingFlags(gate, grants, cluster)
+    if (missing.length > 0 && gate.optional === true) return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
+    if (missing.length > 0) throw approvalMissingError(missing)
+    return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
+  },
+})
+
+/** For drills on kdr's own disposable cluster: approves everything except the loss of data, which must be granted even there. */
+export const createDrillApprover = (allowLoss = false): Approver => ({
+  ask: async (gate) => ({ approved: allowLoss || gate.effect !== 'lose-data', by: 'drill', answer: `drill: ${gate.effect}` }),
+})
+
+/** How often a target may change between approval and act. After that the run stops asking. */
+const MAX_TARGET_CHANGES = 3
+
+export interface ApprovedAction {
+  readonly target: unknown
+  readonly preview: StepPreview
+  readonly effect: WriteStep<unknown>['effect']
+}
+
+/** `resolveAgain` resolves the target again; undefined: there is nothing left to do. Throws `StepFailure` for a refusal, `RunHalt` for a No. */
+export const approveStep = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
   key: string,
   first: unknown,
   resolveAgain: () => Promise<{ readonly value: unknown } | undefined>,
-): Promise<Approved | undefined> => {
+): Promise<ApprovedAction | undefined> => {
   let target = first
-  for (let round = 0; round < MAX_CHANGES; round += 1) {
-    const forced = await guard(context, step, key, target)
+  for (let round = 0; round < MAX_TARGET_CHANGES; round += 1) {
+    const forced = await runGuardsWithRetry(context, step, key, target)
     const preview = step.preview(target, context.deps.ports.platform.commands)
-    const effect = effectOf(step, target, forced) as Approved['effect']
+    const effect = computeStepEffect(step, target, forced) as ApprovedAction['effect']
     context.journal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: false })
-    const gate = gateFor({ step, target, preview, forced, cluster: context.cluster })
+    const gate = buildGate({ step, target, preview, forced, cluster: context.cluster })
     // There was no question, so no time has passed: the guards used a current survey.
     if (gate === null) return { target, preview, effect }
-    if (!(await pass(context, step, key, gate))) return leaveOut(context, step, key, preview)
+    if (!(await askAtGate(context, step, key, gate))) return skipDeclinedStep(context, step, key, preview)
     const fresh = await resolveAgain()
     if (fresh === undefined) return undefined
-    if (sameTarget(fresh.value, target)) {
-      const again = await guard(context, step, key, target)
+    if (isSameTarget(fresh.value, target)) {
+      const forcedAgain = await runGuardsWithRetry(context, step, key, target)
       // The operator typed an answer to this exact statement. Other losses need another gate.
-      if (sameTarget(gateFor({ step, target, preview, forced: again, cluster: context.cluster }), gate)) return { target, preview, effect }
+      if (isSameTarget(buildGate({ step, target, preview, forced: forcedAgain, cluster: context.cluster }), gate)) return { target, preview, effect }
     }
     context.journal.record({ type: 'note', text: `${step.title}: the facts changed during the approval; checking again` })
     target = fresh.value
   }
-  throw new Trouble('unknown', `${step.title}: the target changed ${MAX_CHANGES} times during the approval`)
+  throw new StepFailure('unknown', `${step.title}: the target changed ${MAX_TARGET_CHANGES} times during the approval`)
 }
 
 /** How long a guard may lack information. This is longer than a controller failover, including ZooKeeper's session time-out (18 s). */
-export const SIGHT: Millis = seconds(30)
+export const GUARD_RETRY_TIMEOUT_MS: Millis = seconds(30)
 
 /** Runs the guards on fresh surveys while one of them only lacks information. Returns the forced refusals. */
-const guard = async (context: Context, step: Act<unknown>, key: string, target: unknown): Promise<readonly Refusal[]> => {
+const runGuardsWithRetry = async (context: RunContext, step: WriteStep<unknown>, key: string, target: unknown): Promise<readonly GuardRefusal[]> => {
   const { clock } = context.deps.ports
-  const end = clock.monotonic() + SIGHT
+  const deadline = clock.monotonic() + GUARD_RETRY_TIMEOUT_MS
   // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is silent: that is
   // not enough to destroy anything.
-  const quick = step.guards.length === 0 && !isDestructive(effectOf(step, target, []))
-  for (let looks = 0; ; looks += 1) {
+  const quick = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
+  for (let attempts = 0; ; attempts += 1) {
     const now = await context.world.survey(quick ? [] : undefined)
-    const unseen = pinned(context, now)
-    const guarding = runGuards(step, now, target, context.deps.force)
+    const identityFailure = checkTargetIdentity(context, now)
+    const result = runGuards(step, now, target, context.deps.force)
     // A refusal for missing information may disappear with the next survey, and then needs no force.
-    const blind = guarding.refused?.blind === true || guarding.forced.some((each) => each.blind === true)
-    if (unseen === null && !blind) return told(context, step, key, guarding)
-    if (clock.monotonic() >= end) {
-      if (unseen !== null) throw unseen
-      return told(context, step, key, guarding)
+    const blind = result.refused?.lacksData === true || result.forced.some((each) => each.lacksData === true)
+    if (identityFailure === null && !blind) return enforceGuards(context, step, key, result)
+    if (clock.monotonic() >= deadline) {
+      if (identityFailure !== null) throw identityFailure
+      return enforceGuards(context, step, key, result)
     }
-    const why = unseen?.message ?? (guarding.refused === null ? 'the forced guards lack information' : refusalWords(guarding.refused))
-    if (looks === 0) context.journal.record({ type: 'note', text: `${step.title}: ${why}; trying again for up to ${SIGHT / 1000} s` })
+    const why = identityFailure?.message ?? (result.refused === null ? 'the forced guards lack information' : describeRefusal(result.refused))
+    if (attempts === 0) context.journal.record({ type: 'note', text: `${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s` })
     await clock.sleep(context.deps.pace.poll, context.deps.interrupt.signal)
   }
 }
 
-/** The plan is for one target. Another kubectl context or a recreated namespace is another target. Returns a Trouble if the target could not be read. */
-const pinned = ({ past }: Context, { target }: Survey): Trouble | null => {
+/** The plan is for one target. Another kubectl context or a recreated namespace is another target. Returns a failure if the target could not be read. */
+const checkTargetIdentity = ({ past }: RunContext, { target }: Survey): StepFailure | null => {
   if (target.identity === past.identity) return null
-  if (target.identity === '') return new Trouble('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
-  throw new Trouble(
+  if (target.identity === '') return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
+  throw new StepFailure(
     'refused',
     `this run belongs to ${past.identity}, but the target is now ${target.identity}`,
     'switch back to the old target, or start a new run for the new one',
   )
 }
 
-const told = (context: Context, step: Act<unknown>, key: string, { refused, forced }: Guarding): readonly Refusal[] => {
+const enforceGuards = (context: RunContext, step: WriteStep<unknown>, key: string, { refused, forced }: GuardResults): readonly GuardRefusal[] => {
   for (const { guard: name, because, protects } of refused === null ? forced : [...forced, refused]) {
     context.journal.record({ type: 'guard.refused', step: step.id, key, guard: name, because, protects, forced: name !== refused?.guard })
   }
-  if (refused !== null) throw new Trouble('refused', refusalWords(refused), refusalHint(refused))
+  if (refused !== null) throw new StepFailure('refused', describeRefusal(refused), formatRefusalHint(refused))
   return forced
 }
 
 /** The end of the run names what was left out, and how to do it later. */
-const leaveOut = (context: Context, step: Step, key: string, preview: Preview): undefined => {
+const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview: StepPreview): undefined => {
   context.journal.record({ type: 'step.nothing', step: step.id, key, why: 'declined and left out: the recovery does not need it' })
-  context.leftOut.push(preview)
+  context.declinedSteps.push(preview)
 }
 
 /** False: declined, and the run can continue without this step. */
-const pass = async (context: Context, step: Act<unknown> & Step, key: string, gate: Gate): Promise<boolean> => {
+const askAtGate = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, gate: Gate): Promise<boolean> => {
   const { journal, deps } = context
   context.gates.push(gate)
   journal.record({ type: 'gate.asked', step: step.id, key, gate })
@@ -113,10 +250,10 @@ const pass = async (context: Context, step: Act<unknown> & Step, key: string, ga
   journal.record({ type: 'gate.answered', step: step.id, key, approved, by, answer })
   deps.interrupt.signal.throwIfAborted()
   if (approved) {
-    for (const name of lossesOf(gate)) context.lossAccepted.add(name)
+    for (const name of listGateLosses(gate)) context.lossAccepted.add(name)
     return true
   }
   if (step.optional === true) return false
-  if (context.changed) throw new Halt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
-  throw new Halt(`declined: ${step.title}`, 'declined', 'declined')
+  if (context.changed) throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
+  throw new RunHalt(`declined: ${step.title}`, 'declined', 'declined')
 }

@@ -1,25 +1,99 @@
 // The state of one process of a run: its world, its journal, and the changes that it knows of.
 import { createHash, type Hash } from 'node:crypto'
 import { KdrError } from '../errors.ts'
+import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
 import { type Known, known, unknown } from '../model/known.ts'
-import type { Aspect, Finding, Survey } from '../model/survey.ts'
-import { ALL_ASPECTS } from '../model/survey.ts'
+import type { PartitionTable } from '../model/partitions.ts'
+import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
+import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
-import type { Instant, Millis } from '../units.ts'
-import type { Gate } from './events.ts'
-import type { Folded } from './fold.ts'
+import { type Instant, type Millis, seconds } from '../units.ts'
+import type { Gate, JournalEntry } from './events.ts'
 import type { RehearsalDeps, RunDeps } from './interaction.ts'
 import type { Journal } from './journal.ts'
-import { type Sampler, sampler } from './samples.ts'
-import type { Preview, Step } from './step.ts'
+import type { RunState } from './run-state.ts'
+import type { Step, StepPreview } from './step.ts'
+
+// Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run shows other numbers.
+// It asks the cluster for nothing. A report draws these numbers over the time of the run.
+
+type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 'type'>
+
+/** The shortest time between two lines, and its share of the run so far: a run of a whole day has at most about 450 lines. */
+const SAMPLE_INTERVAL = { least: seconds(1), share: 0.02 } as const
+
+const countUnhealthyPartitions = (partitions: Known<PartitionTable>): Omit<ClusterSample, 'consumerLag'> => {
+  // Brokers that have just started, or that hide their topics, answer with an empty table.
+  if (!partitions.known || partitions.value.size === 0) return { partitions: null, underReplicated: null, leaderless: null }
+  let underReplicated = 0
+  let leaderless = 0
+  for (const { replicas, isr, leader } of partitions.value.rows()) {
+    if (leader < 0) leaderless += 1
+    if (replicas.some((id) => !isr.includes(id))) underReplicated += 1
+  }
+  return { partitions: partitions.value.size, underReplicated, leaderless }
+}
+
+/** Records between the committed offsets and the log end offsets, if the run has read both; null: it has not. */
+const sumConsumerLag = (rights: Known<AccessAndGroups>, contents: Known<ClusterContents>): number | null => {
+  if (!rights.known || !rights.value.groups.known || !contents.known) return null
+  let lag: bigint | null = null
+  for (const { offsets } of rights.value.groups.value.values()) {
+    for (const [{ topic, partition }, { offset }] of offsets) {
+      const extent = contents.value.topics.get(topic)?.partitions[partition]
+      if (extent === undefined) continue
+      if (!extent.known) return null
+      lag = (lag ?? 0n) + (extent.value.end > offset ? extent.value.end - offset : 0n)
+    }
+  }
+  return lag === null ? null : Number(lag)
+}
+
+export interface ClusterSampler {
+  readonly take: (survey: Survey) => void
+  /** Journals numbers that came too soon after the last line. Call it once, at the end of the run. */
+  readonly flush: () => void
+}
+
+export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void): ClusterSampler => {
+  let previous: Pick<Survey, 'partitions' | 'rights' | 'contents'> | null = null
+  let now: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+  let recorded = JSON.stringify(now)
+  let next = Number.NEGATIVE_INFINITY
+  const flush = (): void => {
+    const text = JSON.stringify(now)
+    if (text === recorded) return
+    recorded = text
+    try {
+      record({ type: 'cluster.sampled', ...now })
+    } catch {
+      // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
+    }
+  }
+  return {
+    take: ({ partitions, rights, contents }) => {
+      // A survey that did not read a part has the same object as the one before.
+      const counted = previous?.partitions === partitions ? now : countUnhealthyPartitions(partitions)
+      const consumerLag = previous?.rights === rights && previous.contents === contents ? now.consumerLag : sumConsumerLag(rights, contents)
+      now = { ...counted, consumerLag }
+      previous = { partitions, rights, contents }
+      const at = clock.now()
+      if (at < next) return
+      const before = recorded
+      flush()
+      if (recorded !== before) next = at + Math.max(SAMPLE_INTERVAL.least, (at - startedAt) * SAMPLE_INTERVAL.share)
+    },
+    flush,
+  }
+}
 
 /** A read world over `observe`. Every survey includes the results of probes. */
-export const readWorld = (
+export const createReadWorld = (
   deps: RehearsalDeps<never>,
-  notes: { finding: Finding; last: Survey | null },
-  keeping: Pick<ReadWorld, 'evidence' | 'keep'>,
+  notes: { finding: ProbeResults; last: Survey | null },
+  savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>,
 ): ReadWorld => ({
   clock: deps.ports.clock,
   platform: deps.ports.platform,
@@ -28,19 +102,19 @@ export const readWorld = (
   coordination: deps.ports.coordination,
   files: deps.ports.files,
   diagnose: deps.diagnose,
-  survey: async (aspects?: readonly Aspect[]) => {
-    const wanted = aspects ?? [...ALL_ASPECTS, ...(deps.scenario.aspects ?? [])]
+  survey: async (aspects?: readonly SurveyAspect[]) => {
+    const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
     const base = aspects === undefined ? null : notes.last
-    const { about, topics } = deps.scenario
-    const seen = await deps.observe(wanted, base, deps.interrupt.signal, about?.(deps.options), topics?.(deps.options))
-    notes.last = { ...seen, ...notes.finding }
+    const { rebuildQuery, topics } = deps.scenario
+    const survey = await deps.observe(toRead, base, deps.interrupt.signal, rebuildQuery?.(deps.options), topics?.(deps.options))
+    notes.last = { ...survey, ...notes.finding }
     return notes.last
   },
-  tell: () => {},
-  ...keeping,
+  reportProgress: () => {},
+  ...savers,
 })
 
-async function* hashed(source: AsyncIterable<Uint8Array>, hash: Hash): AsyncGenerator<Uint8Array> {
+async function* hashChunks(source: AsyncIterable<Uint8Array>, hash: Hash): AsyncGenerator<Uint8Array> {
   for await (const chunk of source) {
     hash.update(chunk)
     yield chunk
@@ -48,37 +122,37 @@ async function* hashed(source: AsyncIterable<Uint8Array>, hash: Hash): AsyncGene
 }
 
 /** The value that an earlier process journalled. */
-const windowTold = (told: Folded['lossSeconds']): Known<Millis> | null => {
-  if (told === undefined) return null
-  return told === null ? unknown('it was not known before the resume', 'journal') : known(told * 1000, 'journal')
+const restoreLossWindow = (lossSeconds: RunState['lossSeconds']): Known<Millis> | null => {
+  if (lossSeconds === undefined) return null
+  return lossSeconds === null ? unknown('it was not known before the resume', 'journal') : known(lossSeconds * 1000, 'journal')
 }
 
-export class Context {
+export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
-  readonly past: Folded
+  readonly past: RunState
   /** Ids of the list's own steps, in order, without steps that repeat for each item. */
   readonly order: readonly string[]
   /** The step that stops the RTO clock; null: the first one that proves the recovery. */
   readonly lastProof: string | null
   readonly world: WriteWorld
-  readonly notes: { finding: Finding; last: Survey | null } = { finding: {}, last: null }
+  readonly notes: { finding: ProbeResults; last: Survey | null } = { finding: {}, last: null }
   /** Intents of this or an earlier process that are not settled, by step key. */
   readonly open = new Map<string, unknown>()
   /** Decisions of an earlier process that later steps read, by step key. */
-  readonly readBack = new Map<string, Step>()
+  readonly restoredDecisions = new Map<string, Step>()
   /** Keys of earlier decisions that do not fit the current steps. */
   readonly stale = new Set<string>()
   /** Decisions that were taken too late to show the state before the run, and that the current step has read. */
-  readonly lateRead = new Set<string>()
+  readonly lateDecisionsRead = new Set<string>()
   /** Why the loss of this run can no longer be measured; null: it can. */
-  unproven: string | null = null
+  unprovenReason: string | null = null
   readonly gates: Gate[] = []
-  readonly samples: Sampler
+  readonly samples: ClusterSampler
   /** Skipped steps that have not run since, with the reason, by key. */
   readonly skipped: Map<string, string>
   /** Optional steps that the operator declined. */
-  readonly leftOut: Preview[] = []
+  readonly declinedSteps: StepPreview[] = []
   changed: boolean
   /** The time of the latest proof of the recovery. */
   recoveredAt: number | null = null
@@ -88,7 +162,7 @@ export class Context {
   readonly proved: Map<string, Instant>
   /** The last proof is done, so the RTO clock has stopped. */
   clockStopped: boolean
-  /** Lets the RTO clock go on: set by its watch. */
+  /** Restarts the RTO clock. `watchRto` sets it. */
   startClock: () => void = () => {}
   /** Lost acknowledged records, as the proof of the recovery reports them; null: no step has reported a loss. */
   lost: Known<number> | null = null
@@ -97,7 +171,7 @@ export class Context {
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
   readonly lossAccepted: Set<string>
 
-  constructor(deps: RunDeps<never>, parts: { folder: RunFolder; journal: Journal; past: Folded; order: readonly string[]; lastProof: string | null }) {
+  constructor(deps: RunDeps<never>, parts: { folder: RunFolder; journal: Journal; past: RunState; order: readonly string[]; lastProof: string | null }) {
     this.deps = deps
     this.journal = parts.journal
     this.past = parts.past
@@ -108,34 +182,34 @@ export class Context {
     this.clockStopped = parts.lastProof !== null && this.proved.has(parts.lastProof)
     this.skipped = new Map(parts.past.skipped)
     this.lossAccepted = new Set(parts.past.lossAccepted)
-    this.lostWindow = windowTold(parts.past.lossSeconds)
+    this.lostWindow = restoreLossWindow(parts.past.lossSeconds)
     for (const [key, step] of parts.past.steps) if (step.status === 'intent') this.open.set(key, step.target)
-    const kept = (file: string, sha256: string): string => {
+    const recordEvidence = (file: string, sha256: string): string => {
       this.journal.record({ type: 'evidence.kept', file, sha256 })
       return file
     }
-    const evidence: ReadWorld['evidence'] = (name, content) => {
+    const saveEvidence: ReadWorld['saveEvidence'] = (name, content) => {
       const clean = deps.redact(typeof content === 'string' ? content : content())
       try {
-        return kept(parts.folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
-      } catch (thrown) {
+        return recordEvidence(parts.folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
+      } catch (error) {
         // Evidence explains what happened. The recovery can continue without it.
-        if (!(thrown instanceof KdrError && thrown.code === 'no-room')) throw thrown
-        this.journal.record({ type: 'note', text: `${name} could not be saved: ${thrown.message}` })
+        if (!(error instanceof KdrError && error.code === 'no-room')) throw error
+        this.journal.record({ type: 'note', text: `${name} could not be saved: ${error.message}` })
         return `${name} (no room for it)`
       }
     }
-    const keep = async (name: string, source: AsyncIterable<Uint8Array>): Promise<string> => {
+    const saveFile = async (name: string, source: AsyncIterable<Uint8Array>): Promise<string> => {
       const hash = createHash('sha256')
-      const file = await parts.folder.keep(name, hashed(source, hash))
-      return kept(file, hash.digest('hex'))
+      const file = await parts.folder.keep(name, hashChunks(source, hash))
+      return recordEvidence(file, hash.digest('hex'))
     }
-    this.samples = sampler(deps.ports.clock, parts.past.startedAt, (entry) => void this.journal.record(entry))
-    const reading = readWorld(deps, this.notes, { evidence, keep })
+    this.samples = createSampler(deps.ports.clock, parts.past.startedAt, (entry) => void this.journal.record(entry))
+    const readOnlyWorld = createReadWorld(deps, this.notes, { saveEvidence, saveFile })
     this.world = {
-      ...reading,
+      ...readOnlyWorld,
       survey: async (aspects) => {
-        const now = await reading.survey(aspects)
+        const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)
         return now
       },
@@ -143,12 +217,12 @@ export class Context {
       kafka: deps.ports.kafka,
       registry: deps.ports.registry,
       change: deps.write,
-      stopping: deps.interrupt.signal,
+      interruptSignal: deps.interrupt.signal,
     }
   }
 
   /** A step has failed, or must change the cluster, before kdr could repeat an earlier proof: the recovery is open again. */
-  loseProofs(): void {
+  invalidateProofs(): void {
     if (this.proved.size === 0) return
     this.proved.clear()
     this.clockStopped = false

@@ -1,18 +1,18 @@
 // The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report is derived from
 // them. `docs/json.md` documents what scripts may rely on.
 import type { PageCause } from '../model/escalation.ts'
-import type { Evidence, GoodNews, Plain } from '../model/evidence.ts'
-import type { PlatformKind } from '../model/member.ts'
-import type { Effect, Preview } from './step.ts'
+import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
+import type { PlatformKind } from '../model/node.ts'
+import type { Effect, StepPreview } from './step.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
 /** How the engine ends a run. `recovered` rests on what its last verification examined. */
-export type Outcome = GoodNews<'recovered'> | BadOutcome
+export type RunOutcome = GoodNews<'recovered'> | BadOutcome
 /** Runs outside the engine recover nothing. Calls to people end as `delivered`, prunes as `finished`. `ended` says nothing about the result. */
-export type JournalOutcome = Outcome | GoodNews<'delivered'> | GoodNews<'finished'> | 'ended'
-export type Mode = 'interactive' | 'scripted' | 'dry-run' | 'drill'
+export type JournalOutcome = RunOutcome | GoodNews<'delivered'> | GoodNews<'finished'> | 'ended'
+export type RunMode = 'interactive' | 'scripted' | 'dry-run' | 'drill'
 
-export interface Actor {
+export interface RunActor {
   readonly user: string
   readonly host: string
   readonly pid: number
@@ -40,13 +40,13 @@ export interface Gate {
 /** Percent of the RTO objective. */
 export type RtoMark = 50 | 80 | 100
 
-interface At {
+interface StepEventFields {
   readonly step: string
   /** The step id, with the key of the forEach item if there is one: unique within a run. */
   readonly key: string
 }
 
-interface PageAt {
+interface PageEventFields {
   readonly role: string
   readonly by: string
   readonly cause: PageCause
@@ -56,12 +56,12 @@ interface PageAt {
 }
 
 /** Entries that are written, fsynced and hash-chained before the event that they announce. */
-export type JournalEntry = Entry<JournalOutcome>
+export type JournalEntry = DurableEntry<JournalOutcome>
 
 /** An entry as it is read back or shown: its outcome is only a word. */
-export type StoredEntry = Entry<Plain<JournalOutcome>>
+export type StoredJournalEntry = DurableEntry<PlainWord<JournalOutcome>>
 
-type Entry<Word> =
+type DurableEntry<Word> =
   | {
       readonly type: 'run.started'
       readonly schema: 'kdr/events/1'
@@ -73,8 +73,8 @@ type Entry<Word> =
       readonly platform: PlatformKind | 'store'
       readonly identity: string
       readonly options: unknown
-      readonly mode: Mode
-      readonly actor: Actor
+      readonly mode: RunMode
+      readonly actor: RunActor
       readonly rtoTargetSeconds: number
       /** null: the objective is a period. */
       readonly rpoTargetRecords: number | null
@@ -88,16 +88,28 @@ type Entry<Word> =
       /** The flags that name the cluster, for a resume; omitted if its name is enough. */
       readonly clusterFlags?: readonly string[]
     }
-  | { readonly type: 'run.resumed'; readonly mode: Mode; readonly actor: Actor; readonly fence: number; readonly reason: string | null }
+  | { readonly type: 'run.resumed'; readonly mode: RunMode; readonly actor: RunActor; readonly fence: number; readonly reason: string | null }
   | { readonly type: 'phase.started'; readonly phase: string; readonly title: string }
   | { readonly type: 'phase.finished'; readonly phase: string; readonly seconds: number }
   | { readonly type: 'choice.made'; readonly choose: string; readonly title?: string; readonly branch: string; readonly because: string }
-  | (At & { readonly type: 'gate.asked'; readonly gate: Gate })
-  | (At & { readonly type: 'gate.answered'; readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string })
-  | (At & { readonly type: 'guard.refused'; readonly guard: string; readonly because: string; readonly protects: readonly string[]; readonly forced: boolean })
-  | (At & { readonly type: 'step.intent'; readonly effect: Effect; readonly target: unknown; readonly preview: Preview; readonly optional?: true })
-  | (At & { readonly type: 'step.acted' })
-  | (At & {
+  | (StepEventFields & { readonly type: 'gate.asked'; readonly gate: Gate })
+  | (StepEventFields & { readonly type: 'gate.answered'; readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string })
+  | (StepEventFields & {
+      readonly type: 'guard.refused'
+      readonly guard: string
+      readonly because: string
+      readonly protects: readonly string[]
+      readonly forced: boolean
+    })
+  | (StepEventFields & {
+      readonly type: 'step.intent'
+      readonly effect: Effect
+      readonly target: unknown
+      readonly preview: StepPreview
+      readonly optional?: true
+    })
+  | (StepEventFields & { readonly type: 'step.acted' })
+  | (StepEventFields & {
       readonly type: 'step.settled'
       /** An older kdr does not write it. */
       readonly title?: string
@@ -109,22 +121,22 @@ type Entry<Word> =
       /** The length of the period whose records are lost, if the step measures it; null: not known. */
       readonly lossSeconds?: number | null
     })
-  | (At & { readonly type: 'step.nothing'; readonly why: string })
-  | (At & {
+  | (StepEventFields & { readonly type: 'step.nothing'; readonly why: string })
+  | (StepEventFields & {
       readonly type: 'step.failed'
       readonly title?: string
       readonly why: string
       readonly hint: string | null
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
     })
-  | (At & { readonly type: 'step.skipped'; readonly reason: string })
-  | (At & { readonly type: 'failure.answered'; readonly choice: 'retry' | 'look' | 'skip' | 'stop'; readonly by: 'operator' | 'policy' })
+  | (StepEventFields & { readonly type: 'step.skipped'; readonly reason: string })
+  | (StepEventFields & { readonly type: 'failure.answered'; readonly choice: 'retry' | 'look' | 'skip' | 'stop'; readonly by: 'operator' | 'policy' })
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   | { readonly type: 'note'; readonly text: string }
   /** kdr calls people: written before the message leaves. */
-  | (PageAt & { readonly type: 'page.begun'; readonly text: string })
+  | (PageEventFields & { readonly type: 'page.begun'; readonly text: string })
   /** `why` a message was not delivered; null: the service has accepted it. */
-  | (PageAt & { readonly type: 'page.ended'; readonly delivered: boolean; readonly why: string | null })
+  | (PageEventFields & { readonly type: 'page.ended'; readonly delivered: boolean; readonly why: string | null })
   /** When a survey of the run shows other numbers than the line before. null: not seen, or the run has not looked at it. */
   | {
       readonly type: 'cluster.sampled'
@@ -165,9 +177,9 @@ type Entry<Word> =
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =
-  | (At & { readonly type: 'step.started'; readonly title: string; readonly why: string; readonly effect: Effect })
-  | (At & { readonly type: 'step.preview'; readonly preview: Preview; readonly effect: Effect; readonly projected: boolean })
-  | (At & {
+  | (StepEventFields & { readonly type: 'step.started'; readonly title: string; readonly why: string; readonly effect: Effect })
+  | (StepEventFields & { readonly type: 'step.preview'; readonly preview: StepPreview; readonly effect: Effect; readonly projected: boolean })
+  | (StepEventFields & {
       readonly type: 'step.progress'
       readonly detail: string
       readonly done: number | null
@@ -178,9 +190,9 @@ export type TransientEntry =
       readonly deadlineSeconds: number
     })
   /** A dry run did not execute the step; `gate` is the gate that it would have opened. */
-  | (At & { readonly type: 'step.withheld'; readonly gate: Gate | null; readonly evaluated: boolean; readonly why: string })
+  | (StepEventFields & { readonly type: 'step.withheld'; readonly gate: Gate | null; readonly evaluated: boolean; readonly why: string })
   | { readonly type: 'choice.previewed'; readonly choose: string; readonly title: string; readonly branch: string; readonly when: string }
 
 /** `at` is RFC 3339 UTC; `elapsedSeconds` counts from the start of the run. */
-export type RunEvent = (StoredEntry | TransientEntry) & { readonly at: string }
+export type RunEvent = (StoredJournalEntry | TransientEntry) & { readonly at: string }
 export type EventSink = (event: RunEvent) => void

@@ -1,18 +1,16 @@
 // The interfaces between a run and its operator: questions, failures, interrupts and results. The cli implements them with a terminal, with
 // flags, or not at all. The engine does not know which.
-
-import type { Exit } from '../errors.ts'
-import type { Diagnosis } from '../model/diagnosis.ts'
-import type { RebuildQuestion } from '../model/rebuild.ts'
-import type { Aspect, Finding, Survey } from '../model/survey.ts'
-import type { Notifier } from '../ports/notifier.ts'
-import type { Lock, RunStore } from '../ports/run-store.ts'
+import type { ExitName } from '../errors.ts'
+import type { RebuildQuery } from '../model/rebuild.ts'
+import type { Diagnosis, ProbeResults, Survey, SurveyAspect } from '../model/survey.ts'
+import type { RunLock, RunStore } from '../ports/run-store.ts'
+import type { Notifier } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
-import type { Actor, EventSink, Gate, Mode, Outcome } from './events.ts'
+import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
 import type { Effect, Runbook } from './step.ts'
 
-export interface Answer {
+export interface GateAnswer {
   readonly approved: boolean
   readonly by: 'operator' | 'grant' | 'drill'
   /** The text that was typed, or the grant that covers it. */
@@ -21,14 +19,14 @@ export interface Answer {
 
 /** Asks before an effect. If there is no terminal, throws `approval-missing` (exit 4) with the missing flags. */
 export interface Approver {
-  ask(gate: Gate, signal: AbortSignal): Promise<Answer>
+  ask(gate: Gate, signal: AbortSignal): Promise<GateAnswer>
   /** Without a terminal: the flags that these gates need and lack, reported before kdr changes anything. */
-  readonly missing?: (gates: readonly Gate[]) => readonly string[]
+  readonly missingFlags?: (gates: readonly Gate[]) => readonly string[]
   /** At a terminal: shows the questions to come, before kdr changes anything. */
-  readonly foresee?: (gates: readonly Gate[]) => void
+  readonly previewGates?: (gates: readonly Gate[]) => void
 }
 
-export interface Failure {
+export interface FailurePrompt {
   readonly key: string
   readonly title: string
   readonly why: string
@@ -40,19 +38,19 @@ export interface Failure {
 export type FailureChoice = { readonly choice: 'retry' | 'look' | 'stop' } | { readonly choice: 'skip'; readonly reason: string }
 
 /** Decides what to do after a failed step. Without an operator: stop. */
-export interface FailureDesk {
+export interface FailureHandler {
   readonly by: 'operator' | 'policy'
-  choose(failure: Failure, signal: AbortSignal): Promise<FailureChoice>
+  choose(failure: FailurePrompt, signal: AbortSignal): Promise<FailureChoice>
 }
 
 /** The first Ctrl-C or SIGTERM: finish the current effect, end the wait, write the journal, stop. */
-export interface Interrupt {
+export interface InterruptSource {
   readonly signal: AbortSignal
   cause(): 'SIGINT' | 'SIGTERM' | null
 }
 
 /** What flags have granted to a run without a terminal. */
-export interface Grants {
+export interface ApprovalGrants {
   /** `--allow restart,change,…` */
   readonly allow: readonly Effect[]
   /** `--confirm <cluster name>` */
@@ -61,12 +59,15 @@ export interface Grants {
   readonly acceptLoss: readonly string[]
 }
 
-/** Takes a survey through the read ports; the default is `survey/observe.ts`. `base` has the aspects that are not read again; `about` describes a rebuild. `topics`: those whose contents are read; otherwise all. */
-export type Observe = (
-  aspects: readonly Aspect[],
+/**
+ * Takes a survey through the read ports; see `createSurveyTaker`. `base` has the aspects that are not read again. `topics`: those whose contents are read;
+ * otherwise all.
+ */
+export type SurveyTaker = (
+  aspects: readonly SurveyAspect[],
   base: Survey | null,
   signal: AbortSignal,
-  about?: RebuildQuestion,
+  rebuildQuery?: RebuildQuery,
   topics?: readonly string[] | null,
 ) => Promise<Survey>
 
@@ -74,14 +75,14 @@ export interface RehearsalDeps<Options> {
   readonly scenario: Runbook<Options>
   readonly options: Options
   readonly ports: ReadPorts
-  readonly observe: Observe
+  readonly observe: SurveyTaker
   /** Finds the disaster that a survey shows. */
   readonly diagnose: (now: Survey) => Diagnosis
   readonly events: EventSink
-  readonly interrupt: Interrupt
+  readonly interrupt: InterruptSource
   /** Hides secrets in all text that leaves the engine. */
   readonly redact: (text: string) => string
-  readonly actor: Actor
+  readonly actor: RunActor
   /** Guards that are forced by name: `--force=G1`. */
   readonly force: readonly string[]
 }
@@ -89,12 +90,12 @@ export interface RehearsalDeps<Options> {
 export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly write: WritePorts
   readonly store: RunStore
-  readonly lock: Lock
-  /** Calls people while the run goes on; omitted if nobody is to be called. */
+  readonly lock: RunLock
+  /** Calls people while the run goes on; omitted if no escalation is configured. */
   readonly notifier?: Notifier | null
   readonly approver: Approver
-  readonly desk: FailureDesk
-  readonly mode: Exclude<Mode, 'dry-run'>
+  readonly failureHandler: FailureHandler
+  readonly mode: Exclude<RunMode, 'dry-run'>
   /** The run whose lock may be taken over on purpose. */
   readonly takeOver: string | null
   /** The configuration file that describes the cluster; null: none was needed. */
@@ -115,8 +116,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
 
 export interface RunResult {
   readonly run: string
-  readonly outcome: Outcome
-  readonly exit: Exit
+  readonly outcome: RunOutcome
+  readonly exit: ExitName
   readonly rtoSeconds: number | null
   readonly rpoRecords: number | null
   /** The length of the period whose records were lost; null: not known. */
@@ -127,7 +128,7 @@ export interface RunResult {
   readonly hint: string | null
   /** The last survey, with findings. */
   readonly survey: Survey | null
-  readonly finding: Finding
+  readonly finding: ProbeResults
   /** Gates that opened, or in a rehearsal would open. */
   readonly gates: readonly Gate[]
 }

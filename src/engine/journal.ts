@@ -1,16 +1,140 @@
-// The journal: append-only, fsynced, hash-chained. An intent is on disk before its effect, and the state of a run is rebuilt from these
-// lines. The chain makes edits visible, not impossible.
+// The journal: append-only, fsynced, hash-chained. An intent is on disk before its effect, and the state of a run is
+// rebuilt from these lines. The chain makes edits visible, not impossible.
 import { createHash } from 'node:crypto'
-import { KdrError, wordsOf } from '../errors.ts'
+import { errorMessage, KdrError } from '../errors.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
-import { formatInstant } from '../units.ts'
-import { mapStrings } from './codec.ts'
-import type { EventSink, JournalEntry, RunEvent, StoredEntry, TransientEntry } from './events.ts'
-import { isJournalLine } from './journal-shape.ts'
+import { formatInstant, parseInstant } from '../units.ts'
+import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEntry } from './events.ts'
+import { mapStrings } from './journal-values.ts'
 import { REDACTED } from './redact.ts'
 
-export type JournalLine = StoredEntry & {
+// Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line, so the last line,
+// and the line right before a break, must be checked directly.
+
+type FieldCheck = (value: unknown) => boolean
+type FieldChecks = Readonly<Record<string, FieldCheck>>
+
+const isObject = (value: unknown): value is Readonly<Record<string, unknown>> => typeof value === 'object' && value !== null && !Array.isArray(value)
+
+const isString: FieldCheck = (value) => typeof value === 'string'
+const isNumber: FieldCheck = (value) => Number.isFinite(value)
+const isBoolean: FieldCheck = (value) => typeof value === 'boolean'
+const isAnything: FieldCheck = () => true
+const arrayOf =
+  (item: FieldCheck): FieldCheck =>
+  (value) =>
+    Array.isArray(value) && value.every(item)
+const nullable =
+  (check: FieldCheck): FieldCheck =>
+  (value) =>
+    value === null || check(value)
+/** An older kdr does not write this field. */
+const optional =
+  (check: FieldCheck): FieldCheck =>
+  (value) =>
+    value === undefined || value === null || check(value)
+const objectWith =
+  (fields: FieldChecks): FieldCheck =>
+  (value) =>
+    isObject(value) && Object.entries(fields).every(([name, check]) => check(value[name]))
+
+const isStringArray = arrayOf(isString)
+const isActor = objectWith({ user: isString, host: isString, pid: isNumber })
+const isPreview = objectWith({ sentence: isString, changes: isStringArray, commands: isStringArray })
+const isGate = objectWith({ effect: isString, ask: isString, challenge: isString, text: isStringArray, flags: isStringArray })
+const STEP_FIELDS = { step: isString, key: isString }
+const PAGE_FIELDS = { role: isString, by: isString, cause: isString, alert: optional(isString), resolves: optional(isStringArray) }
+
+const RUN_STARTED_FIELDS: FieldChecks = {
+  run: isString,
+  scenario: isString,
+  title: isString,
+  cluster: isString,
+  platform: isString,
+  identity: isString,
+  options: isAnything,
+  mode: isString,
+  actor: isActor,
+  rtoTargetSeconds: isNumber,
+  rpoTargetRecords: nullable(isNumber),
+  rpoTargetSeconds: optional(isNumber),
+  pastRunsSeconds: arrayOf(isNumber),
+  fence: isNumber,
+  planDigest: isString,
+  config: optional(isString),
+  clusterFlags: optional(isStringArray),
+}
+
+const RUN_FINISHED_FIELDS: FieldChecks = {
+  run: isString,
+  outcome: isString,
+  examined: optional(objectWith({ what: isString, count: isNumber })),
+  exitCode: isNumber,
+  rtoSeconds: nullable(isNumber),
+  rpoRecords: nullable(isNumber),
+  rpoSeconds: optional(isNumber),
+  lossAccepted: optional(isStringArray),
+  why: isString,
+  hint: nullable(isString),
+}
+
+const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
+  'run.started': RUN_STARTED_FIELDS,
+  'run.resumed': { mode: isString, actor: isActor, fence: isNumber, reason: nullable(isString) },
+  'phase.started': { phase: isString, title: isString },
+  'phase.finished': { phase: isString, seconds: isNumber },
+  'choice.made': { choose: isString, title: optional(isString), branch: isString, because: isString },
+  'gate.asked': { ...STEP_FIELDS, gate: isGate },
+  'gate.answered': { ...STEP_FIELDS, approved: isBoolean, by: isString, answer: isString },
+  'guard.refused': { ...STEP_FIELDS, guard: isString, because: isString, protects: isStringArray, forced: isBoolean },
+  'step.intent': { ...STEP_FIELDS, effect: isString, target: isAnything, preview: isPreview, optional: optional(isBoolean) },
+  'step.acted': STEP_FIELDS,
+  'step.settled': {
+    ...STEP_FIELDS,
+    title: optional(isString),
+    effect: isString,
+    target: isAnything,
+    detail: isString,
+    seconds: isNumber,
+    proves: nullable(isString),
+    lossSeconds: optional(isNumber),
+  },
+  'step.nothing': { ...STEP_FIELDS, why: isString },
+  'step.failed': { ...STEP_FIELDS, title: optional(isString), why: isString, hint: nullable(isString), kind: isString },
+  'step.skipped': { ...STEP_FIELDS, reason: isString },
+  'failure.answered': { ...STEP_FIELDS, choice: isString, by: isString },
+  'evidence.kept': { file: isString, sha256: isString },
+  note: { text: isString },
+  'cluster.sampled': { partitions: optional(isNumber), underReplicated: nullable(isNumber), leaderless: nullable(isNumber), consumerLag: nullable(isNumber) },
+  'rto.used': { percent: isNumber, elapsedSeconds: isNumber, rtoTargetSeconds: isNumber, rpoSeconds: nullable(isNumber), rpoTargetSeconds: nullable(isNumber) },
+  'page.begun': { ...PAGE_FIELDS, text: isString },
+  'page.ended': { ...PAGE_FIELDS, delivered: isBoolean, why: nullable(isString) },
+  'run.finished': RUN_FINISHED_FIELDS,
+  'drill.scored': { acknowledged: isNumber, lost: isNumber, problems: isStringArray },
+}
+
+const CHECK_BY_TYPE = new Map(Object.entries(FIELDS_BY_TYPE).map(([type, fields]) => [type, objectWith(fields)]))
+
+/** Deeper than any target. Deeper values would exhaust the stack of code that walks through them. */
+const MAX_NESTING_DEPTH = 100
+
+const isShallow = (value: unknown, left = MAX_NESTING_DEPTH): boolean => {
+  if (typeof value !== 'object' || value === null) return true
+  return left > 0 && Object.values(value).every((item) => isShallow(item, left - 1))
+}
+
+/** For types that only a newer kdr has, checks just the fields that all lines have. */
+const isJournalLine = (value: unknown): boolean =>
+  isObject(value) &&
+  typeof value['type'] === 'string' &&
+  typeof value['seq'] === 'number' &&
+  typeof value['at'] === 'string' &&
+  !Number.isNaN(parseInstant(value['at'])) &&
+  isShallow(value) &&
+  (CHECK_BY_TYPE.get(value['type'])?.(value) ?? true)
+
+export type JournalLine = StoredJournalEntry & {
   readonly v: 1
   readonly seq: number
   /** SHA-256 of the previous line in hexadecimal; 64 zeros in the first line. */
@@ -19,7 +143,7 @@ export type JournalLine = StoredEntry & {
 }
 
 /** Names that a resume needs: a variable KAFKA_PASSWORD with the value `kafka` must not make a run impossible to resume. */
-const NAMES: ReadonlySet<string> = new Set([
+const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
   'type',
   'schema',
   'run',
@@ -44,7 +168,7 @@ const NAMES: ReadonlySet<string> = new Set([
 ])
 
 /** The same for a run's options. A URL may have a token, so URLs are not in this list: a resume takes them from the configuration. */
-const NAMED_OPTIONS: ReadonlySet<string> = new Set([
+const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
   'store',
   'name',
   'what',
@@ -61,29 +185,29 @@ const NAMED_OPTIONS: ReadonlySet<string> = new Set([
 ])
 
 /** Names, addresses and paths, but no sentences or URLs. */
-const NAME = /^(?!.*:\/\/)[^\s=@]+$/
-/** A known secret of this length is in no name by accident. */
-const TELLING = 16
+const PLAIN_NAME_PATTERN = /^(?!.*:\/\/)[^\s=@]+$/
+/** A known secret of this length is not part of a name by accident. */
+const UNAMBIGUOUS_SECRET_CHARS = 16
 
 /** Redacts the target of a step, which a resumed run needs: if the password is `kafka`, the node kafka1 keeps its name. */
-const nameKept =
+const redactExceptNames =
   (redact: (text: string) => string) =>
   (text: string): string => {
     const clean = redact(text)
     const hidden = text.length - clean.replaceAll(REDACTED, '').length
-    return NAME.test(text) && hidden < TELLING ? text : clean
+    return PLAIN_NAME_PATTERN.test(text) && hidden < UNAMBIGUOUS_SECRET_CHARS ? text : clean
   }
 
-const redacted = (entry: JournalEntry | TransientEntry, redact: (text: string) => string): unknown => {
-  const clean = mapStrings(entry, redact, NAMES) as JournalEntry
-  if ('target' in entry) return { ...clean, target: mapStrings(entry.target, nameKept(redact), NAMES) }
-  return entry.type === 'run.started' ? { ...clean, options: mapStrings(entry.options, redact, NAMED_OPTIONS) } : clean
+const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string) => string): unknown => {
+  const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
+  if ('target' in entry) return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
+  return entry.type === 'run.started' ? { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS) } : clean
 }
 
-const START = '0'.repeat(64)
-const hashOf = (line: string) => createHash('sha256').update(line).digest('hex')
+const INITIAL_HASH = '0'.repeat(64)
+const hashLine = (line: string) => createHash('sha256').update(line).digest('hex')
 
-export interface JournalReading {
+export interface JournalContents {
   readonly lines: readonly JournalLine[]
   /** The last line is incomplete after a crash. What it announces did not happen. */
   readonly torn: boolean
@@ -92,21 +216,21 @@ export interface JournalReading {
 }
 
 /** Reads and checks the journal of a run. A broken chain is reported, never repaired. */
-export const readJournal = (folder: RunFolder): JournalReading => {
+export const readJournal = (folder: RunFolder): JournalContents => {
   const { lines: texts, torn } = folder.read()
   const lines: JournalLine[] = []
-  let prev = START
+  let prev = INITIAL_HASH
   for (const [index, text] of texts.entries()) {
-    const line = parse(text)
+    const line = parseJournalLine(text)
     if (line === null) return { lines, torn, broken: `line ${index + 1} is not a valid journal entry` }
     if (line.prev !== prev || line.seq !== index) return { lines, torn, broken: `line ${index + 1} does not match the line before it` }
     lines.push(line)
-    prev = hashOf(text)
+    prev = hashLine(text)
   }
   return { lines, torn, broken: null }
 }
 
-const parse = (text: string): JournalLine | null => {
+const parseJournalLine = (text: string): JournalLine | null => {
   try {
     const line: unknown = JSON.parse(text)
     return isJournalLine(line) ? (line as JournalLine) : null
@@ -140,7 +264,7 @@ export class Journal {
     const { lines } = folder.read()
     const last = lines.at(-1)
     this.#seq = lines.length
-    this.#prev = last === undefined ? START : hashOf(last)
+    this.#prev = last === undefined ? INITIAL_HASH : hashLine(last)
     this.#file = folder.open()
     this.#path = folder.path
     this.#clock = deps.clock
@@ -153,20 +277,20 @@ export class Journal {
   record(entry: JournalEntry): JournalEntry {
     this.#check()
     const at = formatInstant(this.#clock.now())
-    const clean = redacted(entry, this.#redact) as JournalEntry
+    const clean = redactEntry(entry, this.#redact) as JournalEntry
     const text = JSON.stringify({ v: 1, seq: this.#seq, prev: this.#prev, at, ...clean })
     try {
       this.#file.append(text)
-    } catch (thrown) {
-      if (thrown instanceof KdrError || !(thrown instanceof Error) || !('code' in thrown)) throw thrown
-      throw new KdrError(`kdr cannot write the journal in ${this.#path}: ${wordsOf(thrown)}`, {
+    } catch (error) {
+      if (error instanceof KdrError || !(error instanceof Error) || !('code' in error)) throw error
+      throw new KdrError(`kdr cannot write the journal in ${this.#path}: ${errorMessage(error)}`, {
         code: 'journal-failed',
         hint: 'free some disk space there, or copy its state folder to another disk and set XDG_STATE_HOME to that; then run kdr runs resume',
-        cause: thrown,
+        cause: error,
       })
     }
     this.#seq += 1
-    this.#prev = hashOf(text)
+    this.#prev = hashLine(text)
     const event = { at, ...clean } as RunEvent
     this.#events(event)
     this.#listener(event)
@@ -180,7 +304,7 @@ export class Journal {
 
   /** Shows an entry that is not journalled. */
   show(entry: TransientEntry | JournalEntry): void {
-    this.#events({ at: formatInstant(this.#clock.now()), ...(redacted(entry, this.#redact) as TransientEntry) } as RunEvent)
+    this.#events({ at: formatInstant(this.#clock.now()), ...(redactEntry(entry, this.#redact) as TransientEntry) } as RunEvent)
   }
 
   close(): void {

@@ -1,60 +1,138 @@
-// Calls people while a run goes on: when time runs out, when a question waits, when the outcome is unknown. No step waits for a call.
-// Each call opens an alert of its own, because a pager wakes no one for an alert that is already acknowledged. Only a verified recovery
-// resolves the alerts.
-import { type Alert, alertKey, type Level, type Page } from '../model/escalation.ts'
-import type { Notifier } from '../ports/notifier.ts'
-import { formatDuration, formatInstant, type Millis, plural, seconds } from '../units.ts'
-import type { Context } from './context.ts'
-import { Deliveries } from './delivery.ts'
+// Calls people while a run goes on: when time runs out, when a question waits, when the outcome is unknown. No step
+// waits for a call. Each call opens an alert of its own, because a pager wakes no one for an alert that is already
+// acknowledged. Only a verified recovery resolves the alerts.
+import { errorMessage, TransientError } from '../errors.ts'
+import { type EscalationLevel, formatAlertKey, type OpenedAlert, type PageMessage } from '../model/escalation.ts'
+import type { Clock } from '../ports/clock.ts'
+import type { Notifier } from '../ports/services.ts'
+import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } from '../units.ts'
+import type { RunContext } from './context.ts'
 import type { JournalEntry, RunEvent } from './events.ts'
 
-/** The last messages of a run have this long, once its result is on disk. */
-const CLOSE_TIMEOUT: Millis = seconds(15)
-/** After this time the operator learns why kdr has not ended yet. */
-const CLOSE_NOTICE: Millis = seconds(2)
+// Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network errors.
 
-export interface Paging {
+const ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
+/** The pause doubles after each attempt. */
+const BACKOFF_MS = { first: seconds(1), longest: seconds(30) } as const
+/** A service that takes messages but never answers in time would otherwise get the same one for hours. */
+const RETRY_TIMEOUT_MS: Millis = minutes(15)
+
+/** Sends messages with retries, until `endWithin` sets a deadline for all of them. */
+export class RetryingPageSender {
+  readonly #clock: Clock
+  /** Ends the long pauses once there is a deadline. */
+  readonly #ending = new AbortController()
+  readonly #stop = new AbortController()
+  #deadline: Millis = Number.POSITIVE_INFINITY
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** null: the service has accepted the message; otherwise why it was not delivered. `onRetry` gets the first error that kdr retries. */
+  async deliver(send: (signal: AbortSignal) => Promise<void>, onRetry: (error: string) => void): Promise<string | null> {
+    const clock = this.#clock
+    const giveUpAt = clock.monotonic() + RETRY_TIMEOUT_MS
+    let backoff = BACKOFF_MS.first
+    for (let attempts = 1; ; attempts += 1) {
+      const error = await this.#attempt(send)
+      if (error === null) return null
+      const why = `${error.message}${attempts === 1 ? '' : ` (${attempts} attempts)`}`
+      if (!(error instanceof TransientError) || this.#stop.signal.aborted) return why
+      const retryAfter = error.retryAfter ?? 0
+      if (clock.monotonic() + Math.max(backoff, retryAfter) >= Math.min(giveUpAt, this.#deadline)) return why
+      if (attempts === 1) onRetry(error.message)
+      backoff = await this.#pause(backoff, retryAfter)
+      if (this.#stop.signal.aborted) return why
+    }
+  }
+
+  /** Gives all messages this long. `interrupt` ends them earlier. Call `stop` once they are done. */
+  endWithin(limit: Millis, interrupt?: AbortSignal): void {
+    this.#deadline = this.#clock.monotonic() + limit
+    const stop = () => this.stop()
+    this.#clock.sleep(limit, interrupt === undefined ? this.#stop.signal : AbortSignal.any([interrupt, this.#stop.signal])).then(stop, stop)
+    this.#ending.abort()
+  }
+
+  stop(): void {
+    this.#ending.abort()
+    this.#stop.abort()
+  }
+
+  async #attempt(send: (signal: AbortSignal) => Promise<void>): Promise<Error | null> {
+    const stop = this.#stop.signal
+    if (stop.aborted) return new Error('kdr has ended before it could send the message')
+    const signal = this.#clock.deadline(ATTEMPT_TIMEOUT_MS, stop)
+    try {
+      await send(signal)
+      return null
+    } catch (error) {
+      if (stop.aborted) return new Error('kdr has ended before an answer came')
+      if (!signal.aborted) return error instanceof TransientError ? error : new Error(errorMessage(error))
+      const timeoutText = `no answer within ${formatDuration(ATTEMPT_TIMEOUT_MS)}`
+      return error instanceof TransientError ? new TransientError(timeoutText, { code: error.code }) : new Error(timeoutText)
+    }
+  }
+
+  /** Returns the next backoff. A new deadline cuts kdr's own pause short and starts the backoff again, but never the pause that the service asked for. */
+  async #pause(backoff: Millis, retryAfter: Millis): Promise<Millis> {
+    const clock = this.#clock
+    const hadDeadline = this.#ending.signal.aborted
+    const ignoreAbort = () => {}
+    if (retryAfter > 0) await clock.sleep(retryAfter, this.#stop.signal).catch(ignoreAbort)
+    if (backoff > retryAfter) await clock.sleep(backoff - retryAfter, (hadDeadline ? this.#stop : this.#ending).signal).catch(ignoreAbort)
+    return hadDeadline === this.#ending.signal.aborted ? Math.min(backoff * 2, BACKOFF_MS.longest) : BACKOFF_MS.first
+  }
+}
+
+/** The last messages of a run have this long, once its result is on disk. */
+const CLOSE_TIMEOUT_MS: Millis = seconds(15)
+/** After this time the operator learns why kdr has not ended yet. */
+const CLOSE_NOTICE_MS: Millis = seconds(2)
+
+interface PagingHandle {
   /** Gives messages that are under way a moment, then ends them. */
   close(): Promise<void>
 }
 
-const NONE: Paging = { close: async () => {} }
+const NO_PAGING: PagingHandle = { close: async () => {} }
 
-type Message = Pick<Page, 'cause' | 'text'> & Partial<Pick<Page, 'percent' | 'outcome'>>
+type PageDraft = Pick<PageMessage, 'cause' | 'text'> & Partial<Pick<PageMessage, 'percent' | 'outcome'>>
 
-/** One channel of one level, by their places in the notifier's lists. */
-interface Recipient {
+/** One channel of one level, by their indexes in the notifier's lists. */
+interface PageRecipient {
   readonly level: number
   readonly channel: number
   readonly role: string
   readonly by: string
 }
 
-class Pager implements Paging {
-  readonly #context: Context
+class RunPager implements PagingHandle {
+  readonly #context: RunContext
   readonly #notifier: Notifier
-  readonly #deliveries: Deliveries
+  readonly #deliveries: RetryingPageSender
   /** The alerts of this run, also those of earlier processes. */
-  readonly #alerts: Alert[]
+  readonly #alerts: OpenedAlert[]
   /** Messages under way, with the key of the alert that each one opens. */
-  readonly #pending = new Map<Promise<void>, Recipient & { readonly alert: string | null }>()
+  readonly #pending = new Map<Promise<void>, PageRecipient & { readonly alert: string | null }>()
   #waiting: AbortController | null = null
 
-  constructor(context: Context, notifier: Notifier) {
+  constructor(context: RunContext, notifier: Notifier) {
     this.#context = context
     this.#notifier = notifier
-    this.#deliveries = new Deliveries(context.deps.ports.clock)
+    this.#deliveries = new RetryingPageSender(context.deps.ports.clock)
     this.#alerts = [...context.past.alerts]
   }
 
-  hear(event: RunEvent): void {
+  onEvent(event: RunEvent): void {
     if (event.type === 'rto.used') {
       const { percent, rtoTargetSeconds } = event
       const time = formatDuration(rtoTargetSeconds * 1000)
       const text = percent < 100 ? `has used ${percent} % of its ${time}` : `has missed its time target of ${time} and goes on`
       this.#trigger(({ at }) => at === percent, { cause: 'time', text: this.#sentence(text), percent })
     } else if (event.type === 'gate.asked') this.#wait(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
-    else if (event.type === 'step.failed' && this.#context.deps.desk.by === 'operator') this.#wait(`waits for a decision: ${event.why}`)
+    else if (event.type === 'step.failed' && this.#context.deps.failureHandler.by === 'operator') this.#wait(`waits for a decision: ${event.why}`)
     else if (event.type === 'gate.answered' || event.type === 'failure.answered') this.#answered()
     else if (event.type === 'run.finished') this.#ended(event)
   }
@@ -64,10 +142,10 @@ class Pager implements Paging {
     if (this.#pending.size === 0) return
     const { ports, interrupt } = this.#context.deps
     // The Ctrl-C that stopped the run must not also stop the message about it.
-    this.#deliveries.endWithin(CLOSE_TIMEOUT, interrupt.signal.aborted ? undefined : interrupt.signal)
+    this.#deliveries.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
     const done = new AbortController()
-    ports.clock.sleep(CLOSE_NOTICE, done.signal).then(
-      () => this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT)} to deliver ${plural(this.#pending.size, 'message')}`),
+    ports.clock.sleep(CLOSE_NOTICE_MS, done.signal).then(
+      () => this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${plural(this.#pending.size, 'message')}`),
       () => {},
     )
     await Promise.allSettled(this.#pending.keys())
@@ -97,12 +175,12 @@ class Pager implements Paging {
   }
 
   /** The journal has the role without secrets. */
-  #alertsOf({ role }: Level): readonly Alert[] {
+  #alertsOf({ role }: EscalationLevel): readonly OpenedAlert[] {
     return this.#alerts.filter((alert) => alert.role === role || alert.role === this.#context.deps.redact(role))
   }
 
   /** The levels that know of the incident already; otherwise the first one that kdr can call. */
-  #isReached(): (level: Level) => boolean {
+  #isReached(): (level: EscalationLevel) => boolean {
     const callable = this.#notifier.levels.filter(({ channels }) => channels.length > 0)
     const called = callable.filter((level) => this.#alertsOf(level).length > 0)
     const reached = called.length > 0 ? called : callable.slice(0, 1)
@@ -113,9 +191,9 @@ class Pager implements Paging {
     this.#answered()
     const waiting = new AbortController()
     this.#waiting = waiting
-    const { patience } = this.#notifier
-    this.#context.deps.ports.clock.sleep(patience, waiting.signal).then(
-      () => this.#trigger(this.#isReached(), { cause: 'waiting', text: this.#sentence(`${text} (for ${formatDuration(patience)})`) }),
+    const { answerTimeout } = this.#notifier
+    this.#context.deps.ports.clock.sleep(answerTimeout, waiting.signal).then(
+      () => this.#trigger(this.#isReached(), { cause: 'waiting', text: this.#sentence(`${text} (for ${formatDuration(answerTimeout)})`) }),
       () => {},
     )
   }
@@ -125,21 +203,21 @@ class Pager implements Paging {
     this.#waiting = null
   }
 
-  #recipientsOf(level: Level): readonly Recipient[] {
+  #recipientsOf(level: EscalationLevel): readonly PageRecipient[] {
     return level.channels.map((by, channel) => ({ level: this.#notifier.levels.indexOf(level), channel, role: level.role, by }))
   }
 
-  #trigger(isWanted: (level: Level) => boolean, message: Message): void {
-    for (const level of this.#notifier.levels.filter(isWanted)) {
+  #trigger(shouldCall: (level: EscalationLevel) => boolean, message: PageDraft): void {
+    for (const level of this.#notifier.levels.filter(shouldCall)) {
       if (level.channels.length === 0) continue
-      const key = alertKey(this.#context.past.run, this.#alerts.length + 1)
+      const key = formatAlertKey(this.#context.past.run, this.#alerts.length + 1)
       this.#alerts.push({ key, role: level.role })
       const page = this.#page(message, key, [])
       for (const to of this.#recipientsOf(level)) this.#begin(to, page, () => this.#deliver(to, page))
     }
   }
 
-  #resolve(message: Message): void {
+  #resolve(message: PageDraft): void {
     const left = new Set(this.#alerts)
     for (const level of this.#notifier.levels) {
       const alerts = this.#alertsOf(level)
@@ -153,7 +231,7 @@ class Pager implements Paging {
   }
 
   /** A pager takes one request for each alert. Each one waits for its trigger, which would otherwise open the alert again. */
-  async #deliverResolve(to: Recipient, page: Page): Promise<string | null> {
+  async #deliverResolve(to: PageRecipient, page: PageMessage): Promise<string | null> {
     const earlier = [...this.#pending].filter(([, { level, channel }]) => level === to.level && channel === to.channel)
     const batches = this.#notifier.keepsAlerts(to.level, to.channel) ? page.resolves.map((key) => [key]) : [page.resolves]
     const errors = await Promise.all(
@@ -165,21 +243,21 @@ class Pager implements Paging {
     return errors.find((error) => error !== null) ?? null
   }
 
-  #deliver({ level, channel, role, by }: Recipient, page: Page): Promise<string | null> {
+  #deliver({ level, channel, role, by }: PageRecipient, page: PageMessage): Promise<string | null> {
     return this.#deliveries.deliver(
       (signal) => this.#notifier.send(level, channel, page, signal),
       (error) => this.#note(`a message to ${role}, ${by} is not delivered yet, and kdr tries again: ${error}`),
     )
   }
 
-  #page({ cause, text, percent = null, outcome = null }: Message, alert: string | null, resolves: readonly string[]): Page {
+  #page({ cause, text, percent = null, outcome = null }: PageDraft, alert: string | null, resolves: readonly string[]): PageMessage {
     const { deps, past, cluster } = this.#context
     const origin = { by: `${deps.actor.user}@${deps.actor.host}`, at: formatInstant(deps.ports.clock.now()) }
     return { schema: 'kdr/page/1', cause, text, cluster, run: past.run, title: deps.scenario.title, percent, outcome, alert, resolves, ...origin }
   }
 
   /** Journals the message, then sends it in the background. */
-  #begin(to: Recipient, { cause, text, alert, resolves }: Page, send: () => Promise<string | null>): void {
+  #begin(to: PageRecipient, { cause, text, alert, resolves }: PageMessage, send: () => Promise<string | null>): void {
     const { role, by } = to
     if (this.#context.deps.mode === 'drill') {
       this.#note(`not sent in a drill: to ${role}, ${by}: ${text}`)
@@ -198,7 +276,7 @@ class Pager implements Paging {
     this.#record({ type: 'note', text })
   }
 
-  /** A journal that cannot be written ends the run at its next step, which reports it. Without an entry, kdr calls nobody. */
+  /** A journal that cannot be written ends the run at its next step, which reports it. Without an entry, kdr sends no message. */
   #record(entry: JournalEntry): boolean {
     try {
       this.#context.journal.record(entry)
@@ -209,10 +287,10 @@ class Pager implements Paging {
   }
 }
 
-export const watchPages = (context: Context): Paging => {
+export const startPaging = (context: RunContext): PagingHandle => {
   const { notifier } = context.deps
-  if (notifier === undefined || notifier === null || notifier.levels.length === 0) return NONE
-  const pager = new Pager(context, notifier)
-  context.journal.listen((event) => pager.hear(event))
+  if (notifier === undefined || notifier === null || notifier.levels.length === 0) return NO_PAGING
+  const pager = new RunPager(context, notifier)
+  context.journal.listen((event) => pager.onEvent(event))
   return pager
 }

@@ -1,33 +1,117 @@
-// Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and `resumeRun` differ
-// only in their initial state.
+// Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and
+// `resumeRun` differ only in their initial state.
 import { createHash } from 'node:crypto'
-import { EXIT_CODES, KdrError, wordsOf } from '../errors.ts'
-import { shellWord } from '../model/shell-word.ts'
+import { EXIT_CODES, errorMessage, KdrError } from '../errors.ts'
+import { splitChecksum, withChecksum } from '../model/checksum.ts'
+import { shellQuote } from '../model/escaping.ts'
+import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import type { RunFolder } from '../ports/run-store.ts'
-import { formatInstant } from '../units.ts'
-import { SIGHT } from './approval.ts'
-import { idsOf, passOverRemoved, tellLeftOpen } from './changed-steps.ts'
-import { decode, encode, filledWith } from './codec.ts'
-import { Context } from './context.ts'
-import { endingOf } from './ending.ts'
-import type { JournalEntry } from './events.ts'
-import { fold, hasEnded } from './fold.ts'
-import { approvalMissing } from './gate.ts'
-import { Halt } from './halt.ts'
+import { formatDuration, formatInstant, type Millis } from '../units.ts'
+import { approvalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
+import { RunContext } from './context.ts'
+import type { JournalEntry, RtoMark } from './events.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
-import { liveInterpreter } from './live.ts'
-import { watchPages } from './paging.ts'
-import { recalled } from './recalled.ts'
-import { type Rehearsed, rehearse } from './rehearsal.ts'
-import { lastProofOf, watchRto } from './rto-marks.ts'
-import { saveSurvey } from './save-survey.ts'
-import { type Part, rpoTargets } from './step.ts'
-import { walk } from './walk.ts'
+import { decodeJournalValue, encodeJournalValue, fillMissingOptions, mapStrings, restoreRedactedOptions } from './journal-values.ts'
+import { createLiveInterpreter } from './live.ts'
+import { RunHalt, runToEnd } from './outcome.ts'
+import { startPaging } from './paging.ts'
+import { type RehearsalResult, rehearse } from './rehearsal.ts'
+import { isRunFinal, replayJournal } from './run-state.ts'
+import { type RunbookPart, toRpoTargets, walkRunbook } from './step.ts'
+import { listStepIds, noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
+import { raceAbort } from './timeouts.ts'
+
+// Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run does not repeat marks
+// that were already reported.
+
+const RTO_MARKS: readonly RtoMark[] = [50, 80, 100]
+
+const toSecondsOrNull = (length: Millis | undefined): number | null => (length === undefined ? null : length / 1000)
+
+const listProofStepIds = (parts: readonly RunbookPart[]): readonly string[] =>
+  parts.flatMap((part) => {
+    if (part.kind === 'step') return part.proves === 'recovery' ? [part.id] : []
+    if (part.kind === 'phase') return listProofStepIds(part.parts)
+    return part.kind === 'choose' ? part.branches.flatMap((branch) => listProofStepIds(branch.parts)) : []
+  })
+
+/** Restored data is proven before the applications start, but the cluster counts as recovered only with the last proof. */
+const findLastProofId = (parts: readonly RunbookPart[]): string | null => listProofStepIds(parts).at(-1) ?? null
+
+/** Starts to watch and returns a function that stops it. The watch also ends with the last proof of the recovery, like the RTO clock. */
+const watchRto = (context: RunContext): (() => void) => {
+  const { deps, past, journal } = context
+  const { clock } = deps.ports
+  const { rto, rpoWindow } = deps.scenario.objectives
+  const stopped = new AbortController()
+  const left = RTO_MARKS.filter((percent) => !past.rtoMarks.has(percent))
+  const recordMark = (percent: RtoMark, elapsed: number): void => {
+    const { lostWindow } = context
+    const loss = { rpoSeconds: lostWindow?.known === true ? lostWindow.value / 1000 : null, rpoTargetSeconds: toSecondsOrNull(rpoWindow) }
+    try {
+      journal.record({ type: 'rto.used', percent, elapsedSeconds: elapsed / 1000, rtoTargetSeconds: rto / 1000, ...loss })
+    } catch {
+      // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
+      stopped.abort()
+    }
+  }
+  const next = (): void => {
+    while (!stopped.signal.aborted && !context.clockStopped) {
+      const [percent] = left
+      if (percent === undefined) return
+      const elapsed = clock.now() - past.startedAt
+      const rest = (rto * percent) / 100 - elapsed
+      if (rest > 0) {
+        clock.deadline(rest, stopped.signal).addEventListener('abort', next, { once: true })
+        return
+      }
+      left.shift()
+      recordMark(percent, elapsed)
+    }
+  }
+  context.startClock = next
+  next()
+  return () => stopped.abort()
+}
+
+// Every run saves a survey before it changes anything. `kdr assess` later counts losses against it.
+
+/** Only the errors in `missing` can quote a secret. A redacted topic name would look like a lost topic, and a redacted number like lost records. */
+const redactSavedSurvey = (text: string, redact: (text: string) => string): string => {
+  const survey = splitChecksum(JSON.parse(text)).content as { readonly missing?: unknown }
+  return `${JSON.stringify(withChecksum({ ...survey, missing: mapStrings(survey.missing, redact) }))}\n`
+}
+
+async function* streamText(text: string): AsyncGenerator<Uint8Array> {
+  yield Buffer.from(text)
+}
+
+/** If no broker answers or the disk is full, the run continues without a survey, and its journal says so. */
+const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise<void> => {
+  const { baseline, interrupt, redact, timeout } = deps
+  if (baseline === undefined) return
+  const noteMissingSurvey = (why: unknown): void => {
+    journal.record({ type: 'note', text: `no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}` })
+  }
+  if (timeout !== undefined) journal.record({ type: 'note', text: `kdr saves a survey before the first step: this may take ${formatDuration(timeout)}` })
+  // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
+  const taken = await raceAbort(baseline(interrupt.signal), interrupt.signal)
+    .then((text) => ({ text: redactSavedSurvey(text, redact) }))
+    .catch((why: unknown) => ({ why }))
+  interrupt.signal.throwIfAborted()
+  if ('why' in taken) return noteMissingSurvey(taken.why)
+  try {
+    await world.saveFile(SAVED_SURVEY_FILE, streamText(taken.text))
+  } catch (error) {
+    if (!(error instanceof KdrError && error.code === 'no-room')) throw error
+    noteMissingSurvey(error)
+  }
+}
 
 /** A digest of ids, effects and titles in order. If it differs at a resume, kdr reports that and continues by the step ids. */
-const planDigest = (parts: readonly Part[]): string => {
-  const shape = (part: Part): unknown => {
+const computePlanDigest = (parts: readonly RunbookPart[]): string => {
+  const shape = (part: RunbookPart): unknown => {
     if (part.kind === 'step') return [part.id, part.effect, part.title]
     if (part.kind === 'phase') return [part.id, part.parts.map(shape)]
     return part.kind === 'choose' ? [part.id, part.branches.map((branch) => [branch.id, branch.parts.map(shape)])] : [part.id]
@@ -39,7 +123,7 @@ const planDigest = (parts: readonly Part[]): string => {
 }
 
 /** `20261122-171530-single-broker-3f2a`: sorts by time and is unique enough for a folder. */
-const runId = (deps: RunDeps<never>): string => {
+const createRunId = (deps: RunDeps<never>): string => {
   const stamp = formatInstant(deps.ports.clock.now()).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
   return `${stamp}-${deps.scenario.id}-${deps.ports.clock.randomHex(3)}`
 }
@@ -48,7 +132,7 @@ const runId = (deps: RunDeps<never>): string => {
 export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
-  const run = runId(deps)
+  const run = createRunId(deps)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
     const folder = deps.store.create(run)
@@ -64,19 +148,19 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
       cluster: target.cluster,
       platform: target.platform,
       identity: target.identity,
-      options: encode(deps.options),
+      options: encodeJournalValue(deps.options),
       mode: deps.mode,
       actor: deps.actor,
       rtoTargetSeconds: objectives.rto / 1000,
-      ...rpoTargets(objectives),
+      ...toRpoTargets(objectives),
       pastRunsSeconds: deps.pastRunsSeconds,
       fence: lock.holder.fence,
-      planDigest: planDigest(parts),
+      planDigest: computePlanDigest(parts),
       ...(deps.config ? { config: deps.config } : {}),
       ...(deps.clusterFlags === undefined ? {} : { clusterFlags: deps.clusterFlags }),
     })
     if (deps.reason) journal.record({ type: 'note', text: `reason: ${deps.reason}` })
-    return await drive(deps, folder, journal, parts, true)
+    return await executeRun(deps, folder, journal, parts, true)
   } finally {
     await lock.release()
   }
@@ -88,8 +172,11 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
  */
 export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): Promise<RunResult> => {
   const folder = given.store.find(run)
-  const past = foldOf(folder)
-  const deps = { ...given, options: recalled(filledWith(decode(past.options), given.options), given.options) } as unknown as RunDeps<never>
+  const past = loadRunState(folder)
+  const deps = {
+    ...given,
+    options: restoreRedactedOptions(fillMissingOptions(decodeJournalValue(past.options), given.options), given.options),
+  } as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (target.identity !== past.identity) {
     throw new KdrError(`run ${run} belongs to ${past.identity}, but ${target.cluster} is now ${target.identity}`, {
@@ -98,52 +185,52 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
       hint: 'start a new run on the new target',
     })
   }
-  if (past.finished !== null && hasEnded(past.finished))
-    throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, { code: 'run-finished', exit: 'usage', hint: `kdr runs show ${shellWord(run)}` })
+  if (past.finished !== null && isRunFinal(past.finished))
+    throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, { code: 'run-finished', exit: 'usage', hint: `kdr runs show ${shellQuote(run)}` })
   const parts = deps.scenario.steps(deps.options)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     journal.record({ type: 'run.resumed', mode: deps.mode, actor: deps.actor, fence: lock.holder.fence, reason: deps.reason ?? null })
-    if (planDigest(parts) !== past.planDigest)
+    if (computePlanDigest(parts) !== past.planDigest)
       journal.record({ type: 'note', text: 'another version of kdr began this run: kdr runs new steps and skips removed ones' })
-    return await drive(deps, folder, journal, parts, false)
+    return await executeRun(deps, folder, journal, parts, false)
   } finally {
     await lock.release()
   }
 }
 
 /** The state of a run from its journal. Throws `journal-corrupt` (exit 21) if the chain is broken. */
-export const foldOf = (folder: RunFolder) => {
-  const reading = readJournal(folder)
-  const past = reading.broken === null ? fold(reading.lines) : null
+export const loadRunState = (folder: RunFolder) => {
+  const contents = readJournal(folder)
+  const past = contents.broken === null ? replayJournal(contents.lines) : null
   if (past === null) {
-    throw new KdrError(`the journal of ${folder.id} is damaged: ${reading.broken ?? 'it does not begin with a run'}`, {
+    throw new KdrError(`the journal of ${folder.id} is damaged: ${contents.broken ?? 'it does not begin with a run'}`, {
       code: 'journal-corrupt',
       exit: 'corrupt',
-      hint: `inspect ${folder.path}; start a new run with --take-over ${shellWord(folder.id)}`,
+      hint: `inspect ${folder.path}; start a new run with --take-over ${shellQuote(folder.id)}`,
     })
   }
   return past
 }
 
-const drive = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, parts: readonly Part[], fresh: boolean): Promise<RunResult> => {
-  const context = new Context(deps, { folder, journal, past: foldOf(folder), order: idsOf(parts), lastProof: lastProofOf(parts) })
-  const pages = watchPages(context)
-  const unwatch = watchRto(context)
-  const ending = await endingOf(context, async () => {
+const executeRun = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, parts: readonly RunbookPart[], fresh: boolean): Promise<RunResult> => {
+  const context = new RunContext(deps, { folder, journal, past: loadRunState(folder), order: listStepIds(parts), lastProof: findLastProofId(parts) })
+  const pages = startPaging(context)
+  const stopRtoWatch = watchRto(context)
+  const ending = await runToEnd(context, async () => {
     if (fresh) {
-      await preflight(deps, (text) => journal.record({ type: 'note', text }))
-      await saveSurvey(context)
-    } else passOverRemoved(context)
-    await walk(parts, liveInterpreter(context))
-    tellLeftOpen(context)
-  }).finally(unwatch)
-  context.samples.last()
+      await runPreflight(deps, (text) => journal.record({ type: 'note', text }))
+      await saveBaselineSurvey(context)
+    } else skipRemovedSteps(context)
+    await walkRunbook(parts, createLiveInterpreter(context))
+    noteOpenIntents(context)
+  }).finally(stopRtoWatch)
+  context.samples.flush()
   const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
   const loss = { rpoRecords, rpoSeconds, lossAccepted }
-  const hint = ending.hint ?? (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellWord(folder.id)}` : null)
-  finish(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, rtoSeconds, ...loss, why, hint })
+  const hint = ending.hint ?? (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellQuote(folder.id)}` : null)
+  recordRunFinished(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, rtoSeconds, ...loss, why, hint })
   await pages.close()
   journal.close()
   return {
@@ -161,47 +248,50 @@ const drive = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, 
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
-const finish = (journal: Journal, entry: JournalEntry): void => {
+const recordRunFinished = (journal: Journal, entry: JournalEntry): void => {
   try {
     journal.record(entry)
-  } catch (thrown) {
-    if (!(thrown instanceof KdrError)) throw thrown
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
     journal.show(entry)
   }
 }
 
 /** The operator did not ask for a plan, so only its progress messages are shown. */
-const quietly = (deps: RunDeps<never>): RunDeps<never> => ({ ...deps, events: (event) => (event.type === 'step.progress' ? deps.events(event) : undefined) })
+const withProgressOnly = (deps: RunDeps<never>): RunDeps<never> => ({
+  ...deps,
+  events: (event) => (event.type === 'step.progress' ? deps.events(event) : undefined),
+})
 
 /** At a terminal: shows the questions to come. A rehearsal that fails must not hold up the recovery, which can wait, ask and try again. */
-const foresee = async (deps: RunDeps<never>, tell: (text: string) => void): Promise<void> => {
-  if (deps.approver.foresee === undefined) return
+const previewGates = async (deps: RunDeps<never>, note: (text: string) => void): Promise<void> => {
+  if (deps.approver.previewGates === undefined) return
   try {
-    deps.approver.foresee((await rehearse(quietly(deps))).gates)
-  } catch (thrown) {
+    deps.approver.previewGates((await rehearse(withProgressOnly(deps))).gates)
+  } catch (error) {
     deps.interrupt.signal.throwIfAborted()
-    tell(`kdr cannot list its questions beforehand: ${wordsOf(thrown)}`)
+    note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
   }
 }
 
 /** Without a terminal kdr first rehearses the whole list, so that a missing flag or a refusal shows before any change. */
-const preflight = async (deps: RunDeps<never>, tell: (text: string) => void): Promise<void> => {
-  await foresee(deps, tell)
-  if (deps.approver.missing === undefined) return
-  const plan = await planned(deps, tell)
-  if (plan.outcome === 'refused' || plan.outcome === 'unknown') throw new Halt(plan.why, plan.outcome, plan.exit, plan.hint)
-  const missing = deps.approver.missing(plan.gates)
-  if (missing.length > 0) throw approvalMissing(missing)
+const runPreflight = async (deps: RunDeps<never>, note: (text: string) => void): Promise<void> => {
+  await previewGates(deps, note)
+  if (deps.approver.missingFlags === undefined) return
+  const plan = await rehearseWithRetry(deps, note)
+  if (plan.outcome === 'refused' || plan.outcome === 'unknown') throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint)
+  const missing = deps.approver.missingFlags(plan.gates)
+  if (missing.length > 0) throw approvalMissingError(missing)
 }
 
 /** A rehearsal uses a single survey. If that lacks information, kdr takes new ones, for as long as a guard would wait. */
-const planned = async (deps: RunDeps<never>, tell: (text: string) => void): Promise<Rehearsed> => {
+const rehearseWithRetry = async (deps: RunDeps<never>, note: (text: string) => void): Promise<RehearsalResult> => {
   const { clock } = deps.ports
-  let plan = await rehearse(quietly(deps))
-  if (plan.unseen) tell(`${plan.why}; trying again for up to ${SIGHT / 1000} s`)
-  for (const end = clock.monotonic() + SIGHT; plan.unseen && clock.monotonic() < end; ) {
+  let plan = await rehearse(withProgressOnly(deps))
+  if (plan.lacksData) note(`${plan.why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
+  for (const end = clock.monotonic() + GUARD_RETRY_TIMEOUT_MS; plan.lacksData && clock.monotonic() < end; ) {
     await clock.sleep(deps.pace.poll, deps.interrupt.signal)
-    plan = await rehearse(quietly(deps))
+    plan = await rehearse(withProgressOnly(deps))
   }
   return plan
 }

@@ -1,26 +1,26 @@
-// The types of steps and runbooks. A step says what it is about, what it would do, and how to tell that it worked. Gates, journal, lock,
-// deadlines and resume belong to the engine. No step knows the mode of the run.
+// Steps and runbooks, and the walk through them. A step says what it is about, what it would do, and how to tell that
+// it worked. Gates, journal, lock, deadlines and resume belong to the engine. No step knows the mode of the run.
 import type { Evidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
 import type { Known } from '../model/known.ts'
-import type { RebuildQuestion } from '../model/rebuild.ts'
-import type { Aspect, Finding, Survey, Verdict } from '../model/survey.ts'
+import type { RebuildQuery } from '../model/rebuild.ts'
+import type { ProbeResults, Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { PlatformCommands } from '../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
-import type { Whole } from './written.ts'
+import type { NoOptionalFields } from './journal-values.ts'
 
 /** In order of risk. A step can raise its effect, never lower it. */
 export const EFFECTS = ['read', 'notify', 'probe', 'restart', 'change', 'stop', 'delete', 'lose-data'] as const
 export type Effect = (typeof EFFECTS)[number]
 
 /** Changes nothing, or only what kdr itself has made: kdr never asks before it. */
-export const isHarmless = (effect: Effect): boolean => effect === 'read' || effect === 'notify' || effect === 'probe'
+export const isHarmlessEffect = (effect: Effect): boolean => effect === 'read' || effect === 'notify' || effect === 'probe'
 
 /** Stops or destroys something: the operator must type its name, or name the cluster. */
-export const isDestructive = (effect: Effect): boolean => effect === 'stop' || effect === 'delete' || effect === 'lose-data'
+export const isDestructiveEffect = (effect: Effect): boolean => effect === 'stop' || effect === 'delete' || effect === 'lose-data'
 
-export type Resolution<T> =
+export type StepResolution<T> =
   | { readonly target: T }
   /** Nothing to do, with the reason. */
   | { readonly nothing: string }
@@ -28,13 +28,13 @@ export type Resolution<T> =
   | { readonly blocked: string; readonly hint?: string }
   | { readonly unknown: string; readonly hint?: string }
 
-export interface Refusal {
+export interface GuardRefusal {
   readonly guard: GuardId
   readonly because: string
   /** All partitions (`orders-3`) or nodes that it protects. */
   readonly protects: readonly string[]
   /** It refuses because information is missing. This may change soon, for example when a controller has been elected. */
-  readonly blind?: true
+  readonly lacksData?: true
   /** The effect with `--force=<guard>`; null: it cannot be forced. `partitions` are those that may lose records. */
   readonly force: { readonly as: Effect; readonly partitions: readonly string[] } | null
   /** What to do instead. */
@@ -44,21 +44,21 @@ export interface Refusal {
 /** Pure. `check` is a function property, so that TypeScript rejects a guard for another kind of target. */
 export interface Guard<T> {
   readonly name: GuardId
-  readonly check: (now: Survey, target: T) => Refusal | null
+  readonly check: (now: Survey, target: T) => GuardRefusal | null
 }
 
-interface Losses {
+interface PossibleLosses {
   /** All partitions, for example `orders-3`. */
   readonly partitions: readonly string[]
   /** These are all partitions of the backup: `--accept-loss all` covers them. */
-  readonly every?: true
+  readonly allPartitions?: true
   /** What each partition may lose, one a line. */
   readonly statement: readonly string[]
   /** The text to type: the largest possible number of lost records, or a word if there is no limit. */
-  readonly figure: string
+  readonly challenge: string
 }
 
-export interface Preview {
+export interface StepPreview {
   /** One imperative sentence that names the target. */
   readonly sentence: string
   /** What will be different afterwards, one a line. */
@@ -67,7 +67,7 @@ export interface Preview {
   readonly commands: readonly string[]
 }
 
-export interface Progress {
+export interface StepProgress {
   readonly state: 'not-started' | 'under-way' | 'done' | 'unknown'
   /** What is still missing, or what kdr saw, for the waiting operator. */
   readonly detail: string
@@ -76,30 +76,30 @@ export interface Progress {
   /** A finer count of what is left, for example records to copy, if `measure` does not change for hours. */
   readonly left?: number
   /** If nothing can be counted: a text that changes while the work goes on. */
-  readonly sign?: string
+  readonly activity?: string
   /** Set if waiting longer cannot help: the step fails at once with this reason. */
-  readonly hopeless?: string
+  readonly fatalReason?: string
 }
 
-interface Common<T> {
+interface StepDefinition<T> {
   /** Stable and never reused: the journal and a resume identify the step by it. */
   readonly id: string
   readonly title: string
   readonly why: string
-  readonly aspects: readonly Aspect[]
+  readonly aspects: readonly SurveyAspect[]
   /** It waits only for leaders, and for replicas to be in sync. Most surveys of the wait then skip partitions that lack nothing. */
   readonly awaitsIsr?: true
   /** Reads changeable state only from `world.survey()`. */
-  readonly resolve: (world: ReadWorld) => Promise<Resolution<T>>
-  readonly preview: (target: T, commands: PlatformCommands) => Preview
+  readonly resolve: (world: ReadWorld) => Promise<StepResolution<T>>
+  readonly preview: (target: T, commands: PlatformCommands) => StepPreview
   /** Pure: the survey after success. A dry run continues with it. */
   readonly expect: (now: Survey, target: T) => Survey
   /** Pure. Called until done or until the deadline, which counts from the last measured progress. The target has the state that it was resolved against. */
-  readonly done: (now: Survey, target: T) => Progress
-  /** `grows`: the deadline is for a small cluster, see slack.ts. */
-  readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly grows?: true }
+  readonly done: (now: Survey, target: T) => StepProgress
+  /** `scalesWithCluster`: the deadline is for a small cluster, see `computeStepTimeout`. */
+  readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly scalesWithCluster?: true }
   /** How long this target may take, if its own settings allow more than the budget's deadline. */
-  readonly takes?: (target: T) => Millis
+  readonly minTimeout?: (target: T) => Millis
   /** `recovery`: the RTO clock stops when the last such step is done. `stability`: reported after it. A dry run evaluates neither. */
   readonly proves?: 'recovery' | 'stability'
   /** What the proof of a recovery has read and judged in the survey that ended it. null: nothing, so the run is not verified. */
@@ -109,42 +109,42 @@ interface Common<T> {
   /** The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that reports one counts. */
   readonly lossWindow?: (now: Survey, target: T) => Known<Millis>
   /** Called with the target after the decision, and on resume with the journalled one: this is how `decide` passes it on. */
-  readonly decided?: (target: T) => void
+  readonly onDecided?: (target: T) => void
   /** Resets the decision, because the current steps cannot read the journalled value. */
-  readonly forget?: () => void
+  readonly resetDecision?: () => void
   /** Converts a decision of an older kdr that lacks newer fields. Without this function such a decision is taken again. */
-  readonly revise?: (journalled: Readonly<Record<string, unknown>>) => unknown
+  readonly migrate?: (journalled: Readonly<Record<string, unknown>>) => unknown
 }
 
-/** A step that looks or waits. It has no way to write. */
-export interface Look<T> extends Common<T> {
+/** A step that reads or waits. It has no way to write. */
+interface ReadStep<T> extends StepDefinition<T> {
   readonly effect: 'read'
 }
 
-/** `slack`: how much longer than usual to wait for brokers; none if omitted. */
-type ActWorld = WriteWorld & { readonly slack?: Millis }
+/** `extraTimeout`: how much longer than usual to wait for brokers; none if omitted. */
+type ActWorld = WriteWorld & { readonly extraTimeout?: Millis }
 
-export interface Act<T> extends Common<T> {
+export interface WriteStep<T> extends StepDefinition<T> {
   readonly effect: Exclude<Effect, 'read'>
   /** A higher effect for this target. */
-  readonly raise?: (target: T) => Effect
+  readonly raiseEffect?: (target: T) => Effect
   readonly guards: readonly Guard<T>[]
   /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
-  readonly lasting?: true
+  readonly recheckOnResume?: true
   /** The recovery works without this step: if the operator declines it, the run continues. */
   readonly optional?: true
-  /** Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types the figure. Such a step is `lose-data`. */
-  readonly losses?: (target: T) => Losses
+  /** Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number. Such a step is `lose-data`. */
+  readonly losses?: (target: T) => PossibleLosses
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
-  readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<Finding | undefined>
+  readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined>
 }
 
 declare const erased: unique symbol
 
 /** A step without the type of its target, which was checked where the step was written. */
-export type Step = (Look<unknown> | Act<unknown>) & { readonly [erased]: true; readonly kind: 'step' }
+export type Step = (ReadStep<unknown> | WriteStep<unknown>) & { readonly [erased]: true; readonly kind: 'step' }
 
 /** A step whose target later steps read. It is journalled with the decision and read back on resume. */
 export interface Decision<T> {
@@ -152,44 +152,44 @@ export interface Decision<T> {
   /** Throws if there is no decision yet. */
   readonly value: () => T
   /** null if there is no decision yet: for code that only lists steps. */
-  readonly taken: () => T | null
+  readonly valueOrNull: () => T | null
 }
 
-export interface Phase {
+export interface RunbookPhase {
   readonly kind: 'phase'
   readonly id: string
   readonly title: string
-  readonly parts: readonly Part[]
+  readonly parts: readonly RunbookPart[]
 }
 
 /** Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys. */
-export interface ForEach {
+export interface ForEachPart {
   readonly kind: 'forEach'
   readonly id: string
   readonly title: string
-  readonly items: (now: Survey) => readonly { readonly key: string; readonly title: string; readonly parts: readonly Part[] }[]
+  readonly items: (now: Survey) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
 }
 
-export interface Branch {
+export interface ChoiceBranch {
   readonly id: string
   /** The condition for this branch, as text. */
   readonly when: string
-  readonly parts: readonly Part[]
+  readonly parts: readonly RunbookPart[]
 }
 
 /** Takes one of its branches. All are declared, so that the page and the preview can show them. */
-export interface Choose {
+export interface ChoicePart {
   readonly kind: 'choose'
   readonly id: string
   readonly title: string
   /** The id of the branch with the reason, or why it is not known. */
   readonly pick: (now: Survey) => { readonly branch: string; readonly because: string } | { readonly unknown: string }
-  readonly branches: readonly Branch[]
+  readonly branches: readonly ChoiceBranch[]
 }
 
-export type Part = Step | Phase | ForEach | Choose
+export type RunbookPart = Step | RunbookPhase | ForEachPart | ChoicePart
 
-export interface Objectives {
+export interface RecoveryObjectives {
   readonly rto: Millis
   /** The largest acceptable loss of acknowledged records. */
   readonly rpoRecords: number
@@ -198,7 +198,7 @@ export interface Objectives {
 }
 
 /** The objectives for the first journal entry. If the objective is a period, there is no number of records. */
-export const rpoTargets = ({ rpoRecords, rpoWindow }: Objectives) =>
+export const toRpoTargets = ({ rpoRecords, rpoWindow }: RecoveryObjectives) =>
   rpoWindow === undefined ? { rpoTargetRecords: rpoRecords, rpoTargetSeconds: null } : { rpoTargetRecords: null, rpoTargetSeconds: rpoWindow / 1000 }
 
 /** What the engine runs: a scenario with its list, or a restore. */
@@ -207,59 +207,97 @@ export interface Runbook<Options> {
   readonly title: string
   readonly verdict: Verdict
   readonly symptoms: readonly string[]
-  readonly objectives: Objectives
+  readonly objectives: RecoveryObjectives
   /** Aspects that its surveys need in addition to those of every survey. */
-  readonly aspects?: readonly Aspect[]
+  readonly aspects?: readonly SurveyAspect[]
   /** What its surveys ask the platform when a cluster is rebuilt. */
-  readonly about?: (options: Options) => RebuildQuestion
+  readonly rebuildQuery?: (options: Options) => RebuildQuery
   /** The topics whose contents its surveys read. null, also while they are not known yet: all topics. */
   readonly topics?: (options: Options) => readonly string[] | null
-  readonly steps: (options: Options) => readonly Part[]
+  readonly steps: (options: Options) => readonly RunbookPart[]
 }
 
 /** The only place that removes the type of a step's target. */
-const erase = <T>(definition: Look<T> | Act<T>): Step => ({ ...definition, kind: 'step' }) as unknown as Step
+const eraseTargetType = <T>(definition: ReadStep<T> | WriteStep<T>): Step => ({ ...definition, kind: 'step' }) as unknown as Step
 
 /** A step that proves a recovery must say what it has examined. */
-type Proving<T> = { readonly proves?: 'stability' } | ({ readonly proves: 'recovery' } & Required<Pick<Common<T>, 'examined'>>)
+type ProofRequirement<T> = { readonly proves?: 'stability' } | ({ readonly proves: 'recovery' } & Required<Pick<StepDefinition<T>, 'examined'>>)
 
-export const look = <T>(definition: Look<T> & Proving<T>): Step => erase<T>(definition)
-export const act = <T>(definition: Act<T> & Whole<T>): Step => erase<T>(definition)
+export const inspect = <T>(definition: ReadStep<T> & ProofRequirement<T>): Step => eraseTargetType<T>(definition)
+export const act = <T>(definition: WriteStep<T> & NoOptionalFields<T>): Step => eraseTargetType<T>(definition)
 
 /** A step read a decision that was not taken. This happens only in a dry run after a refusal. */
-export class Undecided extends Error {
+export class UndecidedError extends Error {
   constructor(step: string) {
     super(`it depends on step ${step}, which has no result yet`)
   }
 }
 
 /**
- * A look whose target later steps read through `value`. If another version of kdr began the run, its journalled decision is read back. If a
- * field is missing, the decision is taken again. A field that keeps its name but changes its meaning needs a new step id.
+ * A read step whose target later steps read through `value`. If another version of kdr began the run, its journalled decision is restored. If a field is
+ * missing, the decision is taken again. A field that keeps its name but changes its meaning needs a new step id.
  */
-export const decide = <T>(definition: Omit<Look<T>, 'decided' | 'forget'> & Whole<T>): Decision<T> => {
+export const decide = <T>(definition: Omit<ReadStep<T>, 'onDecided' | 'resetDecision'> & NoOptionalFields<T>): Decision<T> => {
   let taken: { readonly value: T } | null = null
   return {
-    step: erase<T>({
+    step: eraseTargetType<T>({
       ...definition,
-      decided: (value: T) => {
+      onDecided: (value: T) => {
         taken = { value }
       },
-      forget: () => {
+      resetDecision: () => {
         taken = null
       },
     }),
     value: () => {
-      if (taken === null) throw new Undecided(definition.id)
+      if (taken === null) throw new UndecidedError(definition.id)
       return taken.value
     },
-    taken: () => taken?.value ?? null,
+    valueOrNull: () => taken?.value ?? null,
   }
 }
 
-export const phase = (id: string, title: string, ...parts: readonly Part[]): Phase => ({ kind: 'phase', id, title, parts })
-export const forEach = (definition: Omit<ForEach, 'kind'>): ForEach => ({ kind: 'forEach', ...definition })
-export const choose = (definition: Omit<Choose, 'kind'>): Choose => ({ kind: 'choose', ...definition })
+export const phase = (id: string, title: string, ...parts: readonly RunbookPart[]): RunbookPhase => ({ kind: 'phase', id, title, parts })
+export const forEach = (definition: Omit<ForEachPart, 'kind'>): ForEachPart => ({ kind: 'forEach', ...definition })
+export const choose = (definition: Omit<ChoicePart, 'kind'>): ChoicePart => ({ kind: 'choose', ...definition })
 
-/** Whether a step writes. Such a step has guards, a gate and an intent. */
-export const isAct = (step: Step): step is Extract<Step, Act<unknown>> => step.effect !== 'read'
+/** A write step has guards, a gate and an intent. */
+export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> => step.effect !== 'read'
+
+// Walks through phases, repetitions and branches in order and gives every step to an interpreter. It does not know whether steps run, are
+// withheld or are printed.
+
+export interface StepInterpreter {
+  step(step: Step, key: string): Promise<void>
+  /** Runs the phase by calling `walkParts`. */
+  phase(phase: RunbookPhase, walkParts: () => Promise<void>): Promise<void>
+  /** Chooses the branches to walk, in order. */
+  choose(part: ChoicePart, walkBranch: (branch: ChoiceBranch) => Promise<void>): Promise<void>
+  /** The items to repeat the parts for, from a fresh survey. */
+  items(part: ForEachPart): Promise<ReturnType<ForEachPart['items']>>
+}
+
+/** `keySuffix` has the keys of the enclosing forEach items, which make step keys unique: `restart-broker[2]`. */
+export const walkRunbook = async (parts: readonly RunbookPart[], interpreter: StepInterpreter, keySuffix = ''): Promise<void> => {
+  for (const part of parts) await walkPart(part, interpreter, keySuffix)
+}
+
+const walkPart = async (part: RunbookPart, interpreter: StepInterpreter, keySuffix: string): Promise<void> => {
+  switch (part.kind) {
+    case 'step':
+      return interpreter.step(part, `${part.id}${keySuffix}`)
+    case 'phase':
+      return interpreter.phase(part, () => walkRunbook(part.parts, interpreter, keySuffix))
+    case 'choose':
+      return interpreter.choose(part, (branch) => walkRunbook(branch.parts, interpreter, keySuffix))
+    case 'forEach': {
+      const handled = new Set<string>()
+      for (;;) {
+        const next = (await interpreter.items(part)).find((item) => !handled.has(item.key))
+        if (next === undefined) return
+        handled.add(next.key)
+        await walkRunbook(next.parts, interpreter, `${keySuffix}[${next.key}]`)
+      }
+    }
+  }
+}

@@ -1,88 +1,95 @@
-// The wait that all steps share: it polls what the step needs, reports the progress, and ends at the deadline (see patience.ts), or at once
-// if waiting cannot help. After a time-out the work may still go on, and the message says so. Between two whole surveys it may take quick
-// ones, which cost little in a large cluster. Only a whole one ends a wait.
-import type { Survey } from '../model/survey.ts'
+// The wait that all steps share: it polls what the step needs, reports the progress, and journals the result. It ends
+// at the deadline (see timeouts.ts), or at once if waiting cannot help. After a timeout the work may still go on, and
+// the message says so. Between two full surveys it may take partial ones, which cost little in a large cluster. Only a
+// full one ends a wait.
+import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
+import type { ProgressUpdate } from '../ports/world.ts'
 import { formatDuration, type Millis, seconds } from '../units.ts'
-import { isMeasured, nearing } from './patience.ts'
-import type { Progress } from './step.ts'
+import type { RunContext } from './context.ts'
+import type { TransientEntry } from './events.ts'
+import { encodeJournalValue } from './journal-values.ts'
+import { StepFailure } from './outcome.ts'
+import { isWriteStep, type Step, type StepProgress } from './step.ts'
+import { checkProofValidity, publishDecision } from './step-migration.ts'
+import { computeStepTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
 
-export interface WaitRequest {
+interface StepWaitRequest {
   readonly clock: Clock
   readonly deadline: Millis
   readonly poll: Millis
   readonly heartbeat: Millis
   /** Everything that `done` uses. */
-  readonly look: () => Promise<Survey>
-  /** Only what usually changes during the wait; null or omitted: there is no quicker survey. */
-  readonly glance?: (() => Promise<Survey>) | null
-  readonly done: (now: Survey) => Progress
+  readonly fullSurvey: () => Promise<Survey>
+  /** Only what usually changes during the wait; null or omitted: every survey is a full one. */
+  readonly partialSurvey?: (() => Promise<Survey>) | null
+  readonly done: (now: Survey) => StepProgress
   /** `limit`: when the wait will end without further progress. */
-  readonly show: (progress: Progress, elapsed: Millis, remaining: Millis | null, limit: Millis) => void
+  readonly show: (progress: StepProgress, elapsed: Millis, remaining: Millis | null, limit: Millis) => void
   /** Aborted by the first Ctrl-C, which ends the wait. */
   readonly signal: AbortSignal
 }
 
-export type WaitResult =
+type StepWaitResult =
   | { readonly result: 'done'; readonly detail: string; readonly survey: Survey }
   | { readonly result: 'failed' | 'deadline' | 'unknown'; readonly why: string }
 
-/** A whole survey at least this often, because a quick one does not show everything. */
-const WHOLE = seconds(15)
+/** A partial survey does not show everything. */
+const FULL_SURVEY_INTERVAL_MS = seconds(15)
 /** Brokers get at least as much time to work as a survey takes, up to this. */
-const REST = seconds(2)
+const MAX_POLL_PAUSE_MS = seconds(2)
 
-/** A quick survey where one is enough. If it shows the end of the wait, a whole one decides. */
-const looker = ({ clock, look, glance = null, done }: WaitRequest) => {
+/** Takes a partial survey where one is enough. If it shows the end of the wait, a full one decides. */
+const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: StepWaitRequest) => {
   let last = Number.NEGATIVE_INFINITY
-  return async (decides: boolean): Promise<{ readonly survey: Survey; readonly progress: Progress }> => {
-    if (glance !== null && !decides && clock.monotonic() - last < WHOLE) {
-      const survey = await glance()
+  return async (mustBeFull: boolean): Promise<{ readonly survey: Survey; readonly progress: StepProgress }> => {
+    if (partialSurvey !== null && !mustBeFull && clock.monotonic() - last < FULL_SURVEY_INTERVAL_MS) {
+      const survey = await partialSurvey()
       const progress = done(survey)
-      if (progress.state !== 'done' && progress.hopeless === undefined) return { survey, progress }
+      if (progress.state !== 'done' && progress.fatalReason === undefined) return { survey, progress }
     }
-    const survey = await look()
+    const survey = await fullSurvey()
     last = clock.monotonic()
     return { survey, progress: done(survey) }
   }
 }
 
 /** Throws the signal's reason if it is aborted. */
-export const waitUntil = async (request: WaitRequest): Promise<WaitResult> => {
+export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitResult> => {
   const { clock, deadline, poll, signal } = request
   const start = clock.monotonic()
-  const next = looker(request)
-  const pace = paceOf(start)
-  const nearer = nearing()
+  const pollOnce = createPoller(request)
+  const estimate = createEtaEstimator(start)
+  const hasAdvanced = createProgressDetector()
   let limit = deadline
   let shown = { detail: '', at: Number.NEGATIVE_INFINITY }
   for (;;) {
     signal.throwIfAborted()
     const began = clock.monotonic() - start
-    const { survey, progress } = await next(began >= limit)
+    const { survey, progress } = await pollOnce(began >= limit)
     const elapsed = clock.monotonic() - start
     if (progress.state === 'done') return { result: 'done', detail: progress.detail, survey }
-    if (progress.hopeless !== undefined) return { result: 'failed', why: progress.hopeless }
-    if (nearer(progress)) limit = elapsed + deadline
+    if (progress.fatalReason !== undefined) return { result: 'failed', why: progress.fatalReason }
+    if (hasAdvanced(progress)) limit = elapsed + deadline
     if (progress.detail !== shown.detail || elapsed - shown.at >= request.heartbeat) {
-      request.show(progress, elapsed, pace(progress, clock.monotonic()), limit)
+      request.show(progress, elapsed, estimate(progress, clock.monotonic()), limit)
       shown = { detail: progress.detail, at: elapsed }
     }
-    if (began >= limit) return gaveUp(progress, deadline)
-    await clock.sleep(Math.min(Math.max(poll, Math.min(elapsed - began, REST)), Math.max(1, limit - elapsed)), signal)
+    if (began >= limit) return toTimeoutResult(progress, deadline)
+    await clock.sleep(Math.min(Math.max(poll, Math.min(elapsed - began, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)), signal)
   }
 }
 
-const gaveUp = (progress: Progress, deadline: Millis): WaitResult => {
-  const what = isMeasured(progress) ? `no progress for ${formatDuration(deadline)}` : `not done within ${formatDuration(deadline)}`
+const toTimeoutResult = (progress: StepProgress, deadline: Millis): StepWaitResult => {
+  const what = hasProgressMeasure(progress) ? `no progress for ${formatDuration(deadline)}` : `not done within ${formatDuration(deadline)}`
   const why = `${what}, but it may still be running: ${progress.detail}`
   return { result: progress.state === 'unknown' ? 'unknown' : 'deadline', why }
 }
 
 /** Estimates the remaining time from the rate since counting began; null before the first progress. The finer count gives a better estimate. */
-export const paceOf = (start: Millis) => {
+const createEtaEstimator = (start: Millis) => {
   let first: { readonly done: number; readonly fine: boolean; readonly at: Millis } | null = null
-  return ({ measure, left }: Progress, now: Millis): Millis | null => {
+  return ({ measure, left }: StepProgress, now: Millis): Millis | null => {
     const fine = left !== undefined
     const counted = fine ? { done: -left, total: 0 } : measure
     if (counted === undefined) return null
@@ -91,4 +98,110 @@ export const paceOf = (start: Millis) => {
     const took = now - first.at
     return moved > 0 && took > 0 && now > start ? Math.round(((counted.total - counted.done) * took) / moved) : null
   }
+}
+
+const PROGRESS_INTERVAL_MS: Millis = 1000
+
+type TransientEntrySink = (entry: TransientEntry) => void
+
+const showProgress = (
+  show: TransientEntrySink,
+  { id }: Step,
+  key: string,
+  { detail, measure }: Pick<StepProgress, 'detail' | 'measure'>,
+  elapsed: Millis,
+  remaining: Millis | null,
+  limit: Millis,
+): void =>
+  show({
+    type: 'step.progress',
+    step: id,
+    key,
+    detail,
+    done: measure?.done ?? null,
+    total: measure?.total ?? null,
+    unit: measure?.unit ?? null,
+    elapsedSeconds: elapsed / 1000,
+    remainingSeconds: remaining === null ? null : remaining / 1000,
+    deadlineSeconds: limit / 1000,
+  })
+
+/** Shows progress with an estimate, at a rate that a person can read. `onProgress` returns when the wait will end without further progress. */
+export const createProgressReporter = (
+  clock: Clock,
+  show: TransientEntrySink,
+  step: Step,
+  key: string,
+  onProgress: (update: ProgressUpdate) => Millis,
+): ((update: ProgressUpdate) => void) => {
+  const since = clock.monotonic()
+  const estimate = createEtaEstimator(since)
+  let shown = Number.NEGATIVE_INFINITY
+  return (update) => {
+    const now = clock.monotonic()
+    const limit = onProgress(update)
+    const remaining = estimate({ state: 'under-way', ...update }, now)
+    // A message without a count is always shown.
+    if (update.measure !== undefined && now - shown < PROGRESS_INTERVAL_MS) return
+    shown = now
+    showProgress(show, step, key, update, now - since, remaining, limit)
+  }
+}
+
+/** Reads only what the step waits for; null if that is everything. */
+const createPartialSurvey = ({ survey }: RunContext['world'], { aspects, awaitsIsr }: Step): (() => Promise<Survey>) | null => {
+  const slow = aspects.includes('partitions') && awaitsIsr !== true
+  if (slow || !aspects.some((aspect) => PARTIAL_ASPECTS[aspect] !== undefined)) return null
+  const partialAspects = aspects.filter((aspect) => !DETAIL_ASPECTS.has(aspect)).map((aspect) => PARTIAL_ASPECTS[aspect] ?? aspect)
+  return () => survey(partialAspects)
+}
+
+/** They explain why a broker is not back yet. */
+const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set(['log-dirs', 'lagging'])
+
+/** Waits until the step has worked, and journals its result. `since`: the time of a read step's resolution or of a write step's intent. */
+export const settleStep = async (context: RunContext, step: Step, key: string, target: unknown, since: Millis): Promise<void> => {
+  const { journal, deps, world } = context
+  const { clock } = deps.ports
+  const deadline = Math.max(computeStepTimeout(context, step), step.minTimeout?.(target) ?? 0)
+  const show = (progress: StepProgress, elapsed: Millis, remaining: Millis | null, limit: Millis) =>
+    showProgress((entry) => journal.show(entry), step, key, progress, elapsed, remaining, limit)
+  const result = await waitUntilDone({
+    clock,
+    deadline,
+    ...deps.pace,
+    show,
+    signal: deps.interrupt.signal,
+    fullSurvey: () => world.survey(step.aspects),
+    partialSurvey: createPartialSurvey(world, step),
+    done: (now) => step.done(now, target),
+  })
+  if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
+  const loss = step.loss?.(result.survey, target)
+  if (loss !== undefined) context.lost = loss
+  const window = step.lossWindow?.(result.survey, target)
+  if (window !== undefined) context.lostWindow = window
+  publishDecision(context, step, key, target)
+  context.skipped.delete(key)
+  const seconds = (clock.monotonic() - since) / 1000
+  journal.record({
+    type: 'step.settled',
+    step: step.id,
+    key,
+    title: step.title,
+    effect: step.effect,
+    // Only what a resume reads is stored: the targets of acts, and decisions.
+    target: isWriteStep(step) || step.onDecided !== undefined ? encodeJournalValue(target) : null,
+    detail: result.detail,
+    seconds,
+    proves: step.proves ?? null,
+    ...(window === undefined ? {} : { lossSeconds: window.known ? window.value / 1000 : null }),
+  })
+  context.open.delete(key)
+  if (step.proves !== 'recovery') return
+  context.recoveredAt = context.proved.get(step.id) ?? clock.now()
+  context.examined = step.examined?.(result.survey, target) ?? null
+  context.proved.delete(step.id)
+  context.clockStopped = context.lastProof === null || step.id === context.lastProof
+  checkProofValidity(context)
 }

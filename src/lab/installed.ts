@@ -2,6 +2,6 @@
 import { join } from 'node:path'
 
 /** This file is two folders deep in the source, and so is every file of the bundle that has it. */
-const ROOT = join(import.meta.dirname, '..', '..')
+const PACKAGE_ROOT = join(import.meta.dirname, '..', '..')
 
-export const INSTALLED = { root: ROOT, deploy: join(ROOT, 'deploy'), programs: join(ROOT, 'dist', 'lab') } as const
+export const INSTALL_PATHS = { root: PACKAGE_ROOT, deploy: join(PACKAGE_ROOT, 'deploy'), programs: join(PACKAGE_ROOT, 'dist', 'lab') } as const

@@ -2,20 +2,20 @@
 // `lab.json`, for processes or for a Docker project. Every other command accepts its name as a cluster name.
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { membersOf } from '../adapters/process/members.ts'
-import { type ProcessState, readState } from '../adapters/process/state-file.ts'
+import { listProcessNodes } from '../adapters/process/nodes.ts'
+import { type ProcessState, readProcessState } from '../adapters/process/state-file.ts'
 import { KdrError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
 import type { LabStatus } from '../model/lab.ts'
-import type { Member } from '../model/member.ts'
-import { APPLICATION, isDockerLab, readDockerLab } from './docker/lab-file.ts'
+import type { ClusterNode } from '../model/node.ts'
+import { DOCKER_APP_SERVICE, isDockerLab, readDockerLab } from './docker/lab-file.ts'
 
-export interface Lab {
+export interface LabInfo {
   readonly name: string
   readonly platform: 'process' | 'docker'
   /** Kafka's full version, `3.5.2`. */
   readonly kafka: string
-  /** For `openFaults`; for a lab of processes also for `openProcess`. */
+  /** For `openLabFaults`; for a lab of processes also for `openProcess`. */
   readonly stateFile: string
   /** How to open its platform, in the form of a cluster's settings. */
   readonly settings:
@@ -32,7 +32,7 @@ export interface Lab {
 }
 
 /** A name becomes a folder, so it has no separators and no leading dot. Throws `bad-lab-name`, exit usage. */
-export const labFolder = (name: string, home: string): string => {
+export const resolveLabFolder = (name: string, home: string): string => {
   if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name)) {
     throw new KdrError(`${JSON.stringify(name)} is not a valid lab name`, {
       code: 'bad-lab-name',
@@ -44,34 +44,34 @@ export const labFolder = (name: string, home: string): string => {
   return join(existsSync(home) ? realpathSync(home) : resolve(home), name)
 }
 
-export const stateFileOf = (folder: string): string => join(folder, 'lab.json')
+export const getLabStateFile = (folder: string): string => join(folder, 'lab.json')
 
-export const notFound = (name: string): KdrError =>
+export const labNotFoundError = (name: string): KdrError =>
   new KdrError(`there is no lab named ${name}`, { code: 'lab-not-found', exit: 'usage', hint: `Start one: kdr lab up --name ${name}` })
 
-const addresses = (state: ProcessState, role: 'broker' | 'zookeeper'): readonly string[] =>
+const listAddresses = (state: ProcessState, role: 'broker' | 'zookeeper'): readonly string[] =>
   state.nodes.flatMap((node) => (node.roles.includes(role) ? node.listeners.slice(0, 1) : []))
 
-const dockerLab = (name: string, stateFile: string): Lab => {
+const describeDockerLab = (name: string, stateFile: string): LabInfo => {
   const { project, host, context, files, kafka, bootstrap, zookeeper, application: address, settingUp } = readDockerLab(stateFile)
   const settings = { kind: 'docker', project, host, context, files } as const
-  const application = address === undefined ? null : { name: APPLICATION, address }
+  const application = address === undefined ? null : { name: DOCKER_APP_SERVICE, address }
   return { name, platform: 'docker', kafka, stateFile, settings, bootstrap, zookeeper, application, complete: settingUp === null }
 }
 
-const applicationIn = ({ nodes }: ProcessState): Lab['application'] => {
+const findApplication = ({ nodes }: ProcessState): LabInfo['application'] => {
   const found = nodes.find(({ roles }) => roles.includes('service'))
   const [address] = found?.listeners ?? []
   return found === undefined || address === undefined ? null : { name: found.name, address }
 }
 
 /** null when there is no such lab. Throws `state-file-invalid` when its state file is damaged. */
-export const findLab = (name: string, home: string): Lab | null => {
-  const stateFile = stateFileOf(labFolder(name, home))
+export const findLab = (name: string, home: string): LabInfo | null => {
+  const stateFile = getLabStateFile(resolveLabFolder(name, home))
   if (!existsSync(stateFile)) return null
-  if (isDockerLab(stateFile)) return dockerLab(name, stateFile)
-  const state = readState(stateFile)
-  const [bootstrap, zookeeper] = [addresses(state, 'broker'), addresses(state, 'zookeeper')]
+  if (isDockerLab(stateFile)) return describeDockerLab(name, stateFile)
+  const state = readProcessState(stateFile)
+  const [bootstrap, zookeeper] = [listAddresses(state, 'broker'), listAddresses(state, 'zookeeper')]
   return {
     name,
     platform: 'process',
@@ -80,7 +80,7 @@ export const findLab = (name: string, home: string): Lab | null => {
     settings: { kind: 'process', state: stateFile },
     bootstrap,
     zookeeper,
-    application: applicationIn(state),
+    application: findApplication(state),
     complete: state.settingUp === null,
   }
 }
@@ -93,22 +93,24 @@ export const listLabs = (home: string): readonly string[] => {
   return folders.map((entry) => entry.name).sort()
 }
 
-const stateWord = (member: Member): LabStatus['members'][number]['state'] => {
-  const state = valueOr(member.state, 'unknown' as const)
+const toLabNodeState = (node: ClusterNode): LabStatus['members'][number]['state'] => {
+  const state = valueOr(node.state, 'unknown' as const)
   return state === 'pending' ? 'unknown' : state
 }
 
-const pidOf = (member: Member): number | null => {
-  const uid = valueOr(member.uid, null)
+const getPid = (node: ClusterNode): number | null => {
+  const uid = valueOr(node.uid, null)
   return uid === null ? null : Number.parseInt(uid, 10)
 }
 
 /** Throws `lab-not-found` (exit usage), `state-file-invalid`. */
-export const labStatus = async (name: string, home: string): Promise<LabStatus> => {
+export const readLabStatus = async (name: string, home: string): Promise<LabStatus> => {
   const lab = findLab(name, home)
-  if (lab === null) throw notFound(name)
-  const members =
-    lab.platform === 'docker' ? await (await import('./docker/members.ts')).dockerMembers(lab.stateFile) : await membersOf(readState(lab.stateFile))
+  if (lab === null) throw labNotFoundError(name)
+  const nodes =
+    lab.platform === 'docker'
+      ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
+      : await listProcessNodes(readProcessState(lab.stateFile))
   return {
     schema: 'kdr/lab/1',
     name,
@@ -116,13 +118,13 @@ export const labStatus = async (name: string, home: string): Promise<LabStatus> 
     kafka: lab.kafka,
     complete: lab.complete,
     bootstrap: lab.bootstrap.join(','),
-    members: members.map((member) => ({
-      name: member.name,
-      role: member.roles[0] ?? 'broker',
-      id: valueOr(member.id, null),
-      pid: lab.platform === 'docker' ? null : pidOf(member),
-      state: stateWord(member),
-      address: member.addresses[0] ?? '',
+    members: nodes.map((node) => ({
+      name: node.name,
+      role: node.roles[0] ?? 'broker',
+      id: valueOr(node.id, null),
+      pid: lab.platform === 'docker' ? null : getPid(node),
+      state: toLabNodeState(node),
+      address: node.addresses[0] ?? '',
     })),
   }
 }

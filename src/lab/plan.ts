@@ -1,25 +1,120 @@
-// What a lab consists of: its nodes, their properties and their start commands. Pure. Its profile
-// defines the brokers. With three ZooKeeper servers, or three separate controllers, the quorum survives
-// the loss of two brokers. All nodes listen on 127.0.0.1 only.
+// Plans a lab of processes: its nodes, their properties and their start commands. Pure. Its profile defines the
+// brokers. With three ZooKeeper servers, or three separate controllers, the quorum survives the loss of two brokers.
+// All nodes listen on 127.0.0.1 only.
 import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
-import type { PlanInput, Planned } from './plan-input.ts'
-import { programsOf } from './programs.ts'
+import { LAB_APPLICATION_TOPIC } from '../model/lab.ts'
+import { INSTALL_PATHS } from './installed.ts'
 import {
-  brokerNumbers,
-  brokerProperties,
-  controllerProperties,
-  IDS,
-  LOOPBACK,
-  type Properties,
-  portOffsets,
-  portsOf,
-  propertiesText,
-  zooKeeperProperties,
+  buildBrokerProperties,
+  buildControllerProperties,
+  buildZooKeeperProperties,
+  getLabPorts,
+  LAB_LOOPBACK,
+  LAB_NODE_NUMBERS,
+  LAB_REGISTRY_NUMBERS,
+  type LabControllerMode,
+  type LabProperties,
+  type LabServiceFlags,
+  type LabTopology,
+  listLabBrokerNumbers,
+  listLabPortOffsets,
+  renderLabProperties,
 } from './properties.ts'
-import { toolClasses } from './versions.ts'
+import { getToolClasses, type KafkaRelease, type LabProfileSpec } from './versions.ts'
 
-export interface LabPlan {
+interface ProcessLabInput {
+  readonly name: string
+  readonly id: string
+  readonly folder: string
+  readonly release: KafkaRelease
+  readonly controllers: LabControllerMode
+  readonly profile: LabProfileSpec
+  /** Whether there are two Schema Registries, and an application. */
+  readonly services: LabServiceFlags
+  readonly java: string
+  readonly jars: string
+  /** The JVM's archive of Kafka's classes; null: there is none. */
+  readonly classArchive: string | null
+  readonly base: number
+  /** 22 characters of base64url; KRaft only. */
+  readonly clusterId: string
+  readonly settingUp: ProcessState['settingUp']
+}
+
+interface PlannedLabNode {
+  readonly node: ProcessNode
+  readonly files: readonly (readonly [string, string])[]
+}
+
+// What a lab runs in addition to Kafka itself: kdr's own replacements for Schema Registry and for an application.
+
+/** With Confluent's property names. The timeout allows for a busy machine. */
+const buildRegistryProperties = ({ base, profile }: LabTopology, id: number): LabProperties => ({
+  listeners: `http://${LAB_LOOPBACK}:${getLabPorts(base).registry(id)}`,
+  'host.name': LAB_LOOPBACK,
+  'kafkastore.bootstrap.servers': listLabBrokerNumbers(profile)
+    .map((each) => `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(base).broker(each)}`)
+    .join(','),
+  'kafkastore.topic.replication.factor': 3,
+  'kafkastore.topic.min.insync.replicas': 2,
+  'kafkastore.timeout.ms': 5000,
+})
+
+/** The application has a topic and a consumer group of its own. */
+const buildAppProperties = ({ base, profile }: LabTopology, name: string): LabProperties => ({
+  listeners: `http://${LAB_LOOPBACK}:${getLabPorts(base).application}`,
+  'bootstrap.servers': listLabBrokerNumbers(profile)
+    .map((each) => `${LAB_LOOPBACK}:${getLabPorts(base).broker(each)}`)
+    .join(','),
+  topic: LAB_APPLICATION_TOPIC,
+  'group.id': name,
+  'replication.factor': 3,
+})
+
+interface LabProgram {
+  readonly name: string
+  readonly role: 'schema-registry' | 'service'
+  /** Its folder in dist/lab, and the argument before its properties file, by which kdr finds its process. */
+  readonly main: readonly [folder: string, word: string]
+  readonly port: number
+  readonly properties: LabProperties
+}
+
+const planProgram = (input: ProcessLabInput, { name, role, main: [folder, marker], port, properties }: LabProgram): PlannedLabNode => {
+  const home = join(input.folder, name)
+  const file = join(home, 'node.properties')
+  const node: ProcessNode = {
+    name,
+    roles: [role],
+    file,
+    home,
+    dataDirs: [],
+    listeners: [`${LAB_LOOPBACK}:${port}`],
+    argv: [process.execPath, join(INSTALL_PATHS.programs, folder, 'main.js'), `-Dkdr.lab=${input.id}`, marker, file],
+    format: null,
+  }
+  return { node, files: [[file, renderLabProperties(properties)]] }
+}
+
+const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
+  const properties = buildRegistryProperties(input, id)
+  const port = getLabPorts(input.base).registry(id)
+  return planProgram(input, { name: `schema-registry${id}`, role: 'schema-registry', main: ['registry', 'schema-registry'], port, properties })
+}
+
+const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode => {
+  const properties = buildAppProperties(input, name)
+  return planProgram(input, { name, role: 'service', main: ['application', 'application'], port: getLabPorts(input.base).application, properties })
+}
+
+/** Registries first, because applications read their schemas there. */
+const planPrograms = (input: ProcessLabInput): readonly PlannedLabNode[] => {
+  const { registries, application: hasApplication } = input.services
+  return [...(registries ? LAB_REGISTRY_NUMBERS.map((id) => planRegistry(input, id)) : []), ...(hasApplication ? [planApplication(input, 'app1')] : [])]
+}
+
+export interface ProcessLabPlan {
   readonly state: ProcessState
   /** File contents by absolute path. */
   readonly files: ReadonlyMap<string, string>
@@ -28,7 +123,7 @@ export interface LabPlan {
 }
 
 /** Options of every JVM of a lab. `-Dkdr.lab` marks the lab's processes in the process table. */
-const jvm = (input: PlanInput, heap: string, level: string): readonly string[] => [
+const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): readonly string[] => [
   input.java,
   `-Xmx${heap}`,
   '-XX:+UseSerialGC',
@@ -43,13 +138,13 @@ const jvm = (input: PlanInput, heap: string, level: string): readonly string[] =
   `${input.jars}/*`,
 ]
 
-const running = (input: PlanInput, heap: string, main: string, file: string): string[] => {
-  const [java = '', ...options] = jvm(input, heap, 'INFO')
+const buildServerArgv = (input: ProcessLabInput, heap: string, main: string, file: string): string[] => {
+  const [java = '', ...options] = buildJvmArgs(input, heap, 'INFO')
   return [java, '-Xms48m', '-XX:+ExitOnOutOfMemoryError', ...options, main, file]
 }
 
-const formatting = (input: PlanInput, file: string): string[] => [
-  ...jvm(input, '96m', 'WARN'),
+const buildFormatArgv = (input: ProcessLabInput, file: string): string[] => [
+  ...buildJvmArgs(input, '96m', 'WARN'),
   'kafka.tools.StorageTool',
   'format',
   '--cluster-id',
@@ -58,79 +153,86 @@ const formatting = (input: PlanInput, file: string): string[] => [
   file,
 ]
 
-const planned = (
-  input: PlanInput,
+const planJavaNode = (
+  input: ProcessLabInput,
   name: string,
-  parts: {
+  spec: {
     roles: ProcessNode['roles']
     main: string
     heap: string
     port: number
     format: boolean
     dirs?: readonly string[]
-    properties: (dirs: readonly string[]) => Properties
+    properties: (dirs: readonly string[]) => LabProperties
   },
-): Planned => {
+): PlannedLabNode => {
   const home = join(input.folder, name)
   const file = join(home, 'node.properties')
-  const dataDirs = (parts.dirs ?? ['data']).map((name) => join(home, name))
+  const dataDirs = (spec.dirs ?? ['data']).map((name) => join(home, name))
   const node: ProcessNode = {
     name,
-    roles: parts.roles,
+    roles: spec.roles,
     file,
     home,
     dataDirs,
-    listeners: [`${LOOPBACK}:${parts.port}`],
-    argv: running(input, parts.heap, parts.main, file),
-    format: parts.format ? formatting(input, file) : null,
+    listeners: [`${LAB_LOOPBACK}:${spec.port}`],
+    argv: buildServerArgv(input, spec.heap, spec.main, file),
+    format: spec.format ? buildFormatArgv(input, file) : null,
   }
-  return { node, files: [[file, propertiesText(parts.properties(dataDirs))]] }
+  return { node, files: [[file, renderLabProperties(spec.properties(dataDirs))]] }
 }
 
-const zooKeeper = (input: PlanInput, id: number): Planned => {
+const planZooKeeper = (input: ProcessLabInput, id: number): PlannedLabNode => {
   const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain'
-  const properties = ([data = '']: readonly string[]) => zooKeeperProperties(input, id, data)
-  const made = planned(input, `zk${id}`, { roles: ['zookeeper'], main, heap: '128m', port: portsOf(input.base).zookeeper(id), format: false, properties })
+  const properties = ([data = '']: readonly string[]) => buildZooKeeperProperties(input, id, data)
+  const made = planJavaNode(input, `zk${id}`, {
+    roles: ['zookeeper'],
+    main,
+    heap: '128m',
+    port: getLabPorts(input.base).zookeeper(id),
+    format: false,
+    properties,
+  })
   return { ...made, files: [...made.files, [join(made.node.dataDirs[0] ?? '', 'myid'), `${id}\n`]] }
 }
 
-const controller = (input: PlanInput, id: number): Planned => {
-  const properties = ([data = '']: readonly string[]) => controllerProperties(input, id, data)
-  return planned(input, `ctl${id}`, {
+const planController = (input: ProcessLabInput, id: number): PlannedLabNode => {
+  const properties = ([data = '']: readonly string[]) => buildControllerProperties(input, id, data)
+  return planJavaNode(input, `ctl${id}`, {
     roles: ['controller'],
     main: 'kafka.Kafka',
     heap: '128m',
-    port: portsOf(input.base).controller(id),
+    port: getLabPorts(input.base).controller(id),
     format: false,
     properties,
   })
 }
 
-const broker = (input: PlanInput, number: number): Planned => {
+const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode => {
   const combined = input.controllers === 'combined'
-  const properties = (dirs: readonly string[]) => brokerProperties(input, number, dirs)
+  const properties = (dirs: readonly string[]) => buildBrokerProperties(input, number, dirs)
   // A combined node holds the quorum's log. Like a controller, it is formatted once, never at a start.
   const format = input.release.mode === 'kraft' && !combined
   const roles: ProcessNode['roles'] = combined ? ['broker', 'controller'] : ['broker']
-  return planned(input, `kafka${number}`, {
+  return planJavaNode(input, `kafka${number}`, {
     roles,
     main: 'kafka.Kafka',
     heap: '320m',
-    port: portsOf(input.base).broker(number),
+    port: getLabPorts(input.base).broker(number),
     format,
     dirs: input.profile.logDirs,
     properties,
   })
 }
 
-const LOG4J = `log4j.rootLogger=\${kdr.level}, out
+const LOG4J_CONFIG = `log4j.rootLogger=\${kdr.level}, out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
 log4j.appender.out.target=System.err
 log4j.appender.out.layout=org.apache.log4j.PatternLayout
 log4j.appender.out.layout.ConversionPattern=[%d] %p %m (%c)%n
 `
 
-const LOG4J2 = `status = error
+const LOG4J2_CONFIG = `status = error
 appender.out.type = Console
 appender.out.name = out
 appender.out.target = SYSTEM_ERR
@@ -140,21 +242,26 @@ rootLogger.level = \${sys:kdr.level:-warn}
 rootLogger.appenderRef.out.ref = out
 `
 
-const word = (each: string): string => `'${each.replaceAll("'", `'\\''`)}'`
+const quoteArg = (each: string): string => `'${each.replaceAll("'", `'\\''`)}'`
 
 /** Kafka's tools as scripts. `zookeeper-shell` takes its server as the first argument, like Kafka's own script. */
-const toolScript = (input: PlanInput, main: string): string =>
-  `#!/bin/sh\nexec ${jvm(input, '256m', 'WARN').map(word).join(' ')} ${main} ${main.endsWith('ZooKeeperMain') ? '-server ' : ''}"$@"\n`
+const renderToolScript = (input: ProcessLabInput, main: string): string =>
+  `#!/bin/sh\nexec ${buildJvmArgs(input, '256m', 'WARN').map(quoteArg).join(' ')} ${main} ${main.endsWith('ZooKeeperMain') ? '-server ' : ''}"$@"\n`
 
 /** The lab's state file, its other files, and what to format before the first start. */
-export const planLab = (input: PlanInput): LabPlan => {
-  const own = input.controllers === 'own'
-  const quorumNodes = input.release.mode === 'zookeeper' ? IDS.map((id) => zooKeeper(input, id)) : own ? IDS.map((id) => controller(input, id)) : []
-  const brokers = brokerNumbers(input.profile).map((number) => broker(input, number))
-  const all = [...quorumNodes, ...brokers, ...programsOf(input)]
+export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
+  const hasOwnControllers = input.controllers === 'own'
+  const quorumNodes =
+    input.release.mode === 'zookeeper'
+      ? LAB_NODE_NUMBERS.map((id) => planZooKeeper(input, id))
+      : hasOwnControllers
+        ? LAB_NODE_NUMBERS.map((id) => planController(input, id))
+        : []
+  const brokers = listLabBrokerNumbers(input.profile).map((number) => planBroker(input, number))
+  const all = [...quorumNodes, ...brokers, ...planPrograms(input)]
   const nodes = all.map((each) => each.node)
   const tools = join(input.folder, 'bin')
-  const once = input.release.mode === 'zookeeper' ? [] : own ? quorumNodes : brokers
+  const formattedOnce = input.release.mode === 'zookeeper' ? [] : hasOwnControllers ? quorumNodes : brokers
   return {
     state: {
       schema: 'kdr/process/1',
@@ -162,18 +269,18 @@ export const planLab = (input: PlanInput): LabPlan => {
       id: input.id,
       kafka: input.release.version,
       mode: input.release.mode,
-      ports: portOffsets(input, input.services).map((offset) => input.base + offset),
+      ports: listLabPortOffsets(input, input.services).map((offset) => input.base + offset),
       tools,
       disks: 'folders',
       settingUp: input.settingUp,
       nodes,
     },
     files: new Map([
-      [join(input.folder, 'log4j.properties'), LOG4J],
-      [join(input.folder, 'log4j2.properties'), LOG4J2],
-      ...Object.entries(toolClasses(input.release)).map(([tool, main]): [string, string] => [join(tools, tool), toolScript(input, main)]),
+      [join(input.folder, 'log4j.properties'), LOG4J_CONFIG],
+      [join(input.folder, 'log4j2.properties'), LOG4J2_CONFIG],
+      ...Object.entries(getToolClasses(input.release)).map(([tool, main]): [string, string] => [join(tools, tool), renderToolScript(input, main)]),
       ...all.flatMap((each) => each.files),
     ]),
-    formats: once.map(({ node }) => ({ node: node.name, argv: formatting(input, node.file) })),
+    formats: formattedOnce.map(({ node }) => ({ node: node.name, argv: buildFormatArgv(input, node.file) })),
   }
 }

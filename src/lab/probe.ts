@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net'
 import { KdrError } from '../errors.ts'
 
 /** Metadata v1 without topics: Kafka 3.5 to 4.x answers it (KIP-896 kept it). */
-const request = (): Buffer => {
+const encodeMetadataRequest = (): Buffer => {
   const body = Buffer.alloc(14)
   body.writeInt16BE(3, 0) // API key
   body.writeInt16BE(1, 2) // version
@@ -18,7 +18,7 @@ const request = (): Buffer => {
 }
 
 /** Broker ids of a Metadata v1 response, correlation id first. */
-const brokerIdsOf = (response: Buffer): readonly number[] => {
+const decodeBrokerIds = (response: Buffer): readonly number[] => {
   let at = 4
   const int32 = () => {
     at += 4
@@ -37,12 +37,12 @@ const brokerIdsOf = (response: Buffer): readonly number[] => {
   })
 }
 
-const whole = (chunks: readonly Buffer[]): Buffer | null => {
+const extractFrame = (chunks: readonly Buffer[]): Buffer | null => {
   const all = Buffer.concat(chunks)
   return all.length >= 4 && all.length >= 4 + all.readInt32BE(0) ? all.subarray(4, 4 + all.readInt32BE(0)) : null
 }
 
-const ask = (socket: Socket): Promise<readonly number[]> =>
+const requestBrokerIds = (socket: Socket): Promise<readonly number[]> =>
   new Promise((resolve, reject) => {
     const chunks: Buffer[] = []
     socket.setTimeout(3000, () => socket.destroy(new Error('no answer')))
@@ -50,19 +50,19 @@ const ask = (socket: Socket): Promise<readonly number[]> =>
     socket.once('close', () => reject(new Error('closed')))
     socket.on('data', (chunk) => {
       chunks.push(chunk)
-      const response = whole(chunks)
-      if (response !== null) resolve(brokerIdsOf(response))
+      const response = extractFrame(chunks)
+      if (response !== null) resolve(decodeBrokerIds(response))
     })
-    socket.write(request())
+    socket.write(encodeMetadataRequest())
   })
 
 /** Ids that the broker at `address` (`host:port`) lists; null while it does not answer. */
-export const listedBrokers = async (address: string): Promise<readonly number[] | null> => {
+export const probeBrokerIds = async (address: string): Promise<readonly number[] | null> => {
   const [host, port] = address.split(':')
   if (host === undefined || port === undefined) throw new KdrError(`${address} is not host:port`, { code: 'bad-address', exit: 'usage' })
   const socket = connect({ host, port: Number(port) })
   try {
-    return await ask(socket)
+    return await requestBrokerIds(socket)
   } catch {
     return null
   } finally {
@@ -71,7 +71,7 @@ export const listedBrokers = async (address: string): Promise<readonly number[] 
 }
 
 /** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
-export const servesZooKeeper = async (address: string): Promise<boolean> => {
+export const isZooKeeperServing = async (address: string): Promise<boolean> => {
   const [host, port] = address.split(':')
   const socket = connect({ host: host ?? '', port: Number(port) })
   socket.setTimeout(3000, () => socket.destroy(new Error('no answer')))
@@ -88,7 +88,7 @@ export const servesZooKeeper = async (address: string): Promise<boolean> => {
 }
 
 /** Uses http instead of fetch: fetch may wait forever when a published port closes the connection. */
-const isWell = (url: string): Promise<boolean> =>
+const isHttpOk = (url: string): Promise<boolean> =>
   new Promise((resolve) => {
     const request = get(url, { agent: false }, (answer) => {
       answer.resume()
@@ -100,7 +100,7 @@ const isWell = (url: string): Promise<boolean> =>
   })
 
 /** A registry listens only after it has read `_schemas` and found its group. */
-export const servesRegistry = (address: string): Promise<boolean> => isWell(`http://${address}/subjects`)
+export const isRegistryServing = (address: string): Promise<boolean> => isHttpOk(`http://${address}/subjects`)
 
 /** An application is healthy after it has written a record and read one. */
-export const servesApplication = (address: string): Promise<boolean> => isWell(`http://${address}/health`)
+export const isApplicationServing = (address: string): Promise<boolean> => isHttpOk(`http://${address}/health`)

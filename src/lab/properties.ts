@@ -1,25 +1,24 @@
 // The fewest properties with which a lab's brokers, controllers and ZooKeeper servers behave like real
 // ones: they listen on loopback only, sessions last 6 s, and no topic is created by accident.
-import { capsMinIsr, type Profile } from './profiles.ts'
-import type { Release } from './versions.ts'
+import { capsMinIsrAtReplicas, type KafkaRelease, type LabProfileSpec } from './versions.ts'
 
 /** `combined`: KRaft brokers are also the voters, for tests of guard G5. */
-export type Controllers = 'own' | 'combined'
+export type LabControllerMode = 'own' | 'combined'
 
-export interface Shape {
-  readonly release: Release
-  readonly controllers: Controllers
-  readonly profile: Profile
+export interface LabTopology {
+  readonly release: KafkaRelease
+  readonly controllers: LabControllerMode
+  readonly profile: LabProfileSpec
   readonly base: number
 }
 
 /** Numbers of ZooKeeper servers, and of separate controllers. */
-export const IDS = [1, 2, 3] as const
-export const LOOPBACK = '127.0.0.1'
-export type Properties = Readonly<Record<string, string | number | boolean>>
+export const LAB_NODE_NUMBERS = [1, 2, 3] as const
+export const LAB_LOOPBACK = '127.0.0.1'
+export type LabProperties = Readonly<Record<string, string | number | boolean>>
 
 /** Ports by a node's number, which is 1 for kafka1, zk1 and ctl1. */
-export const portsOf = (base: number) => ({
+export const getLabPorts = (base: number) => ({
   broker: (id: number) => base + id,
   zookeeper: (id: number) => base + 10 + id,
   peer: (id: number) => base + 20 + id,
@@ -30,68 +29,70 @@ export const portsOf = (base: number) => ({
 })
 
 /** Programs that use the cluster. */
-export interface Services {
+export interface LabServiceFlags {
   readonly registries?: boolean
   readonly application?: boolean
 }
 
 /** Two, so that one forwards writes to the other. */
-export const REGISTRIES = [1, 2] as const
+export const LAB_REGISTRY_NUMBERS = [1, 2] as const
 
 /** Numbers of the brokers' nodes. */
-export const brokerNumbers = ({ ids }: Profile): readonly number[] => ids.map((_, at) => at + 1)
+export const listLabBrokerNumbers = ({ ids }: LabProfileSpec): readonly number[] => ids.map((_, at) => at + 1)
 
 /** Numbers of the nodes that are voters of a KRaft quorum, and their ids. */
-const votersOf = ({ controllers, profile }: Omit<Shape, 'base'>): readonly (readonly [number: number, id: number])[] =>
-  controllers === 'own' ? IDS.map((number) => [number, 100 + number]) : profile.ids.map((id, at) => [at + 1, id])
+const listVoters = ({ controllers, profile }: Omit<LabTopology, 'base'>): readonly (readonly [number: number, id: number])[] =>
+  controllers === 'own' ? LAB_NODE_NUMBERS.map((number) => [number, 100 + number]) : profile.ids.map((id, at) => [at + 1, id])
 
-/** Ports on which a lab of this shape listens, as offsets from its base. */
-export const portOffsets = (shape: Omit<Shape, 'base'>, { registries = false, application = false }: Services): readonly number[] => {
-  const at = portsOf(0)
+/** Ports on which a lab of this topology listens, as offsets from its base. */
+export const listLabPortOffsets = (topology: Omit<LabTopology, 'base'>, { registries = false, application = false }: LabServiceFlags): readonly number[] => {
+  const at = getLabPorts(0)
   const quorum =
-    shape.release.mode === 'zookeeper'
-      ? IDS.flatMap((id) => [at.zookeeper(id), at.peer(id), at.election(id)])
-      : votersOf(shape).map(([id]) => at.controller(id))
+    topology.release.mode === 'zookeeper'
+      ? LAB_NODE_NUMBERS.flatMap((id) => [at.zookeeper(id), at.peer(id), at.election(id)])
+      : listVoters(topology).map(([id]) => at.controller(id))
   return [
-    ...brokerNumbers(shape.profile).map(at.broker),
+    ...listLabBrokerNumbers(topology.profile).map(at.broker),
     ...quorum,
-    ...(registries ? REGISTRIES.map(at.registry) : []),
+    ...(registries ? LAB_REGISTRY_NUMBERS.map(at.registry) : []),
     ...(application ? [at.application] : []),
   ]
 }
 
-export const propertiesText = (properties: Properties): string =>
+export const renderLabProperties = (properties: LabProperties): string =>
   Object.entries(properties)
     .map(([key, value]) => `${key}=${value}\n`)
     .join('')
 
-export const zooKeeperProperties = (shape: Shape, id: number, data: string): Properties => ({
+export const buildZooKeeperProperties = (topology: LabTopology, id: number, data: string): LabProperties => ({
   dataDir: data,
-  clientPort: portsOf(shape.base).zookeeper(id),
-  clientPortAddress: LOOPBACK,
+  clientPort: getLabPorts(topology.base).zookeeper(id),
+  clientPortAddress: LAB_LOOPBACK,
   tickTime: 1000,
   initLimit: 10,
   syncLimit: 5,
   maxClientCnxns: 0,
   'admin.enableServer': false,
-  ...(shape.profile.words === null ? {} : { '4lw.commands.whitelist': shape.profile.words }),
-  ...Object.fromEntries(IDS.map((peer) => [`server.${peer}`, `${LOOPBACK}:${portsOf(shape.base).peer(peer)}:${portsOf(shape.base).election(peer)}`])),
+  ...(topology.profile.fourLetterWords === null ? {} : { '4lw.commands.whitelist': topology.profile.fourLetterWords }),
+  ...Object.fromEntries(
+    LAB_NODE_NUMBERS.map((peer) => [`server.${peer}`, `${LAB_LOOPBACK}:${getLabPorts(topology.base).peer(peer)}:${getLabPorts(topology.base).election(peer)}`]),
+  ),
 })
 
-const quorum = (shape: Shape): Properties => ({
+const buildQuorumProperties = (topology: LabTopology): LabProperties => ({
   'controller.listener.names': 'CONTROLLER',
   'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT',
-  'controller.quorum.voters': votersOf(shape)
-    .map(([number, id]) => `${id}@${LOOPBACK}:${portsOf(shape.base).controller(number)}`)
+  'controller.quorum.voters': listVoters(topology)
+    .map(([number, id]) => `${id}@${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`)
     .join(','),
 })
 
 /** Defaults for topics. Controllers need them, too, because in KRaft they create topics. */
-const defaults = ({ profile: { replicas }, release }: Shape): Properties => ({
+const buildTopicDefaults = ({ profile: { replicas }, release }: LabTopology): LabProperties => ({
   'num.partitions': 1,
   'default.replication.factor': replicas,
   // Above the number of replicas only where Kafka accepts it: otherwise no consumer could commit offsets.
-  'min.insync.replicas': replicas >= 2 || capsMinIsr(release) ? 2 : 1,
+  'min.insync.replicas': replicas >= 2 || capsMinIsrAtReplicas(release) ? 2 : 1,
   'auto.create.topics.enable': false,
   // Leaders move back only on request, not after 5 min, so that each run of a lab is the same.
   'auto.leader.rebalance.enable': false,
@@ -103,43 +104,43 @@ const defaults = ({ profile: { replicas }, release }: Shape): Properties => ({
   'share.coordinator.state.topic.num.partitions': 5,
 })
 
-export const controllerProperties = (shape: Shape, id: number, data: string): Properties => ({
+export const buildControllerProperties = (topology: LabTopology, id: number, data: string): LabProperties => ({
   'node.id': 100 + id,
   'process.roles': 'controller',
-  listeners: `CONTROLLER://${LOOPBACK}:${portsOf(shape.base).controller(id)}`,
-  ...quorum(shape),
-  ...defaults(shape),
+  listeners: `CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(id)}`,
+  ...buildQuorumProperties(topology),
+  ...buildTopicDefaults(topology),
   'log.dirs': data,
 })
 
 /** `number` is the node's number, which may differ from the broker's id. */
-export const brokerProperties = (shape: Shape, number: number, logDirs: readonly string[]): Properties => {
-  const { ids, racks, chroot } = shape.profile
+export const buildBrokerProperties = (topology: LabTopology, number: number, logDirs: readonly string[]): LabProperties => {
+  const { ids, racks, chroot } = topology.profile
   const id = ids[number - 1] ?? number
   const rack = racks[number - 1]
-  const client = `PLAINTEXT://${LOOPBACK}:${portsOf(shape.base).broker(number)}`
-  const combined = shape.controllers === 'combined'
-  const coordination: Properties =
-    shape.release.mode === 'zookeeper'
+  const client = `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(topology.base).broker(number)}`
+  const combined = topology.controllers === 'combined'
+  const coordination: LabProperties =
+    topology.release.mode === 'zookeeper'
       ? {
           'broker.id': id,
           listeners: client,
-          'zookeeper.connect': `${IDS.map((each) => `${LOOPBACK}:${portsOf(shape.base).zookeeper(each)}`).join(',')}${chroot}`,
+          'zookeeper.connect': `${LAB_NODE_NUMBERS.map((each) => `${LAB_LOOPBACK}:${getLabPorts(topology.base).zookeeper(each)}`).join(',')}${chroot}`,
           'zookeeper.session.timeout.ms': 6000,
         }
       : {
           'node.id': id,
           'process.roles': combined ? 'broker,controller' : 'broker',
-          listeners: combined ? `${client},CONTROLLER://${LOOPBACK}:${portsOf(shape.base).controller(number)}` : client,
+          listeners: combined ? `${client},CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}` : client,
           'advertised.listeners': client,
           'broker.session.timeout.ms': 6000,
           'broker.heartbeat.interval.ms': 1000,
-          ...quorum(shape),
+          ...buildQuorumProperties(topology),
         }
   return {
     ...coordination,
     ...(rack === undefined ? {} : { 'broker.rack': rack }),
-    ...defaults(shape),
+    ...buildTopicDefaults(topology),
     'log.dirs': logDirs.join(','),
     'group.initial.rebalance.delay.ms': 0,
     'controlled.shutdown.enable': true,

@@ -1,8 +1,8 @@
-// The Kafka versions that a lab can run, and the classes of their tools, which differ between versions.
+// What a lab can run: the Kafka versions, the classes of their tools, and the profiles of its cluster.
 import { KdrError } from '../errors.ts'
-import { LAB_VERSIONS, type LabVersion } from '../model/lab.ts'
+import { LAB_VERSIONS, type LabProfile, type LabVersion } from '../model/lab.ts'
 
-export interface Release {
+export interface KafkaRelease {
   /** As on Maven Central. */
   readonly version: string
   readonly mode: 'zookeeper' | 'kraft'
@@ -11,7 +11,7 @@ export interface Release {
 }
 
 /** 3.5 is the Kafka of Confluent 7.5; 4 is the newest on Maven Central. */
-export const RELEASES: Readonly<Record<LabVersion, Release>> = {
+export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
   '3.5': { version: '3.5.2', mode: 'zookeeper', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
   '3.9': { version: '3.9.2', mode: 'kraft', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
   '4': { version: '4.3.1', mode: 'kraft', logging: 'org.apache.logging.log4j:log4j-slf4j-impl:2.25.4' },
@@ -25,7 +25,7 @@ export const parseLabVersion = (text: string): LabVersion => {
 }
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */
-export const toolClasses = (release: Release): Readonly<Record<string, string>> => {
+export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, string>> => {
   const old = release.version.startsWith('3.5')
   const moved = old ? 'kafka.admin' : 'org.apache.kafka.tools'
   return {
@@ -48,3 +48,43 @@ export const toolClasses = (release: Release): Readonly<Record<string, string>> 
     ...(release.mode === 'zookeeper' ? { 'zookeeper-shell': 'org.apache.zookeeper.ZooKeeperMain' } : {}),
   }
 }
+
+// How a lab's cluster is built. `tidy` has what every example has. `messy` has what production clusters collect
+// over the years, and each of these once misled kdr: ids from 101, racks, two log directories, internal topics with
+// one replica, and a ZooKeeper chroot with servers that answer only `srvr`, or combined brokers and controllers.
+
+export interface LabProfileSpec {
+  readonly name: LabProfile
+  /** Broker ids; the node of the first one is kafka1. */
+  readonly ids: readonly number[]
+  /** Racks of the brokers, in the same order; empty: no broker has one. */
+  readonly racks: readonly string[]
+  /** Log directories of a broker, as folders below its own. */
+  readonly logDirs: readonly string[]
+  /** The cluster's path in ZooKeeper; empty: the root. */
+  readonly chroot: string
+  /** Four-letter words that ZooKeeper answers; null: its default, which is `srvr` alone. */
+  readonly fourLetterWords: string | null
+  /** Replicas of topics that Kafka itself creates, and of topics that are created without a number. */
+  readonly replicas: number
+}
+
+export const LAB_PROFILE_SPECS: Readonly<Record<LabProfile, LabProfileSpec>> = {
+  tidy: { name: 'tidy', ids: [1, 2, 3], racks: [], logDirs: ['data'], chroot: '', fourLetterWords: '*', replicas: 3 },
+  messy: {
+    name: 'messy',
+    ids: [101, 102, 103, 104, 105],
+    racks: ['rack-a', 'rack-a', 'rack-b', 'rack-b', 'rack-c'],
+    logDirs: ['data', 'data2'],
+    chroot: '/kafka',
+    fourLetterWords: null,
+    replicas: 1,
+  },
+}
+
+/** `messy` runs with ZooKeeper where Kafka still supports it: clusters older than KRaft have often kept it. */
+export const getKafkaRelease = (kafka: LabVersion, profile: LabProfile): KafkaRelease =>
+  profile === 'messy' && kafka !== '4' ? { ...KAFKA_RELEASES[kafka], mode: 'zookeeper' } : KAFKA_RELEASES[kafka]
+
+/** From 3.7 on, min ISR is at most the number of replicas. Before that, it may block every write with acks=all. */
+export const capsMinIsrAtReplicas = ({ version }: KafkaRelease): boolean => !version.startsWith('3.5')

@@ -2,7 +2,7 @@
 // that was indented, sorted or given other line ends reads alike. Files of an older kdr have none.
 import { createHash } from 'node:crypto'
 
-const PREFIX = 'sha256:'
+const CHECKSUM_PREFIX = 'sha256:'
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> => typeof value === 'object' && value !== null && !Array.isArray(value)
 
@@ -10,15 +10,15 @@ const sortKeys = (_: string, value: unknown): unknown =>
   isObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value
 
 /** The same text for equal JSON values, with keys in any order. */
-export const canonicalJson = (value: unknown): string => JSON.stringify(value, sortKeys) ?? 'null'
+export const toCanonicalJson = (value: unknown): string => JSON.stringify(value, sortKeys) ?? 'null'
 
 /** The checksum of a file that is too large to hold at once. */
-export class Checksum {
+export class JsonChecksum {
   readonly #hash = createHash('sha256')
 
   /** Adds one JSON value. */
   add(value: unknown): this {
-    return this.addBytes(`${canonicalJson(value)}\n`)
+    return this.addBytes(`${toCanonicalJson(value)}\n`)
   }
 
   addBytes(bytes: string | Uint8Array): this {
@@ -28,17 +28,17 @@ export class Checksum {
 
   /** `sha256:…`. Call it once. */
   end(): string {
-    return `${PREFIX}${this.#hash.digest('hex')}`
+    return `${CHECKSUM_PREFIX}${this.#hash.digest('hex')}`
   }
 }
 
 /** The document as kdr stores it. */
 export const withChecksum = <T extends object>(document: T): { readonly checksum: string } & T => ({
-  checksum: new Checksum().add(document).end(),
+  checksum: new JsonChecksum().add(document).end(),
   ...document,
 })
 
-export interface StoredJson {
+export interface ChecksummedJson {
   /** Without the checksum. */
   readonly content: unknown
   /** What the file gives as its checksum; undefined if it has none. */
@@ -46,20 +46,23 @@ export interface StoredJson {
 }
 
 /** Finds the checksum also by its prefix: damage to the name of its field must not turn the file into one of an older kdr. */
-export const splitChecksum = (json: unknown): StoredJson => {
+export const splitChecksum = (json: unknown): ChecksummedJson => {
   if (!isObject(json)) return { content: json, checksum: undefined }
   const { checksum, ...content } = json
-  return { content, checksum: 'checksum' in json ? checksum : Object.values(json).find((value) => typeof value === 'string' && value.startsWith(PREFIX)) }
+  return {
+    content,
+    checksum: 'checksum' in json ? checksum : Object.values(json).find((value) => typeof value === 'string' && value.startsWith(CHECKSUM_PREFIX)),
+  }
 }
 
 /** true also for a file without a checksum. */
-export const matchesChecksum = ({ content, checksum }: StoredJson): boolean => {
+export const matchesChecksum = ({ content, checksum }: ChecksummedJson): boolean => {
   try {
-    return checksum === undefined || checksum === new Checksum().add(content).end()
+    return checksum === undefined || checksum === new JsonChecksum().add(content).end()
   } catch {
     // Nested too deeply: kdr did not write it.
     return false
   }
 }
 
-export const CHECKSUM_MISMATCH = 'its content does not match its checksum'
+export const CHECKSUM_MISMATCH_TEXT = 'its content does not match its checksum'

@@ -1,25 +1,25 @@
-// The contents of a cluster, as far as a restore needs them: topics with their settings and offsets, ACLs, quotas and groups. As plain text and
-// sets, so that a step can compare what exists with what it wants.
+// The contents of a cluster, as far as a restore needs them: topics with their settings and offsets, ACLs, quotas and
+// consumer groups. They are plain text and sets, so that a step can compare what exists with what it expects.
 import type { Known } from './known.ts'
-import type { ReadonlyPartitionMap } from './partition-map.ts'
+import type { ReadonlyPartitionMap } from './partitions.ts'
 
 /** The offsets of the first record and of the next one. Every reader sees them, not only the leader. */
-export interface Extent {
+export interface OffsetExtent {
   readonly start: bigint
   readonly end: bigint
 }
 
 export interface TopicContents {
-  readonly partitions: readonly Known<Extent>[]
+  readonly partitions: readonly Known<OffsetExtent>[]
   readonly replicationFactor: number
   /** The settings of the topic itself. */
   readonly overrides: Known<ReadonlyMap<string, string | null>>
 }
 
 /** Topics of Strimzi's older (bidirectional) Topic Operator with its own list of topics. If they were restored, it would delete topics that are missing. */
-export const OPERATOR_TOPICS: ReadonlySet<string> = new Set(['__strimzi_store_topic', '__strimzi-topic-operator-kstreams-topic-store-changelog'])
+export const STRIMZI_OPERATOR_TOPICS: ReadonlySet<string> = new Set(['__strimzi_store_topic', '__strimzi-topic-operator-kstreams-topic-store-changelog'])
 
-export interface Contents {
+export interface ClusterContents {
   readonly brokers: number
   readonly topics: ReadonlyMap<string, TopicContents>
   /** True if it is proven that no topic is hidden. */
@@ -33,13 +33,13 @@ export interface GroupContents {
   readonly offsets: ReadonlyPartitionMap<{ readonly offset: bigint; readonly metadata: string | null }>
 }
 
-/** ACLs, quotas, users, broker settings and groups as names that are equal exactly if their content is. */
-export interface Rights {
+/** ACLs, quotas, SCRAM users, broker settings and groups. Two keys are equal exactly if their content is. */
+export interface AccessAndGroups {
   readonly acls: Known<ReadonlySet<string>>
   readonly quotas: Known<ReadonlySet<string>>
-  /** SCRAM users, one name for each mechanism. */
+  /** SCRAM users, one key for each mechanism. */
   readonly users: Known<ReadonlySet<string>>
-  /** Dynamic broker settings, one name for each. */
+  /** Dynamic broker settings, one key for each. */
   readonly settings: Known<ReadonlySet<string>>
   readonly groups: Known<ReadonlyMap<string, GroupContents>>
 }
@@ -55,7 +55,7 @@ export interface AclBinding {
   readonly permission: string
 }
 
-export const aclName = ({ resourceType, resourceName, patternType, principal, host, operation, permission }: AclBinding): string =>
+export const toAclKey = ({ resourceType, resourceName, patternType, principal, host, operation, permission }: AclBinding): string =>
   JSON.stringify([resourceType, resourceName, patternType, principal, host, operation, permission])
 
 export interface ClientQuota {
@@ -64,14 +64,53 @@ export interface ClientQuota {
   readonly values: Readonly<Record<string, number>>
 }
 
-/** One name for each value of a quota. */
-export const quotaNames = ({ entity, values }: ClientQuota): readonly string[] => {
-  const whose = [...entity].sort((a, b) => (a.type < b.type ? -1 : 1)).map(({ type, name }) => [type, name])
-  return Object.entries(values).map(([key, value]) => JSON.stringify([whose, key, value]))
+/** One key for each value of a quota. */
+export const toQuotaKeys = ({ entity, values }: ClientQuota): readonly string[] => {
+  const sortedEntity = [...entity].sort((a, b) => (a.type < b.type ? -1 : 1)).map(({ type, name }) => [type, name])
+  return Object.entries(values).map(([key, value]) => JSON.stringify([sortedEntity, key, value]))
 }
 
-export const userName = (user: string, { mechanism, iterations }: { readonly mechanism: string; readonly iterations: number }): string =>
+export const toScramUserKey = (user: string, { mechanism, iterations }: { readonly mechanism: string; readonly iterations: number }): string =>
   JSON.stringify([user, mechanism, iterations])
 
 /** `broker` null: for all brokers. A secret has no value to compare. */
-export const settingName = (broker: number | null, key: string, value: string | null): string => JSON.stringify([broker, key, value])
+export const toBrokerSettingKey = (broker: number | null, key: string, value: string | null): string => JSON.stringify([broker, key, value])
+
+interface GroupMember {
+  readonly id: string
+  /** In the encoding of the group's own protocol. */
+  readonly metadata: Buffer
+  readonly assignment: Buffer
+}
+
+export interface GroupDescription {
+  /** Stable, PreparingRebalance, CompletingRebalance, Empty, Dead. */
+  readonly state: string
+  readonly protocolType: string
+  readonly members: readonly GroupMember[]
+}
+
+/** The committed offsets of a group, with the end of each partition at that time. */
+export interface GroupProgress {
+  readonly group: string
+  readonly state: string
+  readonly partitions: readonly {
+    readonly topic: string
+    readonly partition: number
+    readonly committed: bigint
+    /** The high watermark; null: it could not be read. */
+    readonly end: bigint | null
+  }[]
+}
+
+export const OFFSETS_TOPIC = '__consumer_offsets'
+
+/** The partition of `__consumer_offsets` whose leader coordinates the group: Utils.abs(groupId.hashCode) % partitions (GroupMetadataManager.partitionFor). */
+export const computeCoordinatorPartition = (group: string, partitions: number): number => {
+  let hash = 0
+  for (let at = 0; at < group.length; at += 1) hash = (Math.imul(hash, 31) + group.charCodeAt(at)) | 0
+  return (hash === -2_147_483_648 ? 0 : Math.abs(hash)) % partitions
+}
+
+/** Protocol type of share groups (KIP-932): they commit no offsets, and have their state in a separate topic. */
+export const SHARE_GROUP_PROTOCOL = 'share'

@@ -7,13 +7,13 @@
 export type PageCause = 'time' | 'waiting' | 'unknown' | 'over' | 'unresolved' | 'asked' | 'test'
 
 /** The message as JSON, for webhooks and commands; docs/json.md describes it. */
-export interface Page {
+export interface PageMessage {
   readonly schema: 'kdr/page/1'
   readonly cause: PageCause
   /** A sentence for a person who was asleep a moment ago. */
   readonly text: string
   readonly cluster: string
-  /** null: nobody has begun a run. */
+  /** null: no run has begun. */
   readonly run: string | null
   /** The title of the recovery. */
   readonly title: string | null
@@ -32,25 +32,25 @@ export interface Page {
 }
 
 /** What one call to one level has opened. */
-export interface Alert {
+export interface OpenedAlert {
   readonly key: string
   readonly role: string
 }
 
 /** PagerDuty's `dedup_key` and Opsgenie's `alias`. `number` counts the calls of a run from 1. */
-export const alertKey = (run: string, number: number): string => `kdr-${run}-${number}`
+export const formatAlertKey = (run: string, number: number): string => `kdr-${run}-${number}`
 
 /** Percent of a recovery's time target. */
-export const LEVELS_AT = [50, 80, 100] as const
-export type LevelAt = (typeof LEVELS_AT)[number]
+export const ESCALATION_PERCENTS = [50, 80, 100] as const
+export type EscalationPercent = (typeof ESCALATION_PERCENTS)[number]
 
-/** One level of the ladder: people with the same role. */
-export interface Level {
+/** People with the same role. */
+export interface EscalationLevel {
   readonly role: string
   /** For people to read: addresses and numbers. */
   readonly contacts: readonly string[]
   /** kdr calls this level when a recovery has used this much of its time target. */
-  readonly at: LevelAt
+  readonly at: EscalationPercent
   /** How kdr calls, for people to read: `Slack`, `email to a@example.com`. */
   readonly channels: readonly string[]
 }

@@ -1,10 +1,10 @@
-// Good news is measured, never inferred. A reassuring word has a type that only `claim` can make, and `claim` needs evidence: what kdr
-// examined, and how many. An empty set gives no evidence, so the caller has to say "not checked" or "unknown" instead.
+// Good news is measured, never inferred. A reassuring word has a type that only `claimGoodNews` can make, and that needs evidence: what kdr examined, and how
+// many. An empty set gives no evidence, so the caller has to say "not checked" or "unknown" instead.
 import { plural } from '../units.ts'
 
 declare const MEASURED: unique symbol
 
-/** What kdr examined. Only `examined` makes it. */
+/** What kdr examined. Only `toEvidence` makes it. */
 export interface Evidence {
   /** A noun in the singular: `partition`, `consumer group`. */
   readonly what: string
@@ -19,16 +19,16 @@ type GoodWord = 'PASS' | 'healthy' | 'complete' | 'intact' | 'no impact' | 'noth
 export type GoodNews<Word extends GoodWord> = Word & { readonly [MEASURED]: true }
 
 /** The words of a union without their evidence: for the keys of a table, and for what a stored file says. */
-export type Plain<Words> = Words extends GoodNews<infer Word> ? Word : Words
+export type PlainWord<Words> = Words extends GoodNews<infer Word> ? Word : Words
 
 /** Count the things that were read and judged, not those that were asked for. null: nothing was examined. */
-export const examined = (count: number, what: string): Evidence | null => (count > 0 ? ({ what, count } as Evidence) : null)
+export const toEvidence = (count: number, what: string): Evidence | null => (count > 0 ? ({ what, count } as Evidence) : null)
 
-/** The only way to good news. */
-export const claim = <Word extends GoodWord>(word: Word, _evidence: Evidence): GoodNews<Word> => word as GoodNews<Word>
+/** The only way to make `GoodNews`. */
+export const claimGoodNews = <Word extends GoodWord>(word: Word, _evidence: Evidence): GoodNews<Word> => word as GoodNews<Word>
 
 /** `24 partitions`. */
 export const describeEvidence = ({ count, what }: Evidence): string => plural(count, what)
 
 /** The word alone, to look it up in a table. */
-export const plain = <Words extends string>(word: Words): Plain<Words> => word as Plain<Words>
+export const toPlainWord = <Words extends string>(word: Words): PlainWord<Words> => word as PlainWord<Words>

@@ -1,6 +1,6 @@
 // The guards with the names that people read and type, and the ids in journals and JSON, which never change.
 
-interface NamedGuard {
+interface GuardDescription {
   /** The name that people read and type. */
   readonly name: string
   /** What it refuses, as the end of a sentence after "refuses". */
@@ -45,15 +45,15 @@ export const GUARDS = {
   EMPTY: { name: 'registry-empty', refuses: 'importing schemas into a registry that has others', force: null },
   STOPPED: { name: 'registry-stopped', refuses: 'restoring the schemas topic while a registry runs', force: null },
   'only-ours': { name: 'only-ours', refuses: 'deleting records that kdr did not write itself', force: null },
-} as const satisfies Record<string, NamedGuard>
+} as const satisfies Record<string, GuardDescription>
 
 export type GuardId = keyof typeof GUARDS
 
 /** An id that only an older or newer kdr has stays as it is. */
-export const guardName = (id: string): string => (Object.hasOwn(GUARDS, id) ? GUARDS[id as GuardId].name : id)
+export const getGuardName = (id: string): string => (Object.hasOwn(GUARDS, id) ? GUARDS[id as GuardId].name : id)
 
 /** Finds a guard by name or id, in upper or lower case; undefined: there is none. */
-export const guardOf = (word: string): GuardId | undefined => {
+export const findGuardId = (word: string): GuardId | undefined => {
   const lower = word.toLowerCase()
   return (Object.keys(GUARDS) as GuardId[]).find((id) => id.toLowerCase() === lower || GUARDS[id].name === lower)
 }

@@ -1,22 +1,27 @@
 // Unknown is never success: every observation is either known or unknown, and has its source.
 
 /** The source of an observation: `Metadata from 127.0.0.1:19101`, `process table`, `projected`. */
-export type Source = string
+export type ValueSource = string
 
 export type Known<T> =
-  | { readonly known: true; readonly value: T; readonly by: Source }
+  | { readonly known: true; readonly value: T; readonly by: ValueSource }
   /** `hint`: how to make the value readable, if the source can tell. */
-  | { readonly known: false; readonly why: string; readonly by: Source; readonly hint?: string }
+  | { readonly known: false; readonly why: string; readonly by: ValueSource; readonly hint?: string }
 
-export const known = <T>(value: T, by: Source): Known<T> => ({ known: true, value, by })
+export const known = <T>(value: T, by: ValueSource): Known<T> => ({ known: true, value, by })
 
-export const unknown = <T = never>(why: string, by: Source, hint?: string): Known<T> => ({ known: false, why, by, ...(hint === undefined ? {} : { hint }) })
+export const unknown = <T = never>(why: string, by: ValueSource, hint?: string): Known<T> => ({
+  known: false,
+  why,
+  by,
+  ...(hint === undefined ? {} : { hint }),
+})
 
 export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Known<U> =>
   observed.known ? known(change(observed.value), observed.by) : observed
 
-/** The value, or `otherwise` if it could not be read. Use this only where a missing value leads to the safe side. */
-export const valueOr = <T, U>(observed: Known<T>, otherwise: U): T | U => (observed.known ? observed.value : otherwise)
+/** The value, or `fallback` if it could not be read. Use this only where a missing value leads to the safe side. */
+export const valueOr = <T, U>(observed: Known<T>, fallback: U): T | U => (observed.known ? observed.value : fallback)
 
 /** True only if the value is known and true. */
 export const isKnownTrue = (observed: Known<boolean>): boolean => observed.known && observed.value

@@ -12,10 +12,10 @@ export const LAB_PROFILES = ['tidy', 'messy'] as const
 export type LabProfile = (typeof LAB_PROFILES)[number]
 
 /** Every new lab has this topic, unless it should be empty. */
-export const SAMPLE_TOPIC = 'sample-orders'
+export const LAB_SAMPLE_TOPIC = 'sample-orders'
 
 /** The lab's application writes to this topic and reads it. */
-export const APPLICATION_TOPIC = 'app-events'
+export const LAB_APPLICATION_TOPIC = 'app-events'
 
 /** The output of `kdr lab up|status --output json`; docs/json.md documents these fields. */
 export interface LabStatus {

@@ -1,6 +1,40 @@
-// Partitions stored in columns, without an object per replica, so that 50,000 of them stay small and fast. Rows are views, created on demand.
-import { IdLists } from './id-lists.ts'
+// Partitions stored in columns, without an object per replica, so that 50,000 of them stay small and fast. Rows are
+// views, created on demand. Kafka's rules for min ISR and for who may lead are here, too.
 import { type Known, mapKnown, unknown } from './known.ts'
+
+// Lists of broker ids, each stored once. A cluster has few different ones, but each of its partitions has four.
+
+interface IdTrieNode {
+  list: number | null
+  readonly next: Map<number, IdTrieNode>
+}
+
+const createTrieNode = (): IdTrieNode => ({ list: null, next: new Map() })
+
+class BrokerIdListPool {
+  readonly #all: (readonly number[])[] = []
+  readonly #root = createTrieNode()
+
+  /** The number of this list. */
+  put(ids: readonly number[]): number {
+    let at = this.#root
+    for (const id of ids) {
+      let next = at.next.get(id)
+      if (next === undefined) {
+        next = createTrieNode()
+        at.next.set(id, next)
+      }
+      at = next
+    }
+    // Frozen, because many rows share it.
+    at.list ??= this.#all.push(Object.freeze([...ids])) - 1
+    return at.list
+  }
+
+  get(list: number): readonly number[] | undefined {
+    return this.#all[list]
+  }
+}
 
 export interface TopicInfo {
   readonly name: string
@@ -31,7 +65,7 @@ export interface PartitionRow {
 }
 
 /** A partition that is moving (KIP-455). `replicas` are all current ones, including those that are added and removed. */
-export interface Reassigning {
+export interface OngoingReassignment {
   readonly topic: string
   readonly partition: number
   readonly replicas: readonly number[]
@@ -40,13 +74,13 @@ export interface Reassigning {
 }
 
 /** The replicas after the move, preferred leader first. */
-export const targetOf = ({ replicas, removing }: Reassigning): readonly number[] => replicas.filter((id) => !removing.includes(id))
+export const getTargetReplicas = ({ replicas, removing }: OngoingReassignment): readonly number[] => replicas.filter((id) => !removing.includes(id))
 
 /** Stands for the number of a list that could not be read. */
-const UNREAD = -1
+const UNREAD_LIST = -1
 
-/** One value for each partition; for a list, its number in `IdLists`. */
-const columnsOf = (size: number) => ({
+/** One value for each partition; for a list, its number in `BrokerIdListPool`. */
+const allocateColumns = (size: number) => ({
   topic: new Int32Array(size),
   partition: new Int32Array(size),
   leader: new Int32Array(size),
@@ -58,7 +92,7 @@ const columnsOf = (size: number) => ({
 })
 
 /** The rows of each topic. The last entry has those of missing topics. */
-const groupsOf = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): readonly (readonly PartitionRow[])[] => {
+const groupRowsByTopic = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): readonly (readonly PartitionRow[])[] => {
   const numbers = new Map(topics.map(({ name }, number) => [name, number]))
   const groups: PartitionRow[][] = Array.from({ length: topics.length + 1 }, () => [])
   for (const row of rows) groups[numbers.get(row.topic) ?? topics.length]?.push(row)
@@ -66,7 +100,7 @@ const groupsOf = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): 
 }
 
 /** Indexes of the topics in order of their names. */
-const byName = (topics: readonly TopicInfo[]): readonly number[] =>
+const sortIndexesByName = (topics: readonly TopicInfo[]): readonly number[] =>
   topics
     .map(({ name }, at) => ({ name, at }))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
@@ -75,8 +109,8 @@ const byName = (topics: readonly TopicInfo[]): readonly number[] =>
 export class PartitionTable {
   readonly topics: readonly TopicInfo[]
   readonly size: number
-  readonly #columns: ReturnType<typeof columnsOf>
-  readonly #lists = new IdLists()
+  readonly #columns: ReturnType<typeof allocateColumns>
+  readonly #lists = new BrokerIdListPool()
   readonly #topicIndex: ReadonlyMap<string, number>
   /** The first row of each topic. */
   readonly #first: Int32Array
@@ -86,9 +120,9 @@ export class PartitionTable {
     this.size = size
     this.#topicIndex = new Map(topics.map((topic, index) => [topic.name, index]))
     this.#first = new Int32Array(topics.length + 1)
-    const columns = columnsOf(size)
+    const columns = allocateColumns(size)
     let at = 0
-    for (const topic of [topics.length, ...byName(topics)]) {
+    for (const topic of [topics.length, ...sortIndexesByName(topics)]) {
       this.#first[topic] = at
       const rows = [...rowsOf(topic)].sort((a, b) => a.partition - b.partition)
       for (const { partition, leader, leaderEpoch, replicas, isr, elr, lastKnownElr } of rows) {
@@ -98,8 +132,8 @@ export class PartitionTable {
         columns.epoch[at] = leaderEpoch
         columns.replicas[at] = this.#lists.put(replicas)
         columns.isr[at] = this.#lists.put(isr)
-        columns.elr[at] = elr === null ? UNREAD : this.#lists.put(elr)
-        columns.lastKnownElr[at] = elr === null ? UNREAD : this.#lists.put(lastKnownElr ?? [])
+        columns.elr[at] = elr === null ? UNREAD_LIST : this.#lists.put(elr)
+        columns.lastKnownElr[at] = elr === null ? UNREAD_LIST : this.#lists.put(lastKnownElr ?? [])
         at += 1
       }
     }
@@ -108,7 +142,7 @@ export class PartitionTable {
 
   /** Rows are sorted by topic and partition. `topics` must have the topic of every row. */
   static of(topics: readonly TopicInfo[], rows: readonly PartitionRow[]): PartitionTable {
-    const groups = groupsOf(topics, rows)
+    const groups = groupRowsByTopic(topics, rows)
     return new PartitionTable(topics, rows.length, (topic) => groups[topic] ?? [])
   }
 
@@ -130,10 +164,10 @@ export class PartitionTable {
       partition: partition[at] ?? -1,
       leader: leader[at] ?? -1,
       leaderEpoch: epoch[at] ?? -1,
-      replicas: this.#lists.get(replicas[at] ?? UNREAD) ?? [],
-      isr: this.#lists.get(isr[at] ?? UNREAD) ?? [],
-      elr: this.#lists.get(elr[at] ?? UNREAD) ?? null,
-      lastKnownElr: this.#lists.get(lastKnownElr[at] ?? UNREAD) ?? null,
+      replicas: this.#lists.get(replicas[at] ?? UNREAD_LIST) ?? [],
+      isr: this.#lists.get(isr[at] ?? UNREAD_LIST) ?? [],
+      elr: this.#lists.get(elr[at] ?? UNREAD_LIST) ?? null,
+      lastKnownElr: this.#lists.get(lastKnownElr[at] ?? UNREAD_LIST) ?? null,
     }
   }
 
@@ -153,10 +187,10 @@ export class PartitionTable {
     const topic = this.#topicIndex.get(name)
     if (topic === undefined) return undefined
     const first = this.#first[topic] ?? this.size
-    const isIt = (at: number): boolean => this.#columns.topic[at] === topic && this.#columns.partition[at] === partition
+    const matches = (at: number): boolean => this.#columns.topic[at] === topic && this.#columns.partition[at] === partition
     // Kafka numbers partitions without gaps. A gap means that some are missing in the table.
-    if (isIt(first + partition)) return this.row(first + partition)
-    for (let at = first; this.#columns.topic[at] === topic; at += 1) if (isIt(at)) return this.row(at)
+    if (matches(first + partition)) return this.row(first + partition)
+    for (let at = first; this.#columns.topic[at] === topic; at += 1) if (matches(at)) return this.row(at)
     return undefined
   }
 
@@ -178,14 +212,84 @@ export class PartitionTable {
 }
 
 /** The number of replicas in sync that acks=all needs for this partition. This is the only place with Kafka's rule (Partition.effectiveMinIsr). */
-export const minIsrOf = (table: PartitionTable, { topic, replicas }: Pick<PartitionRow, 'topic' | 'replicas'>): Known<number> => {
+export const getEffectiveMinIsr = (table: PartitionTable, { topic, replicas }: Pick<PartitionRow, 'topic' | 'replicas'>): Known<number> => {
   const info = table.topic(topic)
   if (info === undefined) return unknown(`topic ${topic} could not be read`, 'partition table')
   return info.minIsrCapped === true ? mapKnown(info.minIsr, (value) => Math.min(value, replicas.length)) : info.minIsr
 }
 
 /** `orders-3`, as in Kafka's own tools and log directories. */
-export const partitionName = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
+export const formatPartition = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
 
 /** kdr's probes create and delete such topics all the time. */
 export const isProbeTopic = (name: string): boolean => name.startsWith('__kdr_')
+
+// Which replicas may lead a partition without loss, by Kafka's own records: ISR, ELR and last leader.
+
+/** The controller uses LastKnownElr only if it has a single last leader (PartitionChangeBuilder.canElectLastKnownLeader). */
+const findLastKnownLeader = ({ leader, isr, elr, lastKnownElr }: PartitionRow): number | null => {
+  const [last, ...others] = lastKnownElr ?? []
+  return leader < 0 && isr.length === 0 && elr?.length === 0 && last !== undefined && others.length === 0 ? last : null
+}
+
+/**
+ * The last known ISR (ISR ∪ ELR): each of these replicas may lead without loss. null: none of it is left, or it could not be read (KIP-966: 4.x
+ * shows an empty ISR when its last member dies). A single replica has every record, whatever its ELR says.
+ */
+export const getLastKnownIsr = (row: PartitionRow): readonly number[] | null => {
+  if (row.elr === null) return row.isr.length > 0 && row.leader >= 0 ? row.isr : null
+  const union = [...new Set([...row.isr, ...row.elr])]
+  if (union.length > 0) return union
+  return row.replicas.length === 1 && findLastKnownLeader(row) === row.replicas[0] ? row.replicas : null
+}
+
+/**
+ * The last leader of a partition whose replicas all crashed; otherwise null. The controller elects it as soon as it is back, whatever
+ * `unclean.leader.election.enable` says. Kafka calls that unclean, because the leader may lack unflushed records
+ * (PartitionChangeBuilder.electAnyLeader, KIP-966).
+ */
+export const findCrashedLastLeader = (row: PartitionRow): number | null => (getLastKnownIsr(row) === null ? findLastKnownLeader(row) : null)
+
+/** Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader; null: none, or not known. */
+export const listElectableReplicas = (row: PartitionRow): readonly number[] | null => {
+  const last = findCrashedLastLeader(row)
+  return last === null ? getLastKnownIsr(row) : [last]
+}
+
+// Values by partition, for 50,000 of them. A text as the key of each partition would take more memory than most values.
+
+interface PartitionMapKey {
+  readonly topic: string
+  readonly partition: number
+}
+
+export interface ReadonlyPartitionMap<V> extends Iterable<readonly [at: PartitionMapKey, value: V]> {
+  get(at: PartitionMapKey): V | undefined
+  values(): Iterable<V>
+}
+
+export class PartitionMap<V> implements ReadonlyPartitionMap<V> {
+  readonly #topics = new Map<string, Map<number, V>>()
+
+  constructor(entries: Iterable<readonly [at: PartitionMapKey, value: V]> = []) {
+    for (const [at, value] of entries) this.set(at, value)
+  }
+
+  get({ topic, partition }: PartitionMapKey): V | undefined {
+    return this.#topics.get(topic)?.get(partition)
+  }
+
+  set({ topic, partition }: PartitionMapKey, value: V): void {
+    const values = this.#topics.get(topic)
+    if (values === undefined) this.#topics.set(topic, new Map([[partition, value]]))
+    else values.set(partition, value)
+  }
+
+  *values(): Generator<V> {
+    for (const values of this.#topics.values()) yield* values.values()
+  }
+
+  *[Symbol.iterator](): Generator<readonly [at: PartitionMapKey, value: V]> {
+    for (const [topic, values] of this.#topics) for (const [partition, value] of values) yield [{ topic, partition }, value]
+  }
+}

@@ -1,13 +1,13 @@
 // What a recovery from a complete loss needs apart from the cluster: applications, the deployment, and unused volumes.
 import type { Known } from './known.ts'
-import type { Owner } from './member.ts'
+import type { ManagingTool } from './node.ts'
 
 /** In start order: applications read their schemas from the registry. */
 const APPLICATION_ROLES = ['schema-registry', 'connect', 'application'] as const
 export type ApplicationRole = (typeof APPLICATION_ROLES)[number]
 
 /** A program that uses Kafka: Schema Registry, Connect, or an application. */
-export interface Application {
+export interface KafkaApplication {
   /** The name on the platform: `deployment/billing`, or `shop/deployment/billing` in another namespace than the cluster; the name of a compose service or a process. */
   readonly name: string
   readonly role: ApplicationRole
@@ -21,11 +21,11 @@ export interface Application {
   /** Why it counts as a user of Kafka, for the person who is asked. */
   readonly because: string
   /** The tool that would scale it up again. */
-  readonly owner: Known<Owner | null>
+  readonly owner: Known<ManagingTool | null>
 }
 
 /** A volume that no node uses and that may have data of this cluster. */
-export interface LooseVolume {
+export interface UnusedVolume {
   readonly name: string
   /** Its description, for example `Released, it belonged to the claim data-kafka-0`. */
   readonly what: string
@@ -57,7 +57,7 @@ export interface DeploymentPlan {
 }
 
 /** What a survey asks the platform when a cluster is rebuilt. */
-export interface RebuildQuestion {
+export interface RebuildQuery {
   /** Applications by name; empty: kdr finds them by their settings. */
   readonly applications: readonly string[]
   /** Absolute paths of the deployment's files; empty: kdr uses what the platform knows. */

@@ -3,13 +3,13 @@
 import { formatInstant, type Instant } from '../units.ts'
 import { withChecksum } from './checksum.ts'
 
-export const SURVEY_SCHEMA = 'kdr/survey/1'
+export const SAVED_SURVEY_FORMAT = 'kdr/survey/1'
 
 /** The survey that a run saves as evidence before it changes anything. */
-export const SURVEY_FILE = 'saved-survey.json'
+export const SAVED_SURVEY_FILE = 'saved-survey.json'
 
 /** Topics with Kafka's own state. A backup never has them, and they do not count as lost. */
-export const BOOKKEEPING: ReadonlySet<string> = new Set([
+export const KAFKA_STATE_TOPICS: ReadonlySet<string> = new Set([
   '__consumer_offsets',
   '__transaction_state',
   '__share_group_state',
@@ -75,7 +75,7 @@ export interface SavedPartition {
   readonly lastTimestamp: Instant | null
 }
 
-export function* savedPartitions({ topics, columns }: SavedSurvey): IterableIterator<SavedPartition> {
+export function* iterateSavedPartitions({ topics, columns }: SavedSurvey): IterableIterator<SavedPartition> {
   let at = 0
   for (const topic of topics)
     for (let partition = 0; partition < topic.partitions; partition += 1, at += 1)
@@ -91,18 +91,19 @@ export function* savedPartitions({ topics, columns }: SavedSurvey): IterableIter
 }
 
 /** This is another log: the topic was recreated, or its leader epochs have started again. */
-export const isRecreated = (then: SavedPartition, now: SavedPartition): boolean =>
-  then.topic.id !== null && now.topic.id !== null
-    ? then.topic.id !== now.topic.id
-    : then.leaderEpoch !== null && now.leaderEpoch !== null && now.leaderEpoch < then.leaderEpoch
+export const isLogRecreated = (before: SavedPartition, now: SavedPartition): boolean =>
+  before.topic.id !== null && now.topic.id !== null
+    ? before.topic.id !== now.topic.id
+    : before.leaderEpoch !== null && now.leaderEpoch !== null && now.leaderEpoch < before.leaderEpoch
 
 /** Every topic and every partition could be read. */
-export const isWhole = ({ complete, columns }: Pick<SavedSurvey, 'complete' | 'columns'>): boolean => complete && !columns.highWatermark.includes(null)
+export const isSavedSurveyComplete = ({ complete, columns }: Pick<SavedSurvey, 'complete' | 'columns'>): boolean =>
+  complete && !columns.highWatermark.includes(null)
 
-const textOf = (offset: bigint | null): string | null => (offset === null ? null : offset.toString())
+const formatOffset = (offset: bigint | null): string | null => (offset === null ? null : offset.toString())
 
 /** The offsets of a group by topic, one for each partition, so that names are written only once. */
-const groupJson = ({ group, offsets }: SavedGroup): unknown => {
+const toGroupJson = ({ group, offsets }: SavedGroup): unknown => {
   const topics = new Map<string, (string | null)[]>()
   for (const { topic, partition, offset } of offsets) {
     const row = topics.get(topic) ?? []
@@ -114,10 +115,10 @@ const groupJson = ({ group, offsets }: SavedGroup): unknown => {
 }
 
 /** The document that docs/json.md describes. Offsets are strings, because they may exceed 2^53. */
-export const savedSurveyText = (survey: SavedSurvey): string => {
+export const serializeSavedSurvey = (survey: SavedSurvey): string => {
   const { columns, groups, takenAt, cluster, clusterId, complete, transactions, topics, missing } = survey
   const document = {
-    schema: SURVEY_SCHEMA,
+    schema: SAVED_SURVEY_FORMAT,
     takenAt: formatInstant(takenAt),
     cluster,
     clusterId,
@@ -125,13 +126,13 @@ export const savedSurveyText = (survey: SavedSurvey): string => {
     transactions,
     topics,
     partitions: {
-      logStart: columns.logStart.map(textOf),
-      highWatermark: columns.highWatermark.map(textOf),
-      lastStable: columns.lastStable.map(textOf),
+      logStart: columns.logStart.map(formatOffset),
+      highWatermark: columns.highWatermark.map(formatOffset),
+      lastStable: columns.lastStable.map(formatOffset),
       leaderEpoch: columns.leaderEpoch,
       lastTimestamp: columns.lastTimestamp,
     },
-    groups: groups === null ? null : groups.map(groupJson),
+    groups: groups === null ? null : groups.map(toGroupJson),
     missing,
   }
   return `${JSON.stringify(withChecksum(document))}\n`

@@ -1,42 +1,42 @@
 // Computes the current schemas from the records of `_schemas`, in the format of Confluent's registry (io.confluent.kafka.schemaregistry.storage:
 // SchemaKey, SchemaValue, ConfigKey, ModeKey, DeleteSubjectKey, NoopKey).
-import { type BySubject, contextOf, GLOBAL, type SchemaReference, type SchemaSet, type SchemaVersion } from './schemas.ts'
+import { GLOBAL_SUBJECT, getSubjectContext, type SchemaReference, type SchemaSet, type SchemaVersion, type SettingsBySubject } from './schema-registry.ts'
 
-interface StoredRecord {
+interface SchemasTopicRecord {
   readonly key: Buffer | null
   readonly value: Buffer | null
 }
 
-type Json = Readonly<Record<string, unknown>>
+type SchemaRecordJson = Readonly<Record<string, unknown>>
 
-const parse = (bytes: Buffer | null): Json | null => {
+const parseRecordJson = (bytes: Buffer | null): SchemaRecordJson | null => {
   if (bytes === null) return null
   const value: unknown = JSON.parse(bytes.toString('utf8'))
-  return typeof value === 'object' && value !== null ? (value as Json) : null
+  return typeof value === 'object' && value !== null ? (value as SchemaRecordJson) : null
 }
 
-const textOr = (value: unknown, otherwise: string): string => (typeof value === 'string' ? value : otherwise)
-const numberOr = (value: unknown, otherwise: number): number => (typeof value === 'number' ? value : otherwise)
+const stringOr = (value: unknown, fallback: string): string => (typeof value === 'string' ? value : fallback)
+const numberOr = (value: unknown, fallback: number): number => (typeof value === 'number' ? value : fallback)
 
 /** Fields that newer registries store in addition to the schema text. */
-export const beyondText = (value: Json): Pick<SchemaVersion, 'metadata' | 'ruleSet'> => ({
+export const pickSchemaExtras = (value: SchemaRecordJson): Pick<SchemaVersion, 'metadata' | 'ruleSet'> => ({
   ...(value['metadata'] == null ? {} : { metadata: value['metadata'] }),
   ...(value['ruleSet'] == null ? {} : { ruleSet: value['ruleSet'] }),
 })
 
-const versionOf = (value: Json): SchemaVersion => ({
-  subject: textOr(value['subject'], ''),
+const toSchemaVersion = (value: SchemaRecordJson): SchemaVersion => ({
+  subject: stringOr(value['subject'], ''),
   version: numberOr(value['version'], -1),
   id: numberOr(value['id'], -1),
   deleted: value['deleted'] === true,
-  type: textOr(value['schemaType'], 'AVRO'),
-  schema: textOr(value['schema'], ''),
+  type: stringOr(value['schemaType'], 'AVRO'),
+  schema: stringOr(value['schema'], ''),
   references: Array.isArray(value['references']) ? (value['references'] as SchemaReference[]) : [],
-  ...beyondText(value),
+  ...pickSchemaExtras(value),
 })
 
 /** Takes the records one after the other. The state after the last one is the current content of `_schemas`. */
-export class SchemaFold {
+export class SchemasTopicState {
   readonly #versions = new Map<string, Map<number, SchemaVersion>>()
   readonly #configs = new Map<string, string>()
   readonly #modes = new Map<string, string>()
@@ -44,23 +44,23 @@ export class SchemaFold {
   highestId = 0
 
   /** Throws if a record is not valid JSON. */
-  take(record: StoredRecord): void {
-    const key = parse(record.key)
+  apply(record: SchemasTopicRecord): void {
+    const key = parseRecordJson(record.key)
     if (key === null) return
-    const value = parse(record.value)
-    const subject = textOr(key['subject'], GLOBAL)
+    const value = parseRecordJson(record.value)
+    const subject = stringOr(key['subject'], GLOBAL_SUBJECT)
     if (key['keytype'] === 'SCHEMA') this.#schema(subject, numberOr(key['version'], -1), value)
-    if (key['keytype'] === 'CONFIG') put(this.#configs, subject, value?.['compatibilityLevel'])
-    if (key['keytype'] === 'MODE') put(this.#modes, subject, value?.['mode'])
+    if (key['keytype'] === 'CONFIG') setOrDelete(this.#configs, subject, value?.['compatibilityLevel'])
+    if (key['keytype'] === 'MODE') setOrDelete(this.#modes, subject, value?.['mode'])
     if (key['keytype'] === 'DELETE_SUBJECT' && value !== null) this.#deleteUpTo(subject, numberOr(value['version'], -1))
     if (key['keytype'] === 'CLEAR_SUBJECT' && value !== null) this.#clear(subject)
   }
 
-  #schema(subject: string, version: number, value: Json | null): void {
+  #schema(subject: string, version: number, value: SchemaRecordJson | null): void {
     const versions = this.#versions.get(subject) ?? new Map<number, SchemaVersion>()
     if (value === null) versions.delete(version)
     else {
-      const registered = versionOf(value)
+      const registered = toSchemaVersion(value)
       versions.set(version, registered)
       this.highestId = Math.max(this.highestId, registered.id)
     }
@@ -76,23 +76,23 @@ export class SchemaFold {
   /** Written before mode IMPORT: removes soft-deleted versions of the subject, of all subjects of a context, or of all subjects (InMemoryCache.clearSubjects). */
   #clear(cleared: string): void {
     for (const [subject, versions] of this.#versions) {
-      if (cleared !== GLOBAL && cleared !== subject && cleared !== contextOf(subject)) continue
+      if (cleared !== GLOBAL_SUBJECT && cleared !== subject && cleared !== getSubjectContext(subject)) continue
       for (const [version, { deleted }] of versions) if (deleted) versions.delete(version)
       if (versions.size === 0) this.#versions.delete(subject)
     }
   }
 
   /** Sorted by subject and version. */
-  set(): SchemaSet {
+  toSchemaSet(): SchemaSet {
     const versions = [...this.#versions.values()].flatMap((each) => [...each.values()])
     versions.sort((a, b) => (a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1))
-    return { versions, configs: sorted(this.#configs), modes: sorted(this.#modes) }
+    return { versions, configs: toSortedRecord(this.#configs), modes: toSortedRecord(this.#modes) }
   }
 }
 
-const put = (map: Map<string, string>, subject: string, value: unknown): void => {
+const setOrDelete = (map: Map<string, string>, subject: string, value: unknown): void => {
   if (typeof value === 'string') map.set(subject, value)
   else map.delete(subject)
 }
 
-const sorted = (map: ReadonlyMap<string, string>): BySubject => Object.fromEntries([...map].sort(([a], [b]) => (a < b ? -1 : 1)))
+const toSortedRecord = (map: ReadonlyMap<string, string>): SettingsBySubject => Object.fromEntries([...map].sort(([a], [b]) => (a < b ? -1 : 1)))

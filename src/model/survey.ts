@@ -1,15 +1,14 @@
-// A survey is one immutable picture of the whole system, taken through every adapter at once. Values that could not be read are unknown, never
-// assumed, and every value has its source.
+// A survey is one immutable snapshot of the whole system, taken through every adapter at once. Values that could not
+// be read are unknown, never assumed, and every value has its source.
 import type { Instant, Millis } from '../units.ts'
-import type { Contents, Rights } from './contents.ts'
-import type { GroupProgress } from './groups.ts'
-import type { Known } from './known.ts'
-import type { QuorumView } from './kraft.ts'
-import { isLeftover, type Member, type TargetIdentity } from './member.ts'
-import type { PartitionTable, Reassigning } from './partitions.ts'
-import type { Application, DeploymentPlan, LooseVolume } from './rebuild.ts'
-import type { RegistryProof, RegistryView } from './registry.ts'
-import type { ZooKeeperView } from './zookeeper.ts'
+import type { AccessAndGroups, ClusterContents, GroupProgress } from './contents.ts'
+import type { GoodNews } from './evidence.ts'
+import type { Known, ValueSource } from './known.ts'
+import { type ClusterNode, isScaleDownLeftover, type TargetIdentity } from './node.ts'
+import type { OngoingReassignment, PartitionTable } from './partitions.ts'
+import type { KraftView, ZooKeeperView } from './quorum.ts'
+import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
+import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
 
 export interface LogDir {
   readonly path: string
@@ -19,7 +18,7 @@ export interface LogDir {
   readonly totalBytes: number | null
 }
 
-export interface Broker {
+export interface SurveyedBroker {
   readonly id: number
   /** The name of the node that runs the broker, as observed. */
   readonly member: Known<string>
@@ -81,7 +80,7 @@ export interface ConnectWorker {
 }
 
 /** The log end offsets of one partition's replicas. Offsets are safe as numbers: below 2^53. */
-export interface LogEnds {
+export interface LogEndOffsets {
   /** From the leader; null: there is none, or it did not answer. */
   readonly highWatermark: number | null
   /** The leader epoch that the brokers report. Without a quorum it comes from a frozen cache. */
@@ -91,7 +90,7 @@ export interface LogEnds {
 }
 
 /** A live replica outside the ISR. */
-export interface Lagging {
+export interface LaggingReplica {
   /** `orders-3`. */
   readonly partition: string
   readonly broker: number
@@ -100,7 +99,7 @@ export interface Lagging {
 }
 
 /** A broker or a topic with a replication throttle (KIP-73). */
-export interface Throttled {
+export interface ReplicationThrottle {
   readonly type: 'broker' | 'topic'
   readonly name: string
   /** The settings, by key. */
@@ -124,46 +123,46 @@ export interface Survey {
   readonly target: TargetIdentity
   /** From ZooKeeper or Metadata; unknown if they differ. */
   readonly clusterId: Known<string>
-  readonly members: Known<readonly Member[]>
+  readonly members: Known<readonly ClusterNode[]>
   /** Every expected broker, from nodes, registrations or replica lists. */
-  readonly brokers: Known<readonly Broker[]>
-  readonly coordination: Known<ZooKeeperView | QuorumView>
+  readonly brokers: Known<readonly SurveyedBroker[]>
+  readonly coordination: Known<ZooKeeperView | KraftView>
   readonly partitions: Known<PartitionTable>
   /** Partitions with a running reassignment. */
-  readonly reassigning: Known<readonly Reassigning[]>
+  readonly reassigning: Known<readonly OngoingReassignment[]>
   readonly groups: Known<readonly GroupInfo[]>
   readonly progress: Known<readonly GroupProgress[]>
   /** From the REST interface; empty: there is none; null: kdr is configured not to check Connect. */
   readonly connect: Known<readonly ConnectWorker[] | null>
   /** By partition name. */
-  readonly logs: Known<ReadonlyMap<string, LogEnds>>
-  readonly lagging: Known<readonly Lagging[]>
-  readonly throttles: Known<readonly Throttled[]>
+  readonly logs: Known<ReadonlyMap<string, LogEndOffsets>>
+  readonly lagging: Known<readonly LaggingReplica[]>
+  readonly throttles: Known<readonly ReplicationThrottle[]>
   readonly transactions: Known<readonly OpenTransaction[]>
   /** null: no Schema Registry is expected. */
   readonly registry: Known<RegistryView | null>
-  readonly schemas: Known<RegistryProof>
-  readonly contents: Known<Contents>
-  readonly rights: Known<Rights>
+  readonly schemas: Known<RegistryProbeResult>
+  readonly contents: Known<ClusterContents>
+  readonly rights: Known<AccessAndGroups>
   /** Programs that use Kafka. */
-  readonly applications: Known<readonly Application[]>
+  readonly applications: Known<readonly KafkaApplication[]>
   /** Volumes that no node uses and that may have data of this cluster. */
-  readonly volumes: Known<readonly LooseVolume[]>
+  readonly volumes: Known<readonly UnusedVolume[]>
   /** What the deployment files would create or change. */
   readonly deployment: Known<DeploymentPlan>
   readonly canary: Known<CanaryResult>
 }
 
 /** Parts of a survey that a waiting step reads again. The rest comes from the last full survey. */
-export type Aspect =
+export type SurveyAspect =
   | 'members'
   | 'signals'
   | 'brokers'
   | 'coordination'
   | 'partitions'
-  /** Only a part of `brokers`: their registration, as Metadata lists them. For a quick look while kdr waits. */
+  /** Only a part of `brokers`: their registration, as Metadata lists them. For a partial survey while kdr waits. */
   | 'registered'
-  /** Only a part of `partitions`: leaders and ISRs of topics that lacked one in the last survey. For a quick look while kdr waits. */
+  /** Only a part of `partitions`: leaders and ISRs of topics that lacked one in the last survey. For a partial survey while kdr waits. */
   | 'behind'
   | 'log-dirs'
   | 'reassigning'
@@ -182,34 +181,44 @@ export type Aspect =
   | 'volumes'
   | 'deployment'
 
-/** For each aspect the one that reads a part of it, for the surveys between the first and the last one of a wait. */
-export const QUICKER: Readonly<Partial<Record<Aspect, Aspect>>> = { brokers: 'registered', partitions: 'behind' }
+/** For an aspect, the cheaper one that reads a part of it: for the surveys between the first and the last one of a wait. */
+export const PARTIAL_ASPECTS: Readonly<Partial<Record<SurveyAspect, SurveyAspect>>> = { brokers: 'registered', partitions: 'behind' }
 
-export const ALL_ASPECTS: readonly Aspect[] = ['members', 'signals', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', 'connect', 'registry']
+export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
+  'members',
+  'signals',
+  'brokers',
+  'coordination',
+  'partitions',
+  'log-dirs',
+  'reassigning',
+  'connect',
+  'registry',
+]
 
-export const brokerOf = (survey: Survey, id: number): Broker | undefined =>
+export const findBrokerById = (survey: Survey, id: number): SurveyedBroker | undefined =>
   survey.brokers.known ? survey.brokers.value.find((broker) => broker.id === id) : undefined
 
-export const memberOf = (survey: Survey, name: string): Member | undefined =>
-  survey.members.known ? survey.members.value.find((member) => member.name === name) : undefined
+export const findNodeByName = (survey: Survey, name: string): ClusterNode | undefined =>
+  survey.members.known ? survey.members.value.find((node) => node.name === name) : undefined
 
 /** The node that runs broker `id`, as observed. */
-export const memberOfBroker = (survey: Survey, id: number): Member | undefined => {
-  const broker = brokerOf(survey, id)
-  return broker?.member.known ? memberOf(survey, broker.member.value) : undefined
+export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {
+  const broker = findBrokerById(survey, id)
+  return broker?.member.known ? findNodeByName(survey, broker.member.value) : undefined
 }
 
 /** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
-export const unmatchedBrokers = ({ members, brokers }: Survey): readonly string[] => {
-  const matched = new Set((brokers.known ? brokers.value : []).flatMap(({ member }) => (member.known ? [member.value] : [])))
-  const all = members.known ? members.value.filter(({ roles }) => roles.includes('broker')) : []
-  return all.filter((member) => !matched.has(member.name) && !isLeftover(member)).map(({ name }) => name)
+export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): readonly string[] => {
+  const matched = new Set((brokers.known ? brokers.value : []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
+  const all = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('broker')) : []
+  return all.filter((node) => !matched.has(node.name) && !isScaleDownLeftover(node)).map(({ name }) => name)
 }
 
-/** The result of a probe. It is part of every later survey of the run. */
-export type Finding = Partial<Pick<Survey, 'canary' | 'schemas'>>
+/** Part of every later survey of the run. */
+export type ProbeResults = Partial<Pick<Survey, 'canary' | 'schemas'>>
 
-/** One word for the state of the whole cluster, from `judgement/diagnose.ts`. If a scenario can repair it, the word names the scenario. */
+/** One word for the state of the whole cluster, from the diagnosis. If a scenario can repair it, the word names the scenario. */
 export type Verdict =
   | 'single-broker'
   | 'multi-broker'
@@ -221,3 +230,53 @@ export type Verdict =
   | 'at-risk'
   | 'healthy'
   | 'unknown'
+
+// The diagnosis of a cluster, as `kdr diagnose` shows it and the steps of a recovery use it.
+
+/** `for` or `against` names the word that it concerns: a verdict, the status of a broker, a class of failure. */
+export type DiagnosisClue =
+  | { readonly for: string; readonly what: string; readonly source: ValueSource }
+  | { readonly against: string; readonly what: string; readonly source: ValueSource }
+
+/** In order of dependency: a layer can work only if the ones before it do. */
+export const DEPENDENCY_LAYERS = ['quorum', 'brokers', 'schema-registry', 'connect', 'applications'] as const
+export type DependencyLayer = (typeof DEPENDENCY_LAYERS)[number]
+
+export interface DiagnosisAdvice {
+  /** Arguments after `kdr`; empty: there is no command. */
+  readonly next: readonly string[]
+  /** What to do by hand if kdr has no command; null: it has one. */
+  readonly instead: string | null
+}
+
+/** One of possibly several problems at the same time. */
+export interface Incident extends DiagnosisAdvice {
+  readonly layer: DependencyLayer
+  readonly verdict: ProblemVerdict
+  readonly brokers: readonly number[]
+  readonly because: string
+}
+
+/** A verdict that needs no evidence of health: something is broken, or not known. */
+export type ProblemVerdict = Exclude<Verdict, 'healthy'>
+
+export interface Diagnosis extends DiagnosisAdvice {
+  readonly verdict: ProblemVerdict | GoodNews<'healthy'>
+  /** The affected brokers, ascending. */
+  readonly brokers: readonly number[]
+  readonly because: string
+  readonly evidence: readonly DiagnosisClue[]
+  /** Every verdict that holds, in repair order: quorum, brokers, registry, Connect, applications. */
+  readonly compound: readonly Verdict[]
+  /** The same problems, each with what to do about it. */
+  readonly incidents: readonly Incident[]
+  /** Other questions that could not be answered. */
+  readonly notSeen: readonly string[]
+  readonly doNot: readonly string[]
+}
+
+/** Whether Kafka itself does not work. Services that depend on it are repaired later. */
+export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
+  verdict !== 'at-risk' && incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
+
+export const NOT_ASKED_REASON = 'not asked'

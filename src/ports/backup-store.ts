@@ -15,18 +15,21 @@ export interface ByteRange {
   readonly end: number
 }
 
-/** Extra room after the wanted bytes. A store can then read whole disk pages without the page cache into page-aligned memory. */
-export const PAGE_ROOM = 8192
+/** Extra space after the requested bytes. A store can then read whole disk pages without the page cache into page-aligned memory. */
+export const PAGE_PADDING_BYTES = 8192
 
 /** Errors: `no-such-store`, `no-such-object` (both exit `noSuchStore`), `store-denied`, `store-unreachable`, `store-failed`. */
 export interface BackupStoreReader {
   /** The location as people write it: `/var/kafka-backups`, `s3://bucket/prefix`. */
-  readonly where: string
+  readonly location: string
   /** The objects of the store, sorted by name; with `prefix` only those that begin with it. */
   list(options: { readonly prefix?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
   /** null: there is no object with this name. */
   head(name: string, signal: AbortSignal): Promise<StoredObject | null>
-  /** Exactly these bytes, in `into` if that is given and large enough. If `into` has `PAGE_ROOM` more, they may begin later in it. Throws `store-failed` if the object is shorter. */
+  /**
+   * Exactly these bytes, in `into` if that is given and large enough. If `into` has `PAGE_PADDING_BYTES` more, they may begin later in it. Throws
+   * `store-failed` if the object is shorter.
+   */
   read(name: string, range: ByteRange, signal: AbortSignal, into?: Buffer): Promise<Buffer>
   /** All bytes, or those of `range`. A chunk is valid only until the next one is requested. */
   stream(name: string, range: ByteRange | null, signal: AbortSignal): AsyncIterable<Buffer>
@@ -34,7 +37,7 @@ export interface BackupStoreReader {
 }
 
 /** The chunks of a new object. */
-export interface Source extends AsyncIterable<Uint8Array> {
+export interface ChunkSource extends AsyncIterable<Uint8Array> {
   /** How many chunks keep their content after the caller has asked for the next one. Omitted: only the last one. */
   readonly lasting?: number
 }
@@ -46,14 +49,14 @@ export interface BackupStoreWriter {
   /** The size of the chunks that this store writes fastest. Omitted: any size will do. */
   readonly chunkBytes?: number
   /** The object is durable when this resolves. If it rejects, nothing remains. */
-  put(name: string, source: Source, signal: AbortSignal): Promise<{ readonly bytes: number }>
+  put(name: string, source: ChunkSource, signal: AbortSignal): Promise<{ readonly bytes: number }>
   /**
    * Deletes the objects one after the other, in this order. A missing object is no error. With `hide`, neither is an object under
    * Object Lock, if the bucket keeps it as an older version. Then its name is free again.
    */
   remove(names: readonly string[], signal: AbortSignal, how?: { readonly hide: boolean }): Promise<void>
   /** Deletes the remains of unfinished writes with names that match `ours`, if no process works on them: temporary files and open multipart uploads. Returns their number. */
-  clear(options: { readonly olderThan: Instant; readonly ours: RegExp }, signal: AbortSignal): Promise<number>
+  removeUnfinished(options: { readonly olderThan: Instant; readonly ours: RegExp }, signal: AbortSignal): Promise<number>
   /** One holder at a time for each `key` (create and prune of a chain). Throws `store-locked` (exit 8) with the holder. Renewed until released. */
   lock(key: string, holder: string, signal: AbortSignal): Promise<{ release(): Promise<void> }>
 }

@@ -3,12 +3,12 @@
 import type { AclBinding, ClientQuota } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { Millis } from '../units.ts'
-import type { Configs, TopicPartition } from './kafka.ts'
+import type { ConfigValues, TopicPartition } from './kafka.ts'
 
-/** In bytes: the limit for fetched batches that a backup holds at once. */
-export const FETCHED_AT_ONCE = 112 << 20
+/** The limit for fetched batches that a backup holds at once. */
+export const MAX_FETCHED_BYTES = 112 << 20
 
-interface BackupPartition {
+interface PartitionMetadata {
   readonly partition: number
   readonly replicas: readonly number[]
   /** -1: there is none. */
@@ -16,19 +16,19 @@ interface BackupPartition {
   readonly leaderEpoch: number
 }
 
-export interface BackupTopic {
+export interface TopicMetadata {
   readonly name: string
   /** Topic id as Kafka prints it (base64); null: the cluster has none. */
   readonly id: string | null
   readonly internal: boolean
-  readonly partitions: readonly BackupPartition[]
+  readonly partitions: readonly PartitionMetadata[]
 }
 
-export interface BackupTopics {
+export interface TopicListing {
   readonly clusterId: string | null
   readonly brokers: readonly { readonly id: number; readonly endpoint: string; readonly rack: string | null }[]
-  readonly topics: readonly BackupTopic[]
-  /** Wanted topics that the cluster does not have or does not show, with Kafka's error name. */
+  readonly topics: readonly TopicMetadata[]
+  /** Requested topics that the cluster does not have or does not show, with Kafka's error name. */
   readonly missing: readonly { readonly topic: string; readonly error: string }[]
   /** True if it is proven that no topic is hidden from this principal. */
   readonly complete: Known<true>
@@ -49,7 +49,7 @@ export interface ScramLogin {
 }
 
 /** Dynamic settings of one broker or of all. */
-export interface BrokerSettings {
+export interface DynamicBrokerSettings {
   /** null: for all brokers. */
   readonly broker: number | null
   /** A null value is a secret, which Kafka does not reveal. */
@@ -76,14 +76,14 @@ export interface AbortedTransaction {
   readonly firstOffset: bigint
 }
 
-export interface RawFetch {
+export interface RawFetchResult {
   /** Kafka's error name (`OFFSET_OUT_OF_RANGE`); null: no error. */
   readonly error: string | null
   readonly logStart: bigint
   readonly lastStable: bigint
   readonly highWatermark: bigint
   readonly aborted: readonly AbortedTransaction[]
-  /** Complete record batches as stored. They may begin before the wanted offset, and are valid until `release`. */
+  /** Complete record batches as stored. They may begin before the requested offset, and are valid until `release`. */
   readonly batches: Buffer
   /** Gives the memory back; must be called once. */
   release(): void
@@ -97,29 +97,29 @@ export interface RawFetchOptions {
 }
 
 /** With the names of Kafka's own tools: `WRITE`, `ALTER_CONFIGS`. */
-export type Operations = ReadonlySet<string>
+export type AclOperations = ReadonlySet<string>
 
 /** Every operation if there is no authorizer. For a name that does not exist yet, what the ACLs say about it. */
-export interface Permits {
+export interface AuthorizedOperations {
   /** The name that brokers give to kdr's login, for example `User:kdr`, unless they map names; null: not known. */
   readonly principal: string | null
-  readonly cluster: Known<Operations>
-  readonly topics: ReadonlyMap<string, Known<Operations>>
-  readonly groups: ReadonlyMap<string, Known<Operations>>
+  readonly cluster: Known<AclOperations>
+  readonly topics: ReadonlyMap<string, Known<AclOperations>>
+  readonly groups: ReadonlyMap<string, Known<AclOperations>>
 }
 
 /** The read-only part. Errors: as for KafkaReader. */
 export interface KafkaBackupReader {
   /** null: all visible topics, including internal ones. */
-  topics(names: readonly string[] | null, signal: AbortSignal): Promise<BackupTopics>
+  topics(names: readonly string[] | null, signal: AbortSignal): Promise<TopicListing>
   /** Only settings of the topic itself (DYNAMIC_TOPIC_CONFIG). */
-  topicOverrides(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<Configs>>>
+  topicOverrides(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<ConfigValues>>>
   /** Known and empty if there is no authorizer (SECURITY_DISABLED). */
   acls(signal: AbortSignal): Promise<Known<readonly AclBinding[]>>
   quotas(signal: AbortSignal): Promise<Known<readonly ClientQuota[]>>
   scramUsers(signal: AbortSignal): Promise<Known<readonly ScramUser[]>>
   /** Asks every broker for its own settings. Brokers without any are omitted. */
-  brokerSettings(signal: AbortSignal): Promise<Known<readonly BrokerSettings[]>>
+  brokerSettings(signal: AbortSignal): Promise<Known<readonly DynamicBrokerSettings[]>>
   /** null: every group of every broker, and each broker must answer; for named groups only their coordinators must. Throws `groups-incomplete` with the group whose offsets could not be read. */
   groupOffsets(groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
@@ -127,7 +127,7 @@ export interface KafkaBackupReader {
   /** Groups of every broker that answers, so the list may be incomplete. */
   groupNames(signal: AbortSignal): Promise<readonly string[]>
   /** read_committed, from the leader or from a follower in `rack` (KIP-392), which the adapter finds itself. It always asks the current leader; `no-leader` after the request's time. */
-  fetchRaw(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetch>
+  fetchRaw(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult>
 }
 
 export interface NewTopic {
@@ -140,9 +140,9 @@ export interface NewTopic {
 /** What a restore reads in addition: whether it has the permissions. */
 export interface KafkaRestoreReader extends KafkaBackupReader {
   /** The operations that this principal may do (KIP-430). Creates no topic, not even `__consumer_offsets`: if that is missing, the operations on groups are unknown. */
-  permits(topics: readonly string[], groups: readonly string[], signal: AbortSignal): Promise<Permits>
+  authorizedOperations(topics: readonly string[], groups: readonly string[], signal: AbortSignal): Promise<AuthorizedOperations>
   /** Whether these topics could be created (CreateTopics with validation only): Kafka's error name and message for each refused one. */
-  judgeTopics(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+  validateTopics(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
 }
 
 /** The identity of an idempotent producer (InitProducerId). One is enough for all partitions. */
@@ -152,11 +152,11 @@ export interface ProducerIdentity {
 }
 
 /** A batch ready to be stored: base offset 0, leader epoch -1, the producer's id, epoch and sequence, and a correct CRC. */
-export interface RawProduce extends TopicPartition {
+export interface RawProduceBatch extends TopicPartition {
   readonly batch: Buffer
 }
 
-export interface RawProduced extends TopicPartition {
+export interface RawProduceResult extends TopicPartition {
   /** Kafka's error name; null: stored. DUPLICATE_SEQUENCE_NUMBER counts as an error here. */
   readonly error: string | null
   readonly message: string | null
@@ -181,5 +181,5 @@ export interface KafkaRestoreWriter {
   commitOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
   producer(signal: AbortSignal): Promise<ProducerIdentity>
   /** acks=all, one batch for each partition, in one request to each leader; never repeats by itself. Rejects only if there is no known answer (`broker-silent`, `broker-refused`, `broker-unreachable`). Up to 5 may run at a time for each partition. */
-  produceRaw(rows: readonly RawProduce[], signal: AbortSignal): Promise<readonly RawProduced[]>
+  produceRaw(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]>
 }

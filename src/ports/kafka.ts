@@ -1,13 +1,13 @@
 // The requests that kdr sends to Kafka. A partition without a leader or a hung broker never makes a call fail: missing values are reported for each
 // broker or partition.
-import type { GroupDescription } from '../model/groups.ts'
+import type { GroupDescription } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
-import type { Voter } from '../model/kraft.ts'
-import type { PartitionRow, PartitionTable, Reassigning } from '../model/partitions.ts'
+import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
+import type { QuorumVoter } from '../model/quorum.ts'
 import type { GroupInfo, LogDir } from '../model/survey.ts'
 import type { Instant, Millis } from '../units.ts'
 
-interface BrokerView {
+interface AdvertisedBroker {
   readonly id: number
   readonly endpoint: string
   readonly rack: string | null
@@ -17,7 +17,7 @@ export interface MetadataView {
   readonly clusterId: string | null
   /** Meaningful only with ZooKeeper: in KRaft it is any broker. */
   readonly controllerId: number
-  readonly brokers: readonly BrokerView[]
+  readonly brokers: readonly AdvertisedBroker[]
   readonly partitions: PartitionTable
   /** True if it is proven that no topic is hidden from this principal; otherwise the reason. */
   readonly complete: Known<true>
@@ -25,20 +25,20 @@ export interface MetadataView {
   readonly by: string
 }
 
-/** A quick look at the brokers and at some topics. */
-export interface Glance extends Omit<MetadataView, 'partitions' | 'complete'> {
+/** Metadata of the brokers and of some topics only. */
+export interface PartialMetadata extends Omit<MetadataView, 'partitions' | 'complete'> {
   /** Leaders and ISRs of the topics; ELRs only where no replica is missing. */
   readonly rows: readonly PartitionRow[]
 }
 
 /** `ready`: answered ApiVersions. `refused`: nothing listens there, or the connection was reset. `silent`: no answer in time. */
-export interface Ping {
+export interface BrokerPing {
   readonly endpoint: string
   readonly answer: 'ready' | 'refused' | 'silent'
   /** The broker id in its answer, if there is one. */
   readonly id: number | null
   /** The broker answered but refused this login or listener: it runs, and kdr cannot tell whether it serves. */
-  readonly turnedAway?: true
+  readonly loginRefused?: true
   /** The broker knows neither brokers nor a controller: no controller has reached it since its start. */
   readonly uninformed?: true
   readonly detail: string
@@ -56,20 +56,20 @@ export interface TopicPartition {
  * log has none. A replica that has led since may report the epoch in which it led, even without a record of that epoch (3.5). Before Kafka 3.0 this
  * works only for partitions without a leader.
  */
-export type OffsetQuestion =
+export type OffsetQuery =
   | { readonly ask: 'high-watermark' | 'last-stable' | 'log-start' }
   | { readonly ask: 'latest-time' }
   | { readonly ask: 'since'; readonly time: Instant }
   | { readonly ask: 'local-end' | 'local-start' | 'local-epoch'; readonly broker: number }
 
-export interface OffsetAnswer extends TopicPartition {
+export interface OffsetResult extends TopicPartition {
   readonly offset: Known<bigint>
   readonly leaderEpoch: number | null
-  /** The timestamp of the record that was found; omitted if the question is not about one. */
+  /** The timestamp of the record that was found; omitted if the query is not about one. */
   readonly timestamp?: Instant
 }
 
-export interface EpochAnswer extends TopicPartition {
+export interface EpochEndResult extends TopicPartition {
   readonly endOffset: Known<bigint>
   readonly epoch: number | null
 }
@@ -90,21 +90,19 @@ export interface QuorumState {
   readonly leaderId: number
   readonly leaderEpoch: number
   readonly highWatermark: bigint
-  readonly voters: readonly Voter[]
+  readonly voters: readonly QuorumVoter[]
   /** Replicas of the metadata log without a vote, such as brokers. */
-  readonly observers: readonly Voter[]
+  readonly observers: readonly QuorumVoter[]
 }
 
 /** The cluster as KRaft's controllers have it in their own log. */
-export interface RecordedView {
+export interface ControllerMetadata {
   readonly partitions: PartitionTable
   /** Brokers that the controllers consider alive: registered and not fenced. */
   readonly registered: readonly number[]
   /** The endpoint that answered. */
   readonly by: string
 }
-
-export type { Reassigning }
 
 /** A producer in the state of a partition's leader (KIP-664). */
 export interface ProducerState {
@@ -115,7 +113,7 @@ export interface ProducerState {
   readonly openSince: bigint | null
 }
 
-export interface ProducersAnswer extends TopicPartition {
+export interface ProducersResult extends TopicPartition {
   readonly producers: Known<readonly ProducerState[]>
 }
 
@@ -129,24 +127,24 @@ export interface TransactionState {
   readonly partitions?: readonly string[]
 }
 
-/** What a server tells of itself when kdr connects. */
-export interface ServerFacts {
-  /** The newest release that offers no more than it does, as `3.9`: it may run an older one. null: later than kdr knows. */
+/** What a broker reveals when kdr connects. */
+export interface BrokerServerInfo {
+  /** The newest release that offers no more APIs than the broker, as `3.9`: it may run an older one. null: later than kdr knows. */
   readonly release: string | null
   /** When its certificate expires; null: the connection has no TLS. */
   readonly certificateUntil: Instant | null
 }
 
 /** Values by key; null: it has none. */
-export type Configs = ReadonlyMap<string, string | null>
+export type ConfigValues = ReadonlyMap<string, string | null>
 
 export interface KafkaReader {
   /** Asks all these endpoints (`host:port`) in parallel. */
-  ping(endpoints: readonly string[], signal: AbortSignal): Promise<readonly Ping[]>
+  ping(endpoints: readonly string[], signal: AbortSignal): Promise<readonly BrokerPing[]>
   /** Metadata of all topics with ids, effective min.insync.replicas, and ELR if the cluster supports it (API 75). Tolerates missing leaders. Throws `no-broker-answered`. */
   metadata(signal: AbortSignal): Promise<MetadataView>
   /** Metadata of the brokers and of these topics only. In a large cluster this costs little. Throws `no-broker-answered`. */
-  glance(topics: readonly string[], signal: AbortSignal): Promise<Glance>
+  partialMetadata(topics: readonly string[], signal: AbortSignal): Promise<PartialMetadata>
   /** Log directories of each broker, from DescribeLogDirs. */
   logDirs(brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
   /**
@@ -161,22 +159,22 @@ export interface KafkaReader {
    * use (KIP-919, Kafka 3.7 and later), otherwise the recorded one; unknown if only a file could have it. Throws `no-quorum-leader`,
    * `metadata-record-unknown`, and Kafka's own errors by name.
    */
-  onRecord(controllers: readonly string[], signal: AbortSignal): Promise<RecordedView>
+  controllerMetadata(controllers: readonly string[], signal: AbortSignal): Promise<ControllerMetadata>
   /** An answer for each partition, in this order. */
-  offsets(question: OffsetQuestion, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly OffsetAnswer[]>
+  offsets(query: OffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly OffsetResult[]>
   /** OffsetForLeaderEpoch. Only leaders answer. */
-  endOfEpoch(partitions: readonly (TopicPartition & { readonly epoch: number })[], signal: AbortSignal): Promise<readonly EpochAnswer[]>
+  endOfEpoch(partitions: readonly (TopicPartition & { readonly epoch: number })[], signal: AbortSignal): Promise<readonly EpochEndResult[]>
   /** ListPartitionReassignments. */
-  reassigning(signal: AbortSignal): Promise<readonly Reassigning[]>
+  reassigning(signal: AbortSignal): Promise<readonly OngoingReassignment[]>
   /** Effective values of `keys` from DescribeConfigs. Each broker answers for itself, any broker for topics. Unreadable names are unknown. */
-  configs(type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<Configs>>>
+  configs(type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<ConfigValues>>>
   /** DescribeProducers. Only leaders answer. */
-  producers(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly ProducersAnswer[]>
+  producers(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly ProducersResult[]>
   /** ListTransactions from every broker, because each coordinates its own. Throws `transactions-incomplete` if one did not answer, `api-not-offered` before Kafka 3.0. */
   transactions(signal: AbortSignal): Promise<readonly TransactionState[]>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** By the id of each registered broker. Throws `no-broker-answered`. */
-  servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<ServerFacts>>>
+  servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>
   /** DescribeGroups from the coordinator. A group that does not exist is `Dead`. Never creates `__consumer_offsets`. Throws `no-coordinator`. */
   describeGroup(group: string, signal: AbortSignal): Promise<GroupDescription>
   /** Records from `offset` on, read_committed; empty at the end. With every codec (none, gzip, snappy, lz4, zstd). */
@@ -204,7 +202,10 @@ export interface KafkaWriter {
   append(at: TopicPartition, records: readonly RecordInput[], signal: AbortSignal): Promise<bigint>
   /** ElectLeaders (KIP-460) once for these partitions, never for all. Returns Kafka's error name for each partition without an elected leader. */
   electLeaders(kind: 'preferred' | 'unclean', partitions: readonly TopicPartition[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
-  /** IncrementalAlterConfigs: changes only the named keys; null deletes a setting. If no broker answers, topic settings go to the leading controller that `onRecord` has found (KIP-919). */
+  /**
+   * IncrementalAlterConfigs: changes only the named keys; null deletes a setting. If no broker answers, topic settings go to the leading controller that
+   * `controllerMetadata` has found (KIP-919).
+   */
   alterConfigs(
     resource: { readonly type: 'topic' | 'broker'; readonly name: string },
     changes: Readonly<Record<string, string | null>>,
@@ -216,7 +217,7 @@ export interface KafkaWriter {
   removeVoter?(voter: { readonly id: number; readonly directoryId: string }, signal: AbortSignal): Promise<void>
   /** Gives a vote to a controller that has caught up (KIP-853). Throws Kafka's error by name. */
   addVoter?(
-    voter: { readonly id: number; readonly directoryId: string; readonly listeners: NonNullable<Voter['listeners']> },
+    voter: { readonly id: number; readonly directoryId: string; readonly listeners: NonNullable<QuorumVoter['listeners']> },
     signal: AbortSignal,
   ): Promise<void>
 }

@@ -1,23 +1,22 @@
-// The platform that runs the nodes: local processes, Docker, Kubernetes or the simulation. All connections go through `dial`.
+// The platform that runs the nodes: local processes, Docker, Kubernetes or the simulation. All connections go through
+// `dial`. Disk space and rebuilds are optional parts of it.
 import type { Duplex } from 'node:stream'
-import type { ToolInput } from '../model/kafka-tools.ts'
+import type { ReplicaOnDisk } from '../model/disks.ts'
+import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
-import type { Member, PlatformKind, TargetIdentity } from '../model/member.ts'
-import type { Precautions } from '../model/precautions.ts'
-import type { ReplicaOnDisk } from '../model/replicas.ts'
-import type { CopiedFile } from '../model/zookeeper-copy/copied-file.ts'
+import type { ClusterNode, NodePrecautions, PlatformKind, TargetIdentity } from '../model/node.ts'
+import type { DeploymentPlan, KafkaApplication, UnusedVolume } from '../model/rebuild.ts'
+import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Instant, Millis } from '../units.ts'
-import type { DiskReader, RoomMaker } from './disks.ts'
-import type { RebuildReader, RebuildWriter } from './rebuild.ts'
 
 /**
  * G4: a controlled shutdown tries three times, up to about 30 s each plus backoff (KafkaServer.controlledShutdown). A shorter time, such as Docker's
  * default of 10 s or 30 s in Kubernetes, may end in SIGKILL half-way.
  */
-export const GRACEFUL_STOP: Millis = 120_000
+export const GRACEFUL_STOP_MS: Millis = 120_000
 
 /** A node as kdr has seen it. A write is refused (code `member-changed`) if the node no longer has this `uid`. */
-export interface MemberRef {
+export interface NodeRef {
   readonly name: string
   /** null: the node must still be stopped. */
   readonly uid: string | null
@@ -32,27 +31,27 @@ interface PlatformEvent {
 /** Pure: the command that an operator would type on this platform. */
 export interface PlatformCommands {
   list(): string
-  logs(member: string): string
-  stop(member: string, grace: Millis): string
-  start(member: string): string
-  restart(member: string, grace: Millis): string
+  logs(node: string): string
+  stop(node: string, grace: Millis): string
+  start(node: string): string
+  restart(node: string, grace: Millis): string
   /** The command that reconnects the node to its network, on platforms where it can lose that (Docker). */
-  reconnect(member: string): string
+  reconnect(node: string): string
   /** The command that formats a controller's empty disk for this cluster; null: its start does that. */
-  format(member: string, clusterId: string): string | null
+  format(node: string, clusterId: string): string | null
   /** The command line of a Kafka tool on this platform: `tool` is the script without .sh, and reads `input` from /dev/stdin. */
-  kafka(tool: string, args: readonly string[], input?: ToolInput): string
+  kafka(tool: string, args: readonly string[], input?: KafkaToolInput): string
 }
 
 /** One data directory as a tar. It is gzipped, because ZooKeeper's logs are mostly preallocated zeros. Reading it throws if it is incomplete. */
-export interface DataCopy {
+export interface DataDirArchive {
   /** The path at which the node has it. */
   readonly path: string
   readonly tar: AsyncIterable<Uint8Array>
 }
 
 /** An operation on the platform, and whether this principal may do it. */
-export interface Permission {
+export interface PlatformPermission {
   readonly verb: string
   /** `pods/exec`, `statefulsets.apps/scale`, `leases.coordination.k8s.io`. */
   readonly resource: string
@@ -62,15 +61,15 @@ export interface Permission {
 }
 
 /**
- * `look`: diagnosis, pages, dry runs. Each of the others includes `look`. `recover`: what every scenario may do; `recreate`: also recreate a
- * workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart and scale services. `everything`: all of them.
- * `workers`, alone: to run kdr itself in the cluster.
+ * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do; `recreate`: also recreate a workload; `restore`:
+ * also put a copy on the disk of a stopped node; `roll`: also restart and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the
+ * cluster.
  */
-export type Need = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers'
+export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers'
 
 /** Memory into which a plain socket can read directly, so that gigabytes are not copied. */
-export interface Intake {
-  /** Where the next bytes go, with room for at least one. */
+export interface ReceiveBuffer {
+  /** Where the next bytes go, with space for at least one. */
   buffer(): Uint8Array
   /** This many bytes have arrived. */
   filled(bytes: number): void
@@ -80,35 +79,35 @@ export interface PlatformReader {
   readonly kind: PlatformKind
   readonly commands: PlatformCommands
   identity(signal: AbortSignal): Promise<TargetIdentity>
-  /** Every node, running or not. `signals` is unknown here; `observe` reads the logs for it. */
-  members(signal: AbortSignal): Promise<readonly Member[]>
+  /** Every node, running or not. `signals` is unknown here; the survey reads the logs for it. */
+  members(signal: AbortSignal): Promise<readonly ClusterNode[]>
   /** At most `tail` lines, oldest first. `previous` reads the incarnation before the current one (empty if there is none). */
-  logs(member: string, options: { readonly tail: number; readonly previous: boolean }, signal: AbortSignal): Promise<readonly string[]>
+  logs(node: string, options: { readonly tail: number; readonly previous: boolean }, signal: AbortSignal): Promise<readonly string[]>
   /**
    * All data directories of a node, each as a tar, to save them. The data of quorum nodes is small. For a stopped node this works only if the platform
    * can still reach its disk; otherwise throws `data-unreachable`.
    */
-  data(member: string, signal: AbortSignal): Promise<readonly DataCopy[]>
+  archiveDataDirs(node: string, signal: AbortSignal): Promise<readonly DataDirArchive[]>
   /**
-   * The replicas on a broker's disks, from their files, and those that only a checkpoint still names. Also for a stopped broker, if necessary as `inspect` has seen them. Throws `data-unreachable` if
-   * the platform cannot reach its disks.
+   * The replicas on a broker's disks, from their files, and those that only a checkpoint still names. Also for a stopped broker, if necessary from the last
+   * `PlatformWriter.inspect`. Throws `data-unreachable` if the platform cannot reach its disks.
    */
-  replicas(member: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]>
+  replicas(node: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]>
   /** Events on the platform since then; empty if it does not record them. */
   events(since: Instant, signal: AbortSignal): Promise<readonly PlatformEvent[]>
   /**
    * Connects in the background, and errors arrive as the stream's `error`. Host and port are the advertised ones inside the platform. Incoming bytes go
    * to `intake` if it is given and the platform supports that, and then never appear as `data`.
    */
-  dial(host: string, port: number, intake?: Intake): Duplex
-  /** Every operation that this needs; empty if the platform has no permissions. */
-  permissions(need: Need, signal: AbortSignal): Promise<readonly Permission[]>
+  dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
+  /** Every operation that this scope needs; empty if the platform has no permissions. */
+  permissions(scope: PermissionScope, signal: AbortSignal): Promise<readonly PlatformPermission[]>
   /** null: kdr cannot rebuild clusters here. */
   readonly rebuild: RebuildReader | null
-  /** Left out where nothing tells what fills a disk. */
-  readonly disks?: DiskReader
-  /** How the platform runs the nodes that keep data. Left out where nothing restarts, moves or limits them. */
-  readonly precautions?: (signal: AbortSignal) => Promise<readonly Precautions[]>
+  /** Omitted if the platform cannot tell what fills a disk. */
+  readonly disks?: DiskUsageReader
+  /** How the platform runs the nodes that keep data. Omitted if nothing restarts, moves or limits them. */
+  readonly precautions?: (signal: AbortSignal) => Promise<readonly NodePrecautions[]>
   close(): Promise<void>
 }
 
@@ -120,16 +119,19 @@ export interface ExecResult {
 
 /** Objects with replicas and a template, on platforms that have them. Every call throws `workload-changed` if the object no longer has this `version`. */
 export interface WorkloadWriter {
-  scale(of: { readonly kind: string; readonly name: string; readonly version: string }, replicas: number, signal: AbortSignal): Promise<void>
+  scale(workload: { readonly kind: string; readonly name: string; readonly version: string }, replicas: number, signal: AbortSignal): Promise<void>
   /** A rolling restart of a Deployment, like `kubectl rollout restart`. Resolves when the platform has accepted it. */
-  rollout(of: { readonly kind: string; readonly name: string; readonly version: string }, signal: AbortSignal): Promise<void>
+  rollout(workload: { readonly kind: string; readonly name: string; readonly version: string }, signal: AbortSignal): Promise<void>
   /** Server-side apply with kdr's own field manager, never forced. Throws `field-conflict` with the owner of the field. */
   apply(manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void>
-  /** Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before that it passes the manifest to `keep`. */
+  /**
+   * Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before that it passes the manifest to
+   * `saveManifest`.
+   */
   recreate(
-    of: { readonly name: string; readonly version: string },
+    workload: { readonly name: string; readonly version: string },
     change: { readonly podManagementPolicy: 'Parallel' | 'OrderedReady'; readonly replicas: number },
-    keep: (manifest: string) => void,
+    saveManifest: (manifest: string) => void,
     signal: AbortSignal,
   ): Promise<void>
   /** Gives a Released volume back to its old volume claim: clears claimRef and binds the claim to it. Throws `volume-not-released`. */
@@ -138,31 +140,151 @@ export interface WorkloadWriter {
 
 export interface PlatformWriter {
   /**
-   * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform always restarts nodes, the next one
-   * may already run by then. `hopeless`: the node cannot stop cleanly in any case, so `grace` applies as given; otherwise it is at least GRACEFUL_STOP.
+   * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform always restarts nodes, the next one may
+   * already run by then. `hopeless`: the node cannot stop cleanly in any case, so `grace` applies as given; otherwise it is at least `GRACEFUL_STOP_MS`.
    */
-  stop(member: MemberRef, options: { readonly grace: Millis; readonly hopeless?: true }, signal: AbortSignal): Promise<void>
+  stop(node: NodeRef, options: { readonly grace: Millis; readonly hopeless?: true }, signal: AbortSignal): Promise<void>
   /** Starts a stopped node. Resolves when the platform has started it, which is before it serves. */
-  start(member: MemberRef, signal: AbortSignal): Promise<void>
+  start(node: NodeRef, signal: AbortSignal): Promise<void>
   /** Reconnects a node to the networks of the other nodes. Throws `not-on-this-platform` if nodes cannot lose their network. */
-  reconnect(member: MemberRef, signal: AbortSignal): Promise<void>
+  reconnect(node: NodeRef, signal: AbortSignal): Promise<void>
   /** Runs a command in the node, without standard input. Throws `outcome-unknown` if its end is not known, `not-on-this-platform` if that is not possible here. */
-  exec(member: MemberRef, argv: readonly string[], signal: AbortSignal): Promise<ExecResult>
+  exec(node: NodeRef, argv: readonly string[], signal: AbortSignal): Promise<ExecResult>
   /**
-   * Looks at the disks of a stopped node, if that needs an object of kdr (a pod that mounts its volume claims read-only). The object is deleted when this
-   * resolves. From then on `members` shows what it saw. With `replicas` it also reads the replicas of a broker, which the method `replicas` then returns.
-   * Throws `member-changed`, `disk-unreachable`, and `not-on-this-platform` where disks can be read without this.
+   * Reads the disks of a stopped node, if that needs an object of kdr (a pod that mounts its volume claims read-only). The object is deleted when this
+   * resolves. From then on `members` shows the result. With `replicas` it also reads the replicas of a broker, which the method `replicas` then returns. Throws
+   * `member-changed`, `disk-unreachable`, and `not-on-this-platform` where disks can be read without this.
    */
-  inspect(member: MemberRef, options: { readonly replicas: boolean }, signal: AbortSignal): Promise<void>
+  inspect(node: NodeRef, options: { readonly replicas: boolean }, signal: AbortSignal): Promise<void>
   /**
    * Puts a copy of ZooKeeper's `version-2` on a stopped node, completely or not at all. The old data stays next to it, under the returned name (null:
    * there was none). Throws `member-changed`, `data-unreachable`.
    */
-  place(member: MemberRef, files: readonly CopiedFile[], signal: AbortSignal): Promise<string | null>
+  installZooKeeperData(node: NodeRef, files: readonly ZooKeeperFile[], signal: AbortSignal): Promise<string | null>
   /** null: the platform has none. */
   readonly workloads: WorkloadWriter | null
   /** null: kdr cannot rebuild clusters here. */
   readonly builder: RebuildWriter | null
-  /** Left out where kdr cannot make room on a disk. */
-  readonly room?: RoomMaker
+  /** Omitted if kdr cannot free or add disk space here. */
+  readonly diskSpace?: DiskSpaceWriter
 }
+
+// What fills the disks of one broker, and how to free space on them. Only platforms that reach a disk, or can grow it, have this.
+
+export interface PartitionSize {
+  /** Its log directory, or the volume that has it. */
+  readonly path: string
+  readonly topic: string
+  readonly partition: number
+  /** The space that its files take on the disk. */
+  readonly bytes: number
+}
+
+export interface DeletableFiles {
+  /** Its log directory. */
+  readonly path: string
+  /** Files and folders. */
+  readonly count: number
+  readonly bytes: number
+}
+
+export interface PathSize {
+  readonly path: string
+  readonly bytes: number
+}
+
+export interface BrokerDiskUsage {
+  readonly partitions: readonly PartitionSize[]
+  /**
+   * By log directory, where there are any: what Kafka deletes itself when it starts, and nothing else. These are files that end in `.deleted` (LogLoader) and partition folders that end
+   * in `-delete` (LogManager).
+   */
+  readonly leftovers: readonly DeletableFiles[]
+  /** The largest files and folders on the same disks that Kafka does not use. kdr never deletes them. */
+  readonly others: readonly PathSize[]
+  /** Space that a file system reserves for root (ext4), by log directory. */
+  readonly reserved: readonly PathSize[]
+}
+
+export interface VolumeClaimSize {
+  readonly claim: string
+  /** What its volume has now; less than `wanted` while it is being grown. */
+  readonly bytes: number
+  readonly wanted: number
+  /** Why kdr cannot grow it, and what to do instead; null: it can. */
+  readonly fixed: string | null
+  /** The volume has grown. Its file system follows when a pod mounts it again. */
+  readonly pending: boolean
+  /** The StatefulSet whose template made the claim. The template keeps the old size; null: none. */
+  readonly set: string | null
+}
+
+export interface DiskUsageReader {
+  /** By the files on its disks, whether it runs or not. `others` and `reserved` may be empty unless `all` is set: they take long. Throws `data-unreachable`. */
+  usage(node: string, all: boolean, signal: AbortSignal): Promise<BrokerDiskUsage>
+  /** null: this platform has no volume claims. Throws what the platform refuses. */
+  readonly claim: ((name: string, signal: AbortSignal) => Promise<VolumeClaimSize>) | null
+  /** The disk of a stopped broker can be cleared, but not inspected before. */
+  readonly canClearUninspected: boolean
+}
+
+export interface DiskCleanupResult {
+  readonly bytes: number
+  /** Whether the disks have enough free space now; null: only a survey can tell. */
+  readonly enough: boolean | null
+}
+
+export interface DiskSpaceWriter {
+  /** Deletes the leftovers of a broker that does not run. Throws `member-changed` where it does. */
+  clear(node: string, signal: AbortSignal): Promise<DiskCleanupResult>
+  /** Resolves when the volume has that size. Throws `claim-changed` where the claim is no longer as it was seen, `not-grown`. */
+  grow(claim: VolumeClaimSize, bytes: number, signal: AbortSignal): Promise<void>
+}
+
+// Rebuilds a cluster after everything was lost, and keeps the applications stopped until it has its data.
+
+/** The input of `deploy`. */
+export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
+  /** What is lost for good, as the operator says: nodes and volumes by name, brokers by id. Other names have no effect. */
+  readonly lost?: readonly string[]
+  /** Whether every broker is registered, which only Kafka can tell. Until then the rebuild is not finished. Omitted: a running broker is enough. */
+  readonly registered?: () => Promise<boolean>
+}
+
+export interface RebuildReader {
+  /**
+   * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of this cluster. Schema Registry and
+   * Connect are always included, because they would create their own topics if they started before the restore. Unknown names are omitted.
+   */
+  applications(named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]>
+  /** Volumes that no node uses now and that may have data of this cluster. */
+  looseVolumes(signal: AbortSignal): Promise<readonly UnusedVolume[]>
+  /** What the deployment would create or change; changes nothing. `files`: absolute paths; empty: kdr uses what the platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage). */
+  plan(files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan>
+}
+
+export interface RebuildWriter {
+  /** Scales the application to 0 and stores its old number of instances on the object, in a single write. Throws `application-changed`. */
+  hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal): Promise<void>
+  /** Scales the application up again and removes the stored number. Throws `application-changed`. */
+  release(application: Pick<KafkaApplication, 'name' | 'version'>, replicas: number, signal: AbortSignal): Promise<void>
+  /** Creates and changes what `plan` showed, including disks, and starts every node. Applications that `hold` has scaled to 0 stay stopped. Throws `deployment-changed` if the changes would now be different. */
+  deploy(files: readonly string[], plan: DeployRequest, signal: AbortSignal): Promise<void>
+}
+
+// A port can say what a request still waits for. If the request times out, the survey reports this and not only the timeout.
+
+export interface PendingReason {
+  /** Completes "no answer within 4 s: …". */
+  readonly what: string
+  readonly hint: string
+}
+
+const pendingReasons = new WeakMap<AbortSignal, () => PendingReason | null>()
+
+/** `describe` is called after the signal has aborted the request; null: there is nothing to add. */
+export const setPendingReason = (signal: AbortSignal, describe: () => PendingReason | null): void => {
+  pendingReasons.set(signal, describe)
+}
+
+export const getPendingReason = (signal: AbortSignal): PendingReason | null => pendingReasons.get(signal)?.() ?? null

@@ -1,7 +1,136 @@
+// The services around Kafka: ZooKeeper, Kafka Connect, the Schema Registry, applications, monitoring and paging.
+import type { EscalationLevel, PageMessage } from '../model/escalation.ts'
+import type { Known } from '../model/known.ts'
+import type { SchemaReference, SchemaVersion } from '../model/schema-registry.ts'
+import type { Connector } from '../model/survey.ts'
+import type { Millis } from '../units.ts'
+
+// ZooKeeper, read only: four-letter words and znodes. The KRaft quorum answers through the Kafka port.
+
+export interface ZNode {
+  readonly data: Buffer
+  /** The transaction that created it. For a broker's registration this is the incarnation. */
+  readonly czxid: bigint
+  readonly version: number
+}
+
+export interface ZNodeReader {
+  /** null: the znode does not exist. Throws `zookeeper-unreachable` if no server serves. */
+  get(path: string, signal: AbortSignal): Promise<ZNode | null>
+  /** null: the znode does not exist. */
+  children(path: string, signal: AbortSignal): Promise<readonly string[] | null>
+}
+
+/** Every znode of the ensemble by its full path, including those of other clusters. */
+interface EnsembleReader extends ZNodeReader {
+  /** The chroot of this cluster: `/kafka`, or '' for the root; null: not configured, and kdr reads at the root. */
+  readonly chroot: string | null
+  /** Sets the chroot for all later reads. */
+  setChroot(chroot: string): void
+}
+
+/** Paths are those of Kafka, for example `/brokers/ids`. The chroot is added to them. */
+export interface ZooKeeperReader extends ZNodeReader {
+  /** Asks all servers in parallel for `srvr`, `mntr` or `ruok`; the answers are by `host:port`. */
+  fourLetterWord(word: 'srvr' | 'mntr' | 'ruok', servers: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<string>>>
+  /** Omitted: the whole ensemble belongs to this cluster. */
+  readonly ensemble?: EnsembleReader
+  close(): Promise<void>
+}
+
+// Kafka Connect, read only: the state of connectors and of every task. A connector may be RUNNING although all its tasks have failed.
+
+export interface ConnectReader {
+  /**
+   * Every connector in the group of the worker at `url` (`http://host:port`). Throws `connect-unreachable`, `connect-silent`, `connect-failed`,
+   * `connect-forbidden`, `connect-odd-answer`.
+   */
+  connectors(url: string, signal: AbortSignal): Promise<readonly Connector[]>
+}
+
+// The requests that kdr sends to a Schema Registry (Confluent's REST v1). Every call names the instance, because the answer of another one would prove
+// nothing about it.
+
+/** The schema with a given id. */
+export interface SchemaText {
+  readonly type: string
+  readonly schema: string
+  readonly references: readonly SchemaReference[]
+}
+
+/**
+ * `url` is the instance, `http://host:port`. Errors: `registry-unreachable` (nothing listens there), `registry-silent`, `registry-failed` (TLS, an incomplete
+ * answer, an unknown format), `registry-unauthorized`, `registry-<error_code>` with Confluent's numbers, otherwise `registry-<status>`.
+ */
+export interface SchemaRegistryReader {
+  subjects(url: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly string[]>
+  /** Every version of every subject with its schema; null: the registry does not support `GET /schemas` (before 6.0). */
+  list(url: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly Omit<SchemaVersion, 'deleted'>[] | null>
+  /** Ascending. With `deleted` also soft-deleted versions. Empty if the subject does not exist. */
+  versions(url: string, subject: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly number[]>
+  /** Also for soft-deleted versions. */
+  schema(url: string, subject: string, version: number, signal: AbortSignal): Promise<Omit<SchemaVersion, 'deleted'>>
+  /** null: no schema has this id. */
+  byId(url: string, id: number, signal: AbortSignal): Promise<SchemaText | null>
+  /** Compatibility level; null: the subject has none of its own. A null subject means the global level. */
+  config(url: string, subject: string | null, signal: AbortSignal): Promise<string | null>
+  /** Like `config`. */
+  mode(url: string, subject: string | null, signal: AbortSignal): Promise<string | null>
+  /** Compares with the latest version of the subject. */
+  compatible(url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<boolean>
+}
+
+/** Any instance accepts changes and forwards them to its leader. Without a leader: `registry-50004` or `registry-50003`. */
+export interface SchemaRegistryWriter {
+  /** Never forced: a registry that is not empty refuses IMPORT with `registry-42205`. A null subject means the global mode. */
+  setMode(url: string, subject: string | null, mode: string, signal: AbortSignal): Promise<void>
+  setConfig(url: string, subject: string | null, level: string, signal: AbortSignal): Promise<void>
+  /** With its original id and version, only in mode IMPORT. */
+  importVersion(url: string, version: SchemaVersion, signal: AbortSignal): Promise<void>
+  /** A soft deletion: the version is no longer listed, its id stays. */
+  deleteVersion(url: string, subject: string, version: number, signal: AbortSignal): Promise<void>
+}
+
+/** What probes may do: only on kdr's own subjects, recognised by their prefix. Others throw `not-a-canary`. */
+export interface SchemaRegistryProbe {
+  /** Returns the id. */
+  register(url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<number>
+  configure(url: string, subject: string, level: string, signal: AbortSignal): Promise<void>
+  /** Deletes the subject permanently, with its configuration. A missing subject is no error. */
+  remove(url: string, subject: string, signal: AbortSignal): Promise<void>
+}
+
 // Tests applications once Kafka has its records again: whether they are healthy, and whether an event passes through them.
+
 export interface ServiceProbe {
   /** The status of GET `url`. Throws `service-unreachable` (nothing listens there), `service-silent`, `service-failed`. */
   health(url: string, signal: AbortSignal): Promise<number>
   /** The status of POST `url` with this event as JSON. Errors as above. */
   send(url: string, event: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<number>
+}
+
+// Metrics of the past, from a monitoring system that has watched the cluster.
+
+export interface MetricsReader {
+  readonly url: string
+  /** The current value of a PromQL expression; null: it has none. Throws `prometheus-…` if the server does not answer, or refuses. */
+  value(expression: string, signal: AbortSignal): Promise<number | null>
+  /** Label matchers of this cluster, as `namespace="kafka"`; empty: every metric belongs to it. */
+  readonly selector: string
+}
+
+// Calls people: by chat, pager, email, or a command of the operator's own.
+
+export interface Notifier {
+  /** In the order in which they are called. */
+  readonly levels: readonly EscalationLevel[]
+  /** A question that waits this long also calls people. */
+  readonly answerTimeout: Millis
+  /** Whether the service keeps an alert open until kdr resolves it. Such a service takes one key in each message. */
+  keepsAlerts(level: number, channel: number): boolean
+  /**
+   * One attempt. Resolves when the service has accepted the message. Throws `page-failed`, as a `TransientError` if a retry may help, and `bad-reference`.
+   * `level` and `channel` are indexes into the lists.
+   */
+  send(level: number, channel: number, page: PageMessage, signal: AbortSignal): Promise<void>
 }

@@ -1,14 +1,15 @@
-// Runs kdr itself in the cluster, as the workers of one Indexed Job. So the data does not pass through the operator's machine.
-import type { Permission } from './platform.ts'
+// Runs kdr itself in the cluster, as the workers of one Indexed Job. So the data does not pass through the operator's
+// machine.
+import type { PlatformPermission } from './platform.ts'
 
-/** What `follow` tells. Workers count from 1. */
-export type WorkerNews =
+/** What `follow` reports. Workers count from 1. */
+export type WorkerEvent =
   /** A line of a worker's log, each once and in order. */
   | { readonly type: 'line'; readonly worker: number; readonly text: string }
-  /** What Kubernetes does with the workers, in words: one waits for room, or was killed and starts again. */
+  /** What Kubernetes does with the workers, as text: one is not scheduled yet, or was killed and starts again. */
   | { readonly type: 'note'; readonly text: string }
 
-export interface JobEnd {
+export interface JobResult {
   readonly complete: boolean
   /** Why the Job failed, as Kubernetes says it; null if it is complete. */
   readonly why: string | null
@@ -24,24 +25,64 @@ interface RunningJob {
 
 export interface JobRunner {
   /** What this principal needs to start, follow and remove Jobs. */
-  permissions(signal: AbortSignal): Promise<readonly Permission[]>
+  permissions(signal: AbortSignal): Promise<readonly PlatformPermission[]>
   /** Access modes of a volume claim, as `ReadWriteMany`; null: there is no such claim. */
   claimModes(claim: string, signal: AbortSignal): Promise<readonly string[] | null>
   /** null: there is no such Job. */
   state(job: string, signal: AbortSignal): Promise<JobState | null>
-  /** The Jobs of kdr at work in this namespace, whichever machine has started them. */
+  /** The running Jobs of kdr in this namespace, from any machine. */
   list(signal: AbortSignal): Promise<readonly RunningJob[]>
   /** Creates the Job of this manifest. Throws what the API refuses. */
   start(manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void>
   /**
-   * Resolves when the Job has ended and `tell` has had every line. Lines come again to a second `follow`. Throws as soon as it is clear that the Job
-   * cannot begin, all exit 5: `image-missing`, `secret-missing`, `account-missing`, `start-failed`, `pods-refused`, `quota-exceeded`, `no-room`. Throws
-   * `job-gone` if another has deleted the Job, and `outcome-unknown` if the API server is silent for long: then the Job goes on.
+   * Resolves when the Job has ended and `onEvent` has had every line. A second `follow` gets the lines again. Throws as soon as it is clear that the Job cannot
+   * begin, all exit 5: `image-missing`, `secret-missing`, `account-missing`, `start-failed`, `pods-refused`, `quota-exceeded`, `no-room`. Throws `job-gone` if
+   * the Job was deleted from outside, and `outcome-unknown` if the API server does not answer for long: then the Job keeps running.
    */
-  follow(job: string, tell: (news: WorkerNews) => void, signal: AbortSignal): Promise<JobEnd>
+  follow(job: string, onEvent: (event: WorkerEvent) => void, signal: AbortSignal): Promise<JobResult>
   /** Resolves when the Job and its pods are gone; a missing Job is no error. Throws `not-removed`. */
   remove(job: string, signal: AbortSignal): Promise<void>
-  /** The command by which a person does the same. */
+  /** The equivalent commands for an operator. */
   readonly commands: { readonly list: string; remove(job: string): string; logs(job: string): string }
   close(): void
+}
+
+// Pods that load the records of a restore. The kdr that coordinates the restore runs elsewhere and loads none.
+
+export interface RestoreWorkerPods {
+  /** How many pods share the records. */
+  readonly workers: number
+  readonly namespace: string
+  /** The command that lists them. */
+  readonly command: string
+  /**
+   * Starts the pods of this run, unless they already run. Pods first read the whole backup. Resolves when the pods wait for records to load, or already load
+   * them. Throws `archive-corrupt`, and the reason why pods cannot start: then no pod is left.
+   */
+  start(run: string, onProgress: (detail: string) => void, signal: AbortSignal): Promise<void>
+  /** Whether every pod has loaded its share and compared it with the backup. Throws the error with which they have failed. */
+  done(): boolean
+  /** Like `done`, also for pods that finished while no kdr coordinated them. */
+  finished(run: string, signal: AbortSignal): Promise<boolean>
+}
+
+// Identifies processes of kdr on any machine, so that a worker can tell whether another one still runs.
+
+export interface ProcessIdentity {
+  readonly user: string
+  readonly host: string
+  /** Needed in addition to the host name, because those repeat (`localhost`, containers): process ids belong to one machine. */
+  readonly machine: string
+  readonly namespace: string
+  readonly boot: string
+  readonly pid: number
+  readonly processStart: string
+}
+
+export interface ProcessLiveness {
+  readonly own: ProcessIdentity
+  /** Proven, which is possible only on the same machine, in the same namespace. No process survives a reboot. */
+  isGone(process: ProcessIdentity): boolean
+  /** Whether Kubernetes started this process to replace that one, which it does only after that one has ended. Omitted: the platform replaces none. */
+  readonly replaces?: (process: ProcessIdentity) => boolean
 }

@@ -1,16 +1,12 @@
-// The read half and the write half of all ports. Code that looks gets the read half, and only `act` gets the write half, so a step that writes too
-// early does not compile. A dry run has no write half at all.
-import type { Diagnosis } from '../model/diagnosis.ts'
-import type { Aspect, Survey } from '../model/survey.ts'
+// The read half and the write half of all ports. Only `act` gets the write half, so a step that writes too early does
+// not compile. A dry run has no write half at all.
+import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
+import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Clock } from './clock.ts'
-import type { ConnectReader } from './connect.ts'
-import type { CoordinationReader } from './coordination.ts'
-import type { FileReader } from './files.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from './platform.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter } from './schema-registry.ts'
-import type { ServiceProbe } from './services.ts'
+import type { ConnectReader, SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, ServiceProbe, ZooKeeperReader } from './services.ts'
 
 /** All ports that a survey uses. */
 export interface ReadPorts {
@@ -19,11 +15,11 @@ export interface ReadPorts {
   readonly kafka: KafkaReader
   readonly backup: KafkaRestoreReader
   /** null: the cluster has no ZooKeeper. */
-  readonly coordination: CoordinationReader | null
+  readonly coordination: ZooKeeperReader | null
   /** null: kdr is configured not to check Connect. */
   readonly connect: ConnectReader | null
   readonly registry: SchemaRegistryReader
-  readonly files: FileReader
+  readonly files: InputFileReader
 }
 
 export interface WritePorts {
@@ -36,7 +32,7 @@ export interface WritePorts {
 }
 
 /** The progress of long work. It is shown but not journalled. */
-export interface Told {
+export interface ProgressUpdate {
   readonly detail: string
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
 }
@@ -44,30 +40,46 @@ export interface Told {
 export interface ReadWorld {
   readonly clock: Clock
   readonly platform: PlatformReader
-  /** The one question to brokers that depends on what a step has read before. */
+  /** The only request to brokers that depends on what a step has read before. */
   readonly kafka: Pick<KafkaReader, 'endOfEpoch'>
   readonly backup: KafkaRestoreReader
   /** null: the cluster has no ZooKeeper. */
-  readonly coordination: CoordinationReader | null
-  readonly files: FileReader
+  readonly coordination: ZooKeeperReader | null
+  readonly files: InputFileReader
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
   /** A fresh survey, or only these aspects, with the rest from the last one. */
-  survey(aspects?: readonly Aspect[]): Promise<Survey>
+  survey(aspects?: readonly SurveyAspect[]): Promise<Survey>
   /** Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call `content`. */
-  evidence(name: string, content: string | (() => string)): string
+  saveEvidence(name: string, content: string | (() => string)): string
   /** Saves bytes unchanged and without redaction, and returns the path. A dry run does not read `source`. */
-  keep(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
-  /** Reports progress. Long work may call it as often as it likes. */
-  readonly tell: (told: Told) => void
+  saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
+  /** Long work may call it at any rate. */
+  readonly reportProgress: (update: ProgressUpdate) => void
 }
 
 export interface WriteWorld extends ReadWorld {
   /** Aborted by the first Ctrl-C. An act may then stop at any point if it loses nothing by that, because the target shows its progress. */
-  readonly stopping: AbortSignal
+  readonly interruptSignal: AbortSignal
   /** The id of the run. Objects that probes create have it in their name, so that a resumed run finds them. */
   readonly run: string
   readonly kafka: KafkaReader
   readonly registry: SchemaRegistryReader
   readonly change: WritePorts
+}
+
+// Files that the operator names. A run reads them when it needs them, and again after a resume.
+
+export interface InputFileReader {
+  /** Throws `file-unreadable`, exit usage. */
+  read(path: string): Promise<string>
+  /** Lower-case hexadecimal SHA-256. */
+  digest(text: string): Promise<string>
+  /**
+   * Snapshots, logs and epochs of a ZooKeeper data directory, by name. `paths` may be folders (the directory, or its `version-2`) and tars of them (`.tar.gz`,
+   * as a run saves them). They are combined, because data and logs may be on separate disks. `sha256` covers names and contents. Zeros at the end of a
+   * preallocated log are omitted. If a directory is larger than `MAX_ZK_COPY_BYTES`, only the files that a starting server needs are read. Throws
+   * `file-unreadable`, `bad-snapshot`, `copy-too-large`, exit usage.
+   */
+  readZooKeeperFiles(paths: readonly string[]): Promise<{ readonly files: readonly ZooKeeperFile[]; readonly sha256: string }>
 }

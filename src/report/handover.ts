@@ -1,12 +1,24 @@
 // What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next, and what not to do.
 import type { JournalLine } from '../engine/journal.ts'
-import { isHarmless } from '../engine/step.ts'
-import { causeOf, detailOf } from './cause.ts'
-import { capital, duration, isA, type Of, secondsBetween, stepName, troubleOf } from './lines.ts'
-import { hasObjectives, hasSucceeded, hasVerified, kindOf, resultWords } from './result.ts'
+import { isHarmlessEffect } from '../engine/step.ts'
+import {
+  capitalizeSentence,
+  describeRunResult,
+  describeStepFailure,
+  formatSeconds,
+  formatStepName,
+  getRunKind,
+  hasObjectives,
+  hasRunSucceeded,
+  hasVerifiedRecovery,
+  isLineType,
+  type JournalLineOf,
+  secondsBetween,
+} from './journal-summary.ts'
+import { findIncidentCause, getStepDetail } from './timeline.ts'
 
-/** A look at the cluster right now. */
-export interface Now {
+/** The diagnosis of the cluster right now. */
+export interface HandoverDiagnosis {
   readonly verdict: string
   readonly because: string
   /** The command that the diagnosis names, or what to do instead; null: nothing. */
@@ -14,7 +26,7 @@ export interface Now {
   readonly doNot: readonly string[]
 }
 
-export interface LockState {
+export interface HandoverLock {
   readonly run: string
   readonly user: string
   readonly host: string
@@ -27,14 +39,14 @@ export interface HandoverRequest {
   readonly run: string
   readonly at: string
   readonly lines: readonly JournalLine[]
-  readonly finished: Of<'run.finished'> | null
+  readonly finished: JournalLineOf<'run.finished'> | null
   readonly unreadable: string | null
   readonly resumable: string | null
-  /** Or why kdr could not look. */
-  readonly now: Now | string
+  /** A text: why kdr could not take a survey. */
+  readonly now: HandoverDiagnosis | string
   /** null: free; a text: why kdr could not tell. */
-  readonly lock: LockState | string | null
-  /** What this kind of failure forbids, for when kdr could not look. */
+  readonly lock: HandoverLock | string | null
+  /** What this kind of failure forbids, for when kdr could not take a survey. */
   readonly doNot: readonly string[]
   /** The commands that follow the run and that write its report. */
   readonly follow: string
@@ -61,61 +73,61 @@ export interface Handover {
   readonly underWay: string | null
   readonly next: string | null
   readonly doNot: readonly string[]
-  readonly lock: LockState | null
+  readonly lock: HandoverLock | null
   /** Why kdr cannot tell who has the lock; null: it can. */
   readonly lockUnknown: string | null
 }
 
 const isWorking = ({ run, lock }: HandoverRequest): boolean => lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
 
-const hasReachedEnd = (finished: Of<'run.finished'>): boolean => hasSucceeded(finished) || hasVerified(finished)
+const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean => hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
 
-const changes = ({ effect }: Of<'step.settled'> | Of<'step.intent'>): boolean => !isHarmless(effect)
+const isChangeLine = ({ effect }: JournalLineOf<'step.settled'> | JournalLineOf<'step.intent'>): boolean => !isHarmlessEffect(effect)
 
 /** The step at which a run ended early. */
-const reachedWords = (lines: readonly JournalLine[], finished: Of<'run.finished'>): string => {
-  const last = lines.findLast(isA('gate.asked', 'step.intent', 'step.failed', 'step.settled'))
+const describeLastStep = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string => {
+  const last = lines.findLast(isLineType('gate.asked', 'step.intent', 'step.failed', 'step.settled'))
   if (last === undefined || hasReachedEnd(finished)) return ''
-  return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${stepName(lines, last)}”`
+  return ` ${last.type === 'step.settled' ? 'after' : 'at'} “${formatStepName(lines, last)}”`
 }
 
 /** The failure, the latest changes, and why the run ended. */
-const happenedIn = ({ lines, finished, unreadable }: HandoverRequest): readonly string[] => {
-  const cause = causeOf(lines).text
-  const done = lines.filter(isA('step.settled')).filter(changes)
-  const failed = lines.findLast(isA('step.failed'))
+const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): readonly string[] => {
+  const cause = findIncidentCause(lines).text
+  const done = lines.filter(isLineType('step.settled')).filter(isChangeLine)
+  const failed = lines.findLast(isLineType('step.failed'))
   return [
     ...(unreadable === null ? [] : [`The journal is damaged: ${unreadable}`]),
     ...(cause === null ? [] : [cause]),
-    ...(unreadable !== null || lines.filter(isA('step.intent')).some(changes) ? [] : ['kdr has changed nothing']),
-    ...done.slice(-2).map((line) => `${stepName(lines, line)}: ${detailOf(line)}`),
-    ...(finished === null && failed !== undefined ? [`Failed: ${troubleOf(lines, failed)}`] : []),
-    ...(finished === null ? [] : [`The run ended${reachedWords(lines, finished)}: ${finished.why}`]),
+    ...(unreadable !== null || lines.filter(isLineType('step.intent')).some(isChangeLine) ? [] : ['kdr has changed nothing']),
+    ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
+    ...(finished === null && failed !== undefined ? [`Failed: ${describeStepFailure(lines, failed)}`] : []),
+    ...(finished === null ? [] : [`The run ended${describeLastStep(lines, finished)}: ${finished.why}`]),
   ]
 }
 
-const closesIntent = isA('step.settled', 'step.nothing', 'step.skipped')
+const closesIntent = isLineType('step.settled', 'step.nothing', 'step.skipped')
 
 /** A change that was not seen to work. After an error or a timeout it may still be going on. */
-const openIntent = (lines: readonly JournalLine[]): Of<'step.intent'> | undefined =>
+const findOpenIntent = (lines: readonly JournalLine[]): JournalLineOf<'step.intent'> | undefined =>
   lines.findLast(
-    (line): line is Of<'step.intent'> =>
-      line.type === 'step.intent' && changes(line) && !lines.slice(line.seq + 1).some((later) => closesIntent(later) && later.key === line.key),
+    (line): line is JournalLineOf<'step.intent'> =>
+      line.type === 'step.intent' && isChangeLine(line) && !lines.slice(line.seq + 1).some((later) => closesIntent(later) && later.key === line.key),
   )
 
-const underWayIn = (request: HandoverRequest): string | null => {
+const describeCurrentWork = (request: HandoverRequest): string | null => {
   const { lines, finished, at } = request
   if (finished !== null && hasReachedEnd(finished)) return null
-  const last = lines.findLast(isA('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
-  const ago = (since: string): string => `${duration(Math.round(secondsBetween(since, at)))} ago`
-  if (last?.type === 'gate.asked') return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? stepName(lines, last)}`
-  const open = openIntent(lines)
-  if (open !== undefined) return `${capital(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
-  const phase = lines.findLast(isA('phase.started'))
+  const last = lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
+  const ago = (since: string): string => `${formatSeconds(Math.round(secondsBetween(since, at)))} ago`
+  if (last?.type === 'gate.asked') return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatStepName(lines, last)}`
+  const open = findOpenIntent(lines)
+  if (open !== undefined) return `${capitalizeSentence(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
+  const phase = lines.findLast(isLineType('phase.started'))
   return phase === undefined || finished !== null ? null : `${phase.title}, since ${phase.at.slice(11, 16)} UTC`
 }
 
-const nextOf = (request: HandoverRequest): string | null => {
+const findNextAction = (request: HandoverRequest): string | null => {
   const { now, finished } = request
   if (isWorking(request)) return request.follow
   if (request.resumable !== null) return request.resumable
@@ -123,8 +135,8 @@ const nextOf = (request: HandoverRequest): string | null => {
   return finished?.hint ?? (finished?.outcome === 'recovered' ? request.report : 'kdr diagnose')
 }
 
-const forbidden = (request: HandoverRequest): readonly string[] => {
-  const open = request.finished === null || request.resumable !== null ? openIntent(request.lines) : undefined
+const listDoNots = (request: HandoverRequest): readonly string[] => {
+  const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return [
     ...(isWorking(request) ? ['do not start another recovery of this cluster'] : []),
     ...(open === undefined || isWorking(request) ? [] : [`do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`]),
@@ -132,28 +144,28 @@ const forbidden = (request: HandoverRequest): readonly string[] => {
   ]
 }
 
-const stateOf = (request: HandoverRequest): Handover['state'] => {
+const getHandoverState = (request: HandoverRequest): Handover['state'] => {
   if (request.unreadable !== null) return 'unreadable'
   if (isWorking(request)) return 'working'
   return request.finished !== null && hasReachedEnd(request.finished) ? 'finished' : 'unfinished'
 }
 
-const resultOf = ({ lines, finished, resumable }: HandoverRequest, state: Handover['state']): string => {
+const describeResult = ({ lines, finished, resumable }: HandoverRequest, state: Handover['state']): string => {
   if (finished === null || state === 'working' || state === 'unreadable') return state
-  return `${resultWords(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
+  return `${describeRunResult(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
 }
 
 /** The RTO of a verified recovery; otherwise the time until the run ended, or until now. */
-const elapsedOf = ({ finished, at }: HandoverRequest, started: Of<'run.started'>): number =>
-  (hasVerified(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
+const computeElapsedSeconds = ({ finished, at }: HandoverRequest, started: JournalLineOf<'run.started'>): number =>
+  (hasVerifiedRecovery(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
 
-export const handoverOf = (request: HandoverRequest): Handover => {
-  const state = stateOf(request)
+export const buildHandover = (request: HandoverRequest): Handover => {
+  const state = getHandoverState(request)
   const { run, at, lines, finished, unreadable, now, lock } = request
-  const started = lines.find(isA('run.started'))
-  const sample = lines.findLast(isA('cluster.sampled'))
-  const happened = happenedIn(request)
-  const seen = typeof now === 'string' ? [`kdr cannot look at the cluster: ${now}`] : [`${now.verdict}: ${now.because}`]
+  const started = lines.find(isLineType('run.started'))
+  const sample = lines.findLast(isLineType('cluster.sampled'))
+  const happened = describeHistory(request)
+  const current = typeof now === 'string' ? [`kdr cannot look at the cluster: ${now}`] : [`${now.verdict}: ${now.because}`]
   const before =
     typeof now !== 'string' || sample === undefined || sample.underReplicated === null
       ? []
@@ -165,16 +177,16 @@ export const handoverOf = (request: HandoverRequest): Handover => {
     cluster: started?.cluster ?? null,
     state,
     outcome: unreadable === null ? (finished?.outcome ?? null) : null,
-    result: resultOf(request, state),
+    result: describeResult(request, state),
     at,
     startedAt: started?.at ?? null,
-    elapsedSeconds: started === undefined ? null : elapsedOf(request, started),
-    rtoTargetSeconds: started !== undefined && hasObjectives(kindOf(started)) ? started.rtoTargetSeconds : null,
+    elapsedSeconds: started === undefined ? null : computeElapsedSeconds(request, started),
+    rtoTargetSeconds: started !== undefined && hasObjectives(getRunKind(started)) ? started.rtoTargetSeconds : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
-    now: [...seen, ...before],
-    underWay: underWayIn(request),
-    next: nextOf(request),
-    doNot: forbidden(request),
+    now: [...current, ...before],
+    underWay: describeCurrentWork(request),
+    next: findNextAction(request),
+    doNot: listDoNots(request),
     lock: typeof lock === 'string' ? null : lock,
     lockUnknown: typeof lock === 'string' ? lock : null,
   }

@@ -1,186 +1,298 @@
-// The order and the words of the page, once for Markdown and HTML: the headings are those of the runbook's template.
-import type { Achieved } from '../judgement/health/achieved.ts'
+// The order and the text of the lessons-learned page, once for Markdown and HTML, and its rendering as Markdown. The
+// headings are those of the runbook's template.
+import type { AchievedObjectives } from '../judgement/run-statistics.ts'
+import { escapeMarkdown } from '../model/escaping.ts'
 import { plural } from '../units.ts'
-import { duration, offset, secondsBetween } from './lines.ts'
-import { hasObjectives } from './result.ts'
-import { highest, peakOf, rowsOf } from './samples.ts'
-import type { Budget, Loss, Report } from './types.ts'
+import { formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
+import type { IncidentReport, ReportLoss, ReportSample, RtoUsage } from './report-data.ts'
 
-type Cells = readonly string[]
+// The numbers of partitions and consumers over the run, as text. What the run did not read is named, never shown as zero.
 
-type Picture = 'budget' | 'phases' | 'partitions'
+type SampleMeasure = 'partitions' | 'underReplicated' | 'leaderless' | 'consumerLag'
 
-interface Table {
-  readonly title: string
-  /** null: names and values. An empty value is for people to fill in. */
-  readonly head: Cells | null
-  readonly rows: readonly Cells[]
+/** The highest value of a number; null: it was never seen. */
+export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
+  samples.reduce<ReportSample | null>((peak, sample) => (sample[measure] !== null && sample[measure] > (peak?.[measure] ?? -1) ? sample : peak), null)
+
+export const isEmptySample = ({ underReplicated }: ReportSample): boolean => underReplicated === null
+
+/** The first time in which the run saw no partition. In a total outage that is the outage. */
+const describeBlindPeriod = (samples: readonly ReportSample[]): readonly string[] => {
+  const first = samples.findIndex(isEmptySample)
+  const from = samples[first]
+  if (from === undefined) return []
+  const until = samples.slice(first).find((sample) => !isEmptySample(sample))
+  const end = until === undefined ? 'its end' : `${formatElapsed(until.seconds)} after the start`
+  return [`The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: they may all have been offline.`]
 }
 
-export type Block =
+const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
+  if (peak.underReplicated === 0) {
+    const total = findPeakSample(samples, 'partitions')?.partitions ?? null
+    if (total === null) return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
+    return `Of the ${plural(total, 'partition')} that the run saw${samples.some(isEmptySample) ? ' at other times' : ''}, none lacked replicas.`
+  }
+  const last = samples.at(-1)?.underReplicated ?? null
+  const ended = last === null ? 'At the end they could not be seen.' : `At the end ${last === 0 ? 'none' : `${last} still`} did.`
+  return `Up to ${plural(peak.underReplicated ?? 0, 'partition')} lacked replicas, ${formatElapsed(peak.seconds)} after the start. ${ended}`
+}
+
+const describePartitionHealth = (samples: readonly ReportSample[]): string => {
+  const peak = findPeakSample(samples, 'underReplicated')
+  if (peak === null) return 'The run could not see the partitions.'
+  const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
+  return [
+    ...describeBlindPeriod(samples),
+    describeUnderReplication(samples, peak),
+    ...(leaderless === 0 ? [] : [`Up to ${plural(leaderless, 'partition')} had no leader.`]),
+  ].join(' ')
+}
+
+const describeLag = (samples: readonly ReportSample[]): string => {
+  const peak = findPeakSample(samples, 'consumerLag')
+  return peak === null ? 'This run did not look at consumer lag.' : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
+}
+
+/** One or two sentences for people who do not see the picture. */
+export const summarizeSamples = (samples: readonly ReportSample[]): string =>
+  samples.length === 0 ? 'This journal has no numbers about partitions and consumer lag.' : `${describePartitionHealth(samples)} ${describeLag(samples)}`
+
+const MAX_SAMPLE_ROWS = 12
+
+/** At most this many rows: the highest value, the last one, and others at equal distances. */
+const thinSamples = (samples: readonly ReportSample[]): readonly ReportSample[] => {
+  if (samples.length <= MAX_SAMPLE_ROWS) return samples
+  const step = (samples.length - 1) / (MAX_SAMPLE_ROWS - 2)
+  const peak = findPeakSample(samples, 'underReplicated')
+  return samples.filter((sample, at) => sample === peak || Math.floor(at / step) !== Math.floor((at - 1) / step))
+}
+
+const formatSampleValue = (value: number | null): string => (value === null ? 'not seen' : `${value}`)
+
+const buildSampleRows = (samples: readonly ReportSample[]): readonly (readonly string[])[] =>
+  thinSamples(samples).map(({ seconds, underReplicated, leaderless, consumerLag }) => [
+    formatElapsed(seconds),
+    formatSampleValue(underReplicated),
+    formatSampleValue(leaderless),
+    formatSampleValue(consumerLag),
+  ])
+
+type ReportCells = readonly string[]
+
+type ReportChartKind = 'budget' | 'phases' | 'partitions'
+
+export interface ReportTable {
+  readonly title: string
+  /** null: names and values. An empty value is for people to fill in. */
+  readonly head: ReportCells | null
+  readonly rows: readonly ReportCells[]
+}
+
+export type ReportBlock =
   | { readonly kind: 'heading'; readonly level: 2 | 3; readonly text: string }
   | { readonly kind: 'text'; readonly text: string }
-  | { readonly kind: 'notice' | 'list'; readonly items: Cells }
-  | ({ readonly kind: 'table' } & Table)
+  | { readonly kind: 'notice' | 'list'; readonly items: ReportCells }
+  | ({ readonly kind: 'table' } & ReportTable)
   /** HTML draws it. The table says the same, for Markdown and for people who cannot see the picture. */
-  | { readonly kind: 'picture'; readonly picture: Picture; readonly table: Table }
-  /** Action items, with room for an owner, a date, and more items. */
-  | { readonly kind: 'actions'; readonly title: string; readonly items: Cells }
-  /** Room for what only people know. */
+  | { readonly kind: 'picture'; readonly picture: ReportChartKind; readonly table: ReportTable }
+  /** Action items, with blanks for an owner, a date, and more items. */
+  | { readonly kind: 'actions'; readonly title: string; readonly items: ReportCells }
+  /** A blank for what only people know. */
   | { readonly kind: 'room'; readonly for: string }
 
-const heading = (level: 2 | 3, text: string): Block => ({ kind: 'heading', level, text })
+const buildHeading = (level: 2 | 3, text: string): ReportBlock => ({ kind: 'heading', level, text })
 
 /** `2026-12-24 03:20:05 UTC` */
-export const stampOf = (at: string): string => `${at.slice(0, 10)} ${at.slice(11, 19)} UTC`
+export const formatUtcTimestamp = (at: string): string => `${at.slice(0, 10)} ${at.slice(11, 19)} UTC`
 
 /** Only the time on the day when the run began. */
-const clockOf = (at: string, { startedAt }: Report): string =>
+const formatTimeOfDay = (at: string, { startedAt }: IncidentReport): string =>
   at.slice(0, 10) === startedAt?.slice(0, 10) ? at.slice(11, 19) : `${at.slice(0, 10)} ${at.slice(11, 19)}`
 
-const figures = ({ runs, recovered, rtoSeconds }: Achieved, one: string): string => {
+const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives, one: string): string => {
   if (runs === 0) return 'none on this machine'
-  const times = rtoSeconds === null ? '' : `; last ${duration(rtoSeconds.last)}, median ${duration(rtoSeconds.median)}, worst ${duration(rtoSeconds.worst)}`
+  const times =
+    rtoSeconds === null ? '' : `; last ${formatSeconds(rtoSeconds.last)}, median ${formatSeconds(rtoSeconds.median)}, worst ${formatSeconds(rtoSeconds.worst)}`
   return `${recovered === runs ? plural(runs, one) : `${recovered} of ${plural(runs, one)} recovered`}${times}`
 }
 
-const lostWords = ({ records, seconds }: Loss): string => {
-  const found = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${duration(seconds)}`] : [])]
+const describeLostAmount = ({ records, seconds }: ReportLoss): string => {
+  const found = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${formatSeconds(seconds)}`] : [])]
   if (found.length > 0) return found.join(', ')
   return records === null && seconds === null ? 'not known' : 'none'
 }
 
-const lossWords = (loss: Loss): string => {
+const describeRpo = (loss: ReportLoss): string => {
   const { targetRecords, targetSeconds, accepted } = loss
-  const target = targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${duration(targetSeconds)}`
-  return `${lostWords(loss)}; target: ${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
+  const target = targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
+  return `${describeLostAmount(loss)}; target: ${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
 }
 
-const usedWords = ({ state }: Report, { usedSeconds, verified }: Budget): string => {
-  if (verified) return duration(usedSeconds)
-  return state === 'finished' ? `not recovered; the run ended after ${duration(usedSeconds)}` : `${duration(usedSeconds)} so far`
+const describeRto = ({ state }: IncidentReport, { usedSeconds, verified }: RtoUsage): string => {
+  if (verified) return formatSeconds(usedSeconds)
+  return state === 'finished' ? `not recovered; the run ended after ${formatSeconds(usedSeconds)}` : `${formatSeconds(usedSeconds)} so far`
 }
 
-const factsOf = (report: Report): readonly Cells[] => {
+const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt } = report
   const cluster = ['Cluster', `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`]
-  if (startedAt !== null && !hasObjectives(report.kind)) return [cluster, ['Started', stampOf(startedAt)], ['Run', report.run]]
+  if (startedAt !== null && !hasObjectives(report.kind)) return [cluster, ['Started', formatUtcTimestamp(startedAt)], ['Run', report.run]]
   return [
     ...(report.cause.text === null ? [] : [['What failed', report.cause.text]]),
     cluster,
-    ['First alert', detectedAt === null ? '' : stampOf(detectedAt)],
-    ['Recovery started', startedAt === null ? 'not known' : stampOf(startedAt)],
-    ['Recovery verified', resolvedAt === null ? 'no' : stampOf(resolvedAt)],
-    ...(detectedAt === null || resolvedAt === null ? [] : [['From alert to recovery', duration(secondsBetween(detectedAt, resolvedAt))]]),
-    ...(budget === null ? [] : [['Recovery time (RTO)', `${usedWords(report, budget)}; target: ${duration(budget.targetSeconds)}`]]),
-    ...(loss === null ? [] : [['Records lost (RPO)', lossWords(loss)]]),
+    ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
+    ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
+    ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],
+    ...(detectedAt === null || resolvedAt === null ? [] : [['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))]]),
+    ...(budget === null ? [] : [['Recovery time (RTO)', `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`]]),
+    ...(loss === null ? [] : [['Records lost (RPO)', describeRpo(loss)]]),
     ...(earlier === null
       ? []
       : [
-          ['Earlier runs', figures(earlier.runs, 'run')],
-          ['Earlier drills', figures(earlier.drills, 'drill')],
+          ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
+          ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
         ]),
     ['Run', report.run],
   ]
 }
 
-const timeWords = ({ budget }: Report): string => {
+const describeIdleTime = ({ budget }: IncidentReport): string => {
   if (budget === null) return ''
   const parts = [
-    ...(budget.answersSeconds >= 1 ? [`kdr waited ${duration(budget.answersSeconds)} for answers.`] : []),
-    ...(budget.interruptedSeconds >= 1 ? [`kdr did not run for ${duration(budget.interruptedSeconds)}.`] : []),
+    ...(budget.answersSeconds >= 1 ? [`kdr waited ${formatSeconds(budget.answersSeconds)} for answers.`] : []),
+    ...(budget.interruptedSeconds >= 1 ? [`kdr did not run for ${formatSeconds(budget.interruptedSeconds)}.`] : []),
   ]
   return parts.join(' ')
 }
 
-const phaseRows = ({ phases }: Report): readonly Cells[] =>
-  phases.map(({ title, spans }) => [title, duration(spans.reduce((sum, { from, to }) => sum + to - from, 0))])
+const buildPhaseRows = ({ phases }: IncidentReport): readonly ReportCells[] =>
+  phases.map(({ title, spans }) => [title, formatSeconds(spans.reduce((sum, { from, to }) => sum + to - from, 0))])
 
-const sampleTable = ({ samples }: Report): Table => {
-  const columns = highest(samples, 'consumerLag') === null ? 3 : 4
+const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
+  const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
   return {
     title: 'Partitions and consumers over the run',
     head: ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns),
-    rows: rowsOf(samples).map((cells) => cells.slice(0, columns)),
+    rows: buildSampleRows(samples).map((cells) => cells.slice(0, columns)),
   }
 }
 
 /** What happened, and what the run has seen. */
-const timeline = (report: Report): readonly Block[] => {
-  const rows = report.timeline.map(({ at, seconds, text }) => [clockOf(at, report), offset(seconds), text])
-  return [heading(2, 'Incident timeline'), { kind: 'table', title: 'What happened', head: ['Time (UTC)', 'After', 'What happened'], rows }]
+const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] => {
+  const rows = report.timeline.map(({ at, seconds, text }) => [formatTimeOfDay(at, report), formatElapsed(seconds), text])
+  return [buildHeading(2, 'Incident timeline'), { kind: 'table', title: 'What happened', head: ['Time (UTC)', 'After', 'What happened'], rows }]
 }
 
-const phases = (report: Report): readonly Block[] => {
+const buildPhasesSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.phases.length === 0) return []
-  const time = timeWords(report)
+  const time = describeIdleTime(report)
   return [
-    heading(3, 'Where the time went'),
-    { kind: 'picture', picture: 'phases', table: { title: 'Time of each phase', head: ['Phase', 'Time'], rows: phaseRows(report) } },
+    buildHeading(3, 'Where the time went'),
+    { kind: 'picture', picture: 'phases', table: { title: 'Time of each phase', head: ['Phase', 'Time'], rows: buildPhaseRows(report) } },
     ...(time === '' ? [] : [{ kind: 'text', text: time } as const]),
   ]
 }
 
-const partitions = (report: Report): readonly Block[] => [
-  heading(3, 'Partitions and consumers'),
-  { kind: 'text', text: peakOf(report.samples) },
-  ...(report.samples.length === 0 ? [] : [{ kind: 'picture', picture: 'partitions', table: sampleTable(report) } as const]),
+const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] => [
+  buildHeading(3, 'Partitions and consumers'),
+  { kind: 'text', text: summarizeSamples(report.samples) },
+  ...(report.samples.length === 0 ? [] : [{ kind: 'picture', picture: 'partitions', table: buildSampleTable(report) } as const]),
 ]
 
-const decisions = (report: Report): readonly Block[] => {
+const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.decisions.length === 0) return []
-  const rows = report.decisions.map(({ at, what, who, why }) => [clockOf(at, report), what, who, why ?? ''])
-  return [heading(3, 'Decisions'), { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows }]
+  const rows = report.decisions.map(({ at, what, who, why }) => [formatTimeOfDay(at, report), what, who, why ?? ''])
+  return [buildHeading(3, 'Decisions'), { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows }]
 }
 
-const listOr = (items: Cells, room: string): readonly Block[] => [
+const buildListWithBlank = (items: ReportCells, question: string): readonly ReportBlock[] => [
   ...(items.length === 0 ? [] : [{ kind: 'list', items } as const]),
-  { kind: 'room', for: room },
+  { kind: 'room', for: question },
 ]
 
 /** A run that was refused, for example, ends before it finds a cause. */
-const causeWords = ({ cause, why }: Report): string => {
+const describeCause = ({ cause, why }: IncidentReport): string => {
   const text = cause.text ?? `The journal does not name a cause${why === null ? '' : `. The run ended: ${why}`}`
   return `${text.replace(/\.$/, '')}.`
 }
 
-const analysis = (report: Report): readonly Block[] => {
+const buildAnalysisSection = (report: IncidentReport): readonly ReportBlock[] => {
   const { cause, factors, detectionGaps } = report
   return [
-    heading(2, 'Root cause analysis'),
-    heading(3, 'Primary cause'),
-    { kind: 'text', text: causeWords(report) },
+    buildHeading(2, 'Root cause analysis'),
+    buildHeading(3, 'Primary cause'),
+    { kind: 'text', text: describeCause(report) },
     ...(cause.evidence.length === 0 ? [] : [{ kind: 'list', items: cause.evidence } as const]),
     ...(cause.files.length === 0 ? [] : [{ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const]),
     { kind: 'room', for: 'Why did it happen?' },
-    heading(3, 'Contributing factors'),
-    ...listOr(factors, 'What else contributed?'),
-    heading(3, 'Detection gaps'),
-    ...listOr(detectionGaps, 'Who noticed it, how, and what should have noticed it earlier?'),
+    buildHeading(3, 'Contributing factors'),
+    ...buildListWithBlank(factors, 'What else contributed?'),
+    buildHeading(3, 'Detection gaps'),
+    ...buildListWithBlank(detectionGaps, 'Who noticed it, how, and what should have noticed it earlier?'),
   ]
 }
 
-const lessons = ({ actions, prevention }: Report): readonly Block[] => [
-  heading(2, 'Action items'),
+const buildLessonsSection = ({ actions, prevention }: IncidentReport): readonly ReportBlock[] => [
+  buildHeading(2, 'Action items'),
   { kind: 'actions', title: 'Immediate fixes', items: actions.immediate },
   { kind: 'actions', title: 'Process improvements', items: actions.process },
   { kind: 'actions', title: 'Monitoring enhancements', items: actions.monitoring },
-  heading(2, 'Prevention measures'),
+  buildHeading(2, 'Prevention measures'),
   { kind: 'actions', title: 'Infrastructure changes', items: prevention.infrastructure },
   { kind: 'actions', title: 'Automation improvements', items: prevention.automation },
   { kind: 'actions', title: 'Training needs', items: prevention.training },
 ]
 
-export const titleOf = ({ title, mode }: Report): string => `Lessons learned: ${title}${mode === 'drill' ? ' (drill)' : ''}`
+export const formatReportTitle = ({ title, mode }: IncidentReport): string => `Lessons learned: ${title}${mode === 'drill' ? ' (drill)' : ''}`
 
-export const blocksOf = (report: Report): readonly Block[] => [
+export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[] => [
   { kind: 'text', text: report.summary },
   ...(report.missing.length === 0 ? [] : [{ kind: 'notice', items: report.missing } as const]),
-  { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: factsOf(report) } },
-  ...timeline(report),
-  ...phases(report),
-  ...partitions(report),
-  ...decisions(report),
-  ...analysis(report),
-  ...lessons(report),
+  { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
+  ...buildTimelineSection(report),
+  ...buildPhasesSection(report),
+  ...buildPartitionsSection(report),
+  ...buildDecisionsSection(report),
+  ...buildAnalysisSection(report),
+  ...buildLessonsSection(report),
+]
+
+// The page as Markdown. Every text from the journal is escaped here, so that a topic named `**x**` stays a name.
+
+const renderRow = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`
+
+const renderTableLines = (head: readonly string[], rows: readonly (readonly string[])[]): readonly string[] => [
+  renderRow(head),
+  renderRow(head.map(() => '---')),
+  ...rows.map((cells) => renderRow(cells.map(escapeMarkdown))),
+]
+
+const renderTable = ({ head, rows }: { readonly head: readonly string[] | null; readonly rows: readonly (readonly string[])[] }): readonly string[] =>
+  renderTableLines(head ?? ['', ''], rows)
+
+const renderBlock = (block: ReportBlock): readonly string[] => {
+  switch (block.kind) {
+    case 'heading':
+      return [`${'#'.repeat(block.level)} ${escapeMarkdown(block.text)}`]
+    case 'text':
+      return [escapeMarkdown(block.text)]
+    case 'notice':
+      return block.items.flatMap((item, at) => [...(at === 0 ? [] : ['>']), `> **Note:** ${escapeMarkdown(item)}.`])
+    case 'list':
+      return block.items.map((item) => `- ${escapeMarkdown(item)}`)
+    case 'table':
+      return renderTable(block)
+    case 'picture':
+      return renderTable(block.table)
+    case 'actions':
+      return [`### ${block.title}`, '', ...renderTableLines(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']])]
+    case 'room':
+      return [`**${block.for}** ____________`]
+  }
+}
+
+/** Lines without line ends. */
+export const renderMarkdownReport = (report: IncidentReport): readonly string[] => [
+  `# ${escapeMarkdown(formatReportTitle(report))}`,
+  ...buildReportBlocks(report).flatMap((block) => ['', ...renderBlock(block)]),
 ]

@@ -1,29 +1,142 @@
-// Drafts the lessons-learned page from the journal of a run. Pure. A damaged or unfinished journal gives a page that says what is missing.
-import type { JournalReading } from '../engine/journal.ts'
-import type { Achieved } from '../judgement/health/achieved.ts'
+// Drafts the lessons-learned page from the journal of a run. Pure. A damaged or unfinished journal gives a page that
+// says what is missing.
+import type { JournalContents, JournalLine } from '../engine/journal.ts'
+import type { AchievedObjectives } from '../judgement/run-statistics.ts'
+import { getGuardName } from '../model/guards.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
-import { causeOf } from './cause.ts'
-import { decisionsOf } from './decisions.ts'
-import { actionsOf, factorsOf, gapsOf, preventionOf } from './lessons.ts'
-import { capital, duration, isA, type Of, secondsBetween } from './lines.ts'
-import { caveatsOf, drillFailureIn, hasObjectives, hasSucceeded, kindOf, outcomeWord } from './result.ts'
-import { timelineOf } from './timeline.ts'
-import { budgetOf, phasesOf, samplesOf } from './times.ts'
-import type { Budget, Loss, Moment, Report } from './types.ts'
+import {
+  capitalizeSentence,
+  describeStepFailure,
+  findDrillFailure,
+  formatRunOutcome,
+  formatSeconds,
+  formatStepName,
+  getRunKind,
+  hasObjectives,
+  hasRunSucceeded,
+  isLineType,
+  type JournalLineOf,
+  listRunCaveats,
+  secondsBetween,
+} from './journal-summary.ts'
+import type { IncidentReport, ReportLoss, RtoUsage, TimelineEntry } from './report-data.ts'
+import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions, listSamples } from './timeline.ts'
 
-export interface ReportRequest extends JournalReading {
+// First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one follows from the journal. People know
+// more, so the page has blanks for their own.
+
+type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
+
+const unique = (texts: readonly string[]): readonly string[] => [...new Set(texts)]
+
+/** What was already wrong, as the run noted it before it changed anything; null: nothing. */
+const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {
+  const noted = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
+  return noted === undefined || noted.detail === 'no other problem' ? null : noted.detail
+}
+
+const listSkippedSteps = (lines: readonly JournalLine[]): readonly string[] =>
+  unique(lines.filter(isLineType('step.skipped')).map((line) => formatStepName(lines, line)))
+
+const listContributingFactors = (lines: readonly JournalLine[], { budget }: IncidentReportDraft): readonly string[] => {
+  const earlier = findEarlierProblems(lines)
+  const refused = lines
+    .filter(isLineType('guard.refused'))
+    .map(({ guard, because, forced }) => `The guard ${getGuardName(guard)} ${forced ? 'was overridden' : 'refused'}: ${because}`)
+  const failed = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind !== 'refused')
+  return [
+    ...(earlier === null ? [] : [`Already wrong before the run: ${earlier}`]),
+    ...unique(refused),
+    ...unique(failed.map((line) => `Failed: ${describeStepFailure(lines, line)}`)),
+    ...(budget !== null && budget.interruptedSeconds > 0
+      ? [`kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`]
+      : []),
+    ...(budget !== null && budget.answersSeconds >= 30 ? [`kdr waited ${formatSeconds(budget.answersSeconds)} for answers`] : []),
+  ]
+}
+
+/** Logs that could not be saved. An empty log hides nothing. */
+const listUnsavedLogs = (lines: readonly JournalLine[]): readonly string[] =>
+  lines.filter(isLineType('step.settled')).flatMap(({ target }) => {
+    const missing = typeof target === 'object' && target !== null && 'missing' in target && 'files' in target ? target.missing : []
+    return Array.isArray(missing) ? missing.filter((name): name is string => typeof name === 'string' && !name.endsWith('(empty)')) : []
+  })
+
+/** From the first alert until kdr was started; null: people have not given the time of the alert. */
+const computeAlertDelay = ({ detectedAt, startedAt }: IncidentReportDraft): number | null =>
+  detectedAt === null || startedAt === null ? null : secondsBetween(detectedAt, startedAt)
+
+const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportDraft): readonly string[] => {
+  const late = computeAlertDelay(draft)
+  const logs = listUnsavedLogs(lines)
+  const unknownFailures = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind === 'unknown')
+  return [
+    ...(late === null ? [] : [`${formatSeconds(late)} passed from the first alert until kdr was started`]),
+    ...(logs.length === 0 ? [] : [`These logs could not be saved: ${logs.join(', ')}`]),
+    ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
+    ...lines.filter(isLineType('note')).flatMap(({ text }) => (text.startsWith('no survey was saved') ? [capitalizeSentence(text)] : [])),
+  ]
+}
+
+const findLongestPhase = ({ phases }: IncidentReportDraft): { readonly title: string; readonly seconds: number } | undefined =>
+  phases.map(({ title, spans }) => ({ title, seconds: spans.reduce((sum, { from, to }) => sum + to - from, 0) })).sort((a, b) => b.seconds - a.seconds)[0]
+
+const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
+  const { budget, loss } = draft
+  if (budget === null || !hasObjectives(draft.kind)) return []
+  const longestPhase = findLongestPhase(draft)
+  const late = budget.usedSeconds > budget.targetSeconds
+  return [
+    ...(late && longestPhase !== undefined ? [`Shorten the recovery: the phase “${longestPhase.title}” took ${formatSeconds(longestPhase.seconds)}`] : []),
+    ...(budget.answersSeconds >= 30 ? [`Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`] : []),
+    ...((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0 ? ['Back up more often, so that fewer records can be lost'] : []),
+  ]
+}
+
+const listMonitoringActions = (delay: number | null): readonly string[] => {
+  if (delay === null) return ['Find out which alert reported this failure, and when. If none did, add one']
+  return delay < 300 ? [] : [`Make sure that alerts reach the on-call engineer sooner: ${formatSeconds(delay)} passed until the recovery began`]
+}
+
+const listActionItems = (lines: readonly JournalLine[], draft: IncidentReportDraft, next: string | null): IncidentReport['actions'] => {
+  const earlier = findEarlierProblems(lines)
+  return {
+    immediate: [
+      ...(next === null ? [] : [next]),
+      ...(draft.cause.text === null ? [] : [`Find out why this happened: ${draft.cause.text}`]),
+      ...(earlier === null ? [] : [`Repair what was wrong before the run: ${earlier}`]),
+      ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),
+    ],
+    process: listProcessActions(draft),
+    monitoring: listMonitoringActions(computeAlertDelay(draft)),
+  }
+}
+
+const listPreventionMeasures = ({ earlier, scenario, kind }: IncidentReportDraft): IncidentReport['prevention'] => {
+  const drills = earlier?.drills.runs ?? 0
+  return {
+    infrastructure: [],
+    automation: [],
+    training:
+      kind === 'recovery'
+        ? [`Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`]
+        : [],
+  }
+}
+
+interface ReportRequest extends JournalContents {
   readonly run: string
   /** Why kdr takes nothing else from this journal, as for a copy; null: it is good. */
   readonly unreadable: string | null
-  readonly finished: Of<'run.finished'> | null
+  readonly finished: JournalLineOf<'run.finished'> | null
   /** The time of the first alert, which only people know. */
   readonly detected: Instant | null
-  readonly earlier: { readonly runs: Achieved; readonly drills: Achieved } | null
+  readonly earlier: { readonly runs: AchievedObjectives; readonly drills: AchievedObjectives } | null
   /** What to do now, with its command; null: nothing. */
   readonly next: string | null
 }
 
-const OUTCOMES: Readonly<Record<string, string>> = {
+const OUTCOME_LABELS: Readonly<Record<string, string>> = {
   recovered: 'recovered and verified',
   restored: 'restored and verified',
   unverified: 'not verified',
@@ -35,59 +148,63 @@ const OUTCOMES: Readonly<Record<string, string>> = {
 }
 
 /** A loss that the run has found stays true. That there is none is known only after a verified recovery. */
-const lossOf = (lines: ReportRequest['lines'], started: Of<'run.started'>, finished: Of<'run.finished'> | null): Loss => {
-  const lostInDrill = drillFailureIn(lines)?.lost ?? 0
+const computeLoss = (lines: ReportRequest['lines'], started: JournalLineOf<'run.started'>, finished: JournalLineOf<'run.finished'> | null): ReportLoss => {
+  const lostInDrill = findDrillFailure(lines)?.lost ?? 0
   const isFinal = finished?.outcome === 'recovered' && lostInDrill === 0
-  const figure = (loss: number | null = null): number | null => (loss === 0 && !isFinal ? null : loss)
+  const provenLoss = (loss: number | null = null): number | null => (loss === 0 && !isFinal ? null : loss)
   return {
     targetRecords: started.rpoTargetRecords,
     targetSeconds: started.rpoTargetSeconds ?? null,
-    records: lostInDrill > 0 ? lostInDrill : figure(finished?.rpoRecords),
-    seconds: figure(finished?.rpoSeconds),
+    records: lostInDrill > 0 ? lostInDrill : provenLoss(finished?.rpoRecords),
+    seconds: provenLoss(finished?.rpoSeconds),
     accepted: finished?.lossAccepted ?? [],
   }
 }
 
-const missingOf = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] => [
+const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] => [
   ...(broken === null ? [] : [`The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`]),
   ...(broken !== null || unreadable === null ? [] : [`kdr does not go by this journal: ${unreadable}`]),
   ...(torn ? ['A crash cut off the last line of the journal. The change in that line did not happen'] : []),
   ...(finished === null && broken === null ? ['The run has not finished: this page shows it up to the last line of its journal'] : []),
 ]
 
-const summaryOf = ({ finished, unreadable, lines }: ReportRequest, budget: Budget | null, isTimed: boolean, caveats: readonly string[]): string => {
+const formatSummary = ({ finished, unreadable, lines }: ReportRequest, budget: RtoUsage | null, isTimed: boolean, caveats: readonly string[]): string => {
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is damaged.'
-  const time = `${duration(budget.usedSeconds)}${isTimed ? ` of ${duration(budget.targetSeconds)}` : ''}`
+  const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
-  const word = outcomeWord(lines, finished)
-  const ended = `${capital(`${OUTCOMES[word] ?? word} `).trim()}${isTimed && budget.verified ? `, in ${time}` : ''}`
+  const word = formatRunOutcome(lines, finished)
+  const ended = `${capitalizeSentence(`${OUTCOME_LABELS[word] ?? word} `).trim()}${isTimed && budget.verified ? `, in ${time}` : ''}`
   if (finished.outcome === 'unverified' && budget.verified) return `${ended}: kdr cannot tell whether records were lost.`
   return caveats.length === 0 ? `${ended}.` : `${ended}, but: ${caveats.join('; ')}.`
 }
 
 /** The timeline begins with the first alert, if people gave its time. */
-const withAlert = (moments: readonly Moment[], detected: Instant | null, started: Of<'run.started'> | undefined): readonly Moment[] => {
+const insertFirstAlert = (
+  moments: readonly TimelineEntry[],
+  detected: Instant | null,
+  started: JournalLineOf<'run.started'> | undefined,
+): readonly TimelineEntry[] => {
   if (detected === null || started === undefined) return moments
   const alert = { at: formatInstant(detected), seconds: (detected - parseInstant(started.at)) / 1000, text: 'The first alert came' }
   return [...moments, alert].sort((one, other) => one.seconds - other.seconds)
 }
 
 /** A resume repeats the proof. The one that counts is nearest to the end of the recovery time. */
-const provedAt = (lines: ReportRequest['lines'], started: Of<'run.started'>, { usedSeconds }: Budget): string | null => {
+const findProofTime = (lines: ReportRequest['lines'], started: JournalLineOf<'run.started'>, { usedSeconds }: RtoUsage): string | null => {
   const distance = (at: string) => Math.abs(secondsBetween(started.at, at) - usedSeconds)
-  const times = lines.filter(isA('step.settled')).flatMap(({ proves, at }) => (proves === 'recovery' ? [at] : []))
+  const times = lines.filter(isLineType('step.settled')).flatMap(({ proves, at }) => (proves === 'recovery' ? [at] : []))
   return times.sort((one, other) => distance(one) - distance(other))[0] ?? null
 }
 
-export const reportOf = (given: ReportRequest): Report => {
+export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   // The last line before a break may be the one that was changed, so a damaged journal gives no good news.
-  const request = given.broken !== null && given.finished !== null && hasSucceeded(given.finished) ? { ...given, finished: null } : given
+  const request = given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished) ? { ...given, finished: null } : given
   const { lines, run, finished, detected, earlier, next, unreadable } = request
-  const started = lines.find(isA('run.started'))
-  const kind = started === undefined ? null : kindOf(started)
-  const caveats = finished !== null && hasSucceeded(finished) ? caveatsOf(lines, finished) : []
-  const budget = started === undefined ? null : budgetOf(lines, started, finished)
+  const started = lines.find(isLineType('run.started'))
+  const kind = started === undefined ? null : getRunKind(started)
+  const caveats = finished !== null && hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : []
+  const budget = started === undefined ? null : computeRtoUsage(lines, started, finished)
   const draft = {
     schema: 'kdr/report/1' as const,
     run,
@@ -99,27 +216,27 @@ export const reportOf = (given: ReportRequest): Report => {
     mode: started?.mode ?? null,
     state: unreadable !== null ? ('unreadable' as const) : finished === null ? ('unfinished' as const) : ('finished' as const),
     outcome: finished?.outcome ?? null,
-    summary: summaryOf(request, budget, hasObjectives(kind), caveats),
+    summary: formatSummary(request, budget, hasObjectives(kind), caveats),
     caveats,
-    missing: missingOf(request),
+    missing: listJournalGaps(request),
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
-    resolvedAt: started !== undefined && budget?.verified === true ? provedAt(lines, started, budget) : null,
+    resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,
     budget,
-    loss: started === undefined ? null : lossOf(lines, started, finished),
+    loss: started === undefined ? null : computeLoss(lines, started, finished),
     earlier,
-    timeline: withAlert(timelineOf(lines), detected, started),
-    phases: phasesOf(lines),
-    samples: samplesOf(lines),
-    cause: causeOf(lines),
+    timeline: insertFirstAlert(buildTimeline(lines), detected, started),
+    phases: computePhaseTimes(lines),
+    samples: listSamples(lines),
+    cause: findIncidentCause(lines),
     why: finished?.why ?? null,
-    decisions: decisionsOf(lines),
+    decisions: listDecisions(lines),
   }
   return {
     ...draft,
-    factors: factorsOf(lines, draft),
-    detectionGaps: gapsOf(lines, draft),
-    actions: actionsOf(lines, draft, next),
-    prevention: preventionOf(draft),
+    factors: listContributingFactors(lines, draft),
+    detectionGaps: listDetectionGaps(lines, draft),
+    actions: listActionItems(lines, draft, next),
+    prevention: listPreventionMeasures(draft),
   }
 }

@@ -1,96 +1,267 @@
-// The run as a page tells it: what was found, what was changed, what took long, who was called. `kdr runs show` has every line.
+// What a journal says about the course of a run: the cause, the timeline, the decisions, and where the time went.
 import type { JournalLine } from '../engine/journal.ts'
-import { isHarmless } from '../engine/step.ts'
-import { guardName } from '../model/guards.ts'
-import { detailOf, findingsOf } from './cause.ts'
-import { capital, deliveryWords, duration, isA, type Of, scoreWords, secondsBetween, stepName, troubleOf, withTime } from './lines.ts'
-import type { Moment } from './types.ts'
+import { isHarmlessEffect } from '../engine/step.ts'
+import { getGuardName } from '../model/guards.ts'
+import {
+  capitalizeSentence,
+  describeDrillScore,
+  describePageDelivery,
+  describeStepFailure,
+  findActorAt,
+  formatDetailWithTime,
+  formatSeconds,
+  formatStepName,
+  hasVerifiedRecovery,
+  isLineType,
+  type JournalLineOf,
+  secondsBetween,
+} from './journal-summary.ts'
+import type { IncidentReport, PhaseTime, ReportDecision, ReportSample, RtoUsage, TimelineEntry } from './report-data.ts'
 
-/** A step that only looks is worth a line if it took this share of the run, and this many seconds. */
-const LONG = { share: 0.05, seconds: 5 }
+// The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why: people add that.
 
-const MODES: Readonly<Record<string, string>> = { interactive: '', scripted: ' unattended', drill: ' as a drill' }
+/** Steps that say what was wrong. The first of them in this list is the cause, the others are evidence. */
+const DIAGNOSTIC_STEP_IDS = ['classify-failure', 'measure-disk', 'check-loss', 'check-quorum', 'check-outage', 'prove-loss', 'check-registry', 'check-status']
+
+type StepResultLine = JournalLineOf<'step.settled' | 'step.failed'>
+
+/** The first answer of each step: a resumed run finds the cluster already half repaired. */
+const collectFindings = (lines: readonly JournalLine[]): ReadonlyMap<string, StepResultLine> => {
+  const found = new Map<string, StepResultLine>()
+  for (const line of lines.filter(isLineType('step.settled', 'step.failed')))
+    if (DIAGNOSTIC_STEP_IDS.includes(line.step) && !found.has(line.step)) found.set(line.step, line)
+  return found
+}
+
+/** The classification begins with its own word for the failure: `killed: kafka3 was killed`. */
+export const getStepDetail = (line: StepResultLine): string => {
+  const text = line.type === 'step.settled' ? line.detail : line.why
+  return line.step === 'classify-failure' ? text.replace(/^[a-z-]+: /, '') : text
+}
+
+export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
+  const findings = collectFindings(lines)
+  const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findings.get(step) ?? [])
+  const changed = lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
+  return {
+    text: cause === undefined ? null : capitalizeSentence(getStepDetail(cause)),
+    evidence: others.map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
+    files: lines.flatMap((line) => (line.type === 'evidence.kept' && line.seq < changed ? [line.file] : [])),
+  }
+}
+
+// The timeline: what was found, what was changed, what took long, who was called. `kdr runs show` has every line.
+
+/** A read step is worth a line if it took this share of the run, and this many seconds. */
+const LONG_STEP = { share: 0.05, seconds: 5 }
+
+const MODE_SUFFIXES: Readonly<Record<string, string>> = { interactive: '', scripted: ' unattended', drill: ' as a drill' }
 
 /** `ada@laptop resumed the run unattended` */
-const didWords = ({ actor, mode }: Of<'run.started'> | Of<'run.resumed'>, did: string): string =>
-  `${actor.user}@${actor.host} ${did}${MODES[mode] ?? `, ${mode}`}`
+const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'>, action: string): string =>
+  `${actor.user}@${actor.host} ${action}${MODE_SUFFIXES[mode] ?? `, ${mode}`}`
 
-const isLong = (lines: readonly JournalLine[], seconds: number): boolean =>
-  seconds >= Math.max(LONG.seconds, LONG.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
+const isLongStep = (lines: readonly JournalLine[], seconds: number): boolean =>
+  seconds >= Math.max(LONG_STEP.seconds, LONG_STEP.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
 
 /** What became of a change: the next line that says so about the same step. */
-const resultOf = (lines: readonly JournalLine[], { seq, key }: Of<'step.intent'>): string => {
-  const next = lines.slice(seq + 1).find((line): line is Of<'step.settled' | 'step.failed'> => isA('step.settled', 'step.failed')(line) && line.key === key)
+const describeIntentResult = (lines: readonly JournalLine[], { seq, key }: JournalLineOf<'step.intent'>): string => {
+  const next = lines
+    .slice(seq + 1)
+    .find((line): line is JournalLineOf<'step.settled' | 'step.failed'> => isLineType('step.settled', 'step.failed')(line) && line.key === key)
   if (next === undefined) return 'the journal does not say whether it worked'
-  return next.type === 'step.settled' ? withTime(next) : `failed: ${next.why}`
+  return next.type === 'step.settled' ? formatDetailWithTime(next) : `failed: ${next.why}`
 }
 
 /** Tests that touch only what kdr made for them. */
-const isQuiet = ({ effect }: Of<'step.settled'> | Of<'step.intent'>): boolean => effect !== 'read' && isHarmless(effect)
+const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled'> | JournalLineOf<'step.intent'>): boolean => effect !== 'read' && isHarmlessEffect(effect)
 
-/** The line of the change itself has told its first result. */
-const isTold = (lines: readonly JournalLine[], { seq, key }: Of<'step.settled' | 'step.failed'>): boolean => {
-  const before = lines.slice(0, seq).findLast((each): each is Of<'step.intent' | 'step.failed'> => isA('step.intent', 'step.failed')(each) && each.key === key)
-  return before?.type === 'step.intent' && !isQuiet(before)
+/** The line of the change itself already shows its first result. */
+const isReportedByIntent = (lines: readonly JournalLine[], { seq, key }: JournalLineOf<'step.settled' | 'step.failed'>): boolean => {
+  const before = lines
+    .slice(0, seq)
+    .findLast((each): each is JournalLineOf<'step.intent' | 'step.failed'> => isLineType('step.intent', 'step.failed')(each) && each.key === key)
+  return before?.type === 'step.intent' && !isProbeOrNotify(before)
 }
 
 /** Some findings begin with a word of their own: `down: broker 2`. */
-const foundWords = (detail: string): string => (/^[a-z ]+: /.test(detail) ? capital(detail) : `Found: ${detail}`)
+const describeFinding = (detail: string): string => (/^[a-z ]+: /.test(detail) ? capitalizeSentence(detail) : `Found: ${detail}`)
 
-const settledWords = (lines: readonly JournalLine[], findings: ReturnType<typeof findingsOf>, line: Of<'step.settled'>): string | null => {
-  if (isQuiet(line)) return null
-  if (line.effect !== 'read') return isTold(lines, line) ? null : `${stepName(lines, line)}: ${withTime(line)}`
-  if (findings.get(line.step)?.seq === line.seq) return foundWords(detailOf(line))
-  const name = stepName(lines, line)
-  return line.proves !== null || isLong(lines, line.seconds) ? `${name}: ${withTime(line)}` : null
+const describeSettled = (lines: readonly JournalLine[], findings: ReturnType<typeof collectFindings>, line: JournalLineOf<'step.settled'>): string | null => {
+  if (isProbeOrNotify(line)) return null
+  if (line.effect !== 'read') return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
+  if (findings.get(line.step)?.seq === line.seq) return describeFinding(getStepDetail(line))
+  const name = formatStepName(lines, line)
+  return line.proves !== null || isLongStep(lines, line.seconds) ? `${name}: ${formatDetailWithTime(line)}` : null
 }
 
-/** Every failure, except one that a change above has already told. */
-const failedWords = (lines: readonly JournalLine[], line: Of<'step.failed'>): string | null =>
-  isTold(lines, line) ? null : `Failed: ${troubleOf(lines, line)}`
+/** Every failure, except one that the line of its change already shows. */
+const describeFailed = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string | null =>
+  isReportedByIntent(lines, line) ? null : `Failed: ${describeStepFailure(lines, line)}`
 
 /** The reason, unless a step has just given it. */
-const endOf = (lines: readonly JournalLine[], { seq, why, outcome }: Of<'run.finished'>): string =>
+const describeEnd = (lines: readonly JournalLine[], { seq, why, outcome }: JournalLineOf<'run.finished'>): string =>
   lines.slice(0, seq).some((line) => line.type === 'step.failed' && line.why === why) ? outcome : why
 
 /** null: the page needs no line for it. */
-const wordsOf = (lines: readonly JournalLine[], findings: ReturnType<typeof findingsOf>, line: JournalLine): string | null => {
+const describeLine = (lines: readonly JournalLine[], findings: ReturnType<typeof collectFindings>, line: JournalLine): string | null => {
   switch (line.type) {
     case 'run.started':
-      return `${didWords(line, 'started kdr')}: ${line.title}`
+      return `${describeActorAction(line, 'started kdr')}: ${line.title}`
     case 'run.resumed':
-      return `${didWords(line, 'resumed the run')}${line.reason === null ? '' : `: ${line.reason}`}`
+      return `${describeActorAction(line, 'resumed the run')}${line.reason === null ? '' : `: ${line.reason}`}`
     case 'step.intent':
-      return isQuiet(line) ? null : `${capital(line.preview.sentence)}: ${resultOf(lines, line)}`
+      return isProbeOrNotify(line) ? null : `${capitalizeSentence(line.preview.sentence)}: ${describeIntentResult(lines, line)}`
     case 'step.settled':
-      return settledWords(lines, findings, line)
+      return describeSettled(lines, findings, line)
     case 'step.failed':
-      return failedWords(lines, line)
+      return describeFailed(lines, line)
     case 'step.skipped':
-      return `${stepName(lines, { step: line.step, key: line.key })} was skipped: ${line.reason}`
+      return `${formatStepName(lines, { step: line.step, key: line.key })} was skipped: ${line.reason}`
     case 'gate.answered':
-      return line.approved ? null : `${stepName(lines, line)} was declined`
+      return line.approved ? null : `${formatStepName(lines, line)} was declined`
     case 'guard.refused':
-      return line.forced ? `The guard ${guardName(line.guard)} was overridden: ${line.because}` : null
+      return line.forced ? `The guard ${getGuardName(line.guard)} was overridden: ${line.because}` : null
     case 'page.ended':
-      return `kdr ${deliveryWords(line)}`
+      return `kdr ${describePageDelivery(line)}`
     case 'drill.scored':
-      return scoreWords(line)
+      return describeDrillScore(line)
     case 'rto.used':
-      return line.percent < 100 ? `${line.percent} % of the time target was used` : `The time target of ${duration(line.rtoTargetSeconds)} was missed`
+      return line.percent < 100 ? `${line.percent} % of the time target was used` : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
     case 'note':
-      return capital(line.text)
+      return capitalizeSentence(line.text)
     case 'run.finished':
-      return `The run ended: ${endOf(lines, line)}`
+      return `The run ended: ${describeEnd(lines, line)}`
     default:
       return null
   }
 }
 
-export const timelineOf = (lines: readonly JournalLine[]): readonly Moment[] => {
-  const findings = findingsOf(lines)
+export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineEntry[] => {
+  const findings = collectFindings(lines)
   return lines.flatMap((line) => {
-    const text = wordsOf(lines, findings, line)
+    const text = describeLine(lines, findings, line)
     return text === null ? [] : [{ at: line.at, seconds: secondsBetween(lines[0]?.at ?? line.at, line.at), text }]
   })
+}
+
+// Who decided what, and why: answers at questions, flags that stood for an answer, overridden guards, and choices that kdr made itself.
+
+/** Without the effect and the cluster, which the question names at its end. */
+const stripGateSuffix = (text: string): string => capitalizeSentence(text.replace(/ \([a-z-]+, on [^()]*\)$/, ''))
+
+const describeApprover = (lines: readonly JournalLine[], line: JournalLineOf<'gate.answered'>): string => {
+  const actor = findActorAt(lines, line)
+  if (line.by === 'operator') return actor
+  return line.by === 'drill' ? 'the drill' : `${actor}, beforehand by ${line.answer}`
+}
+
+const toGateDecision = (lines: readonly JournalLine[], line: JournalLineOf<'gate.answered'>): Omit<ReportDecision, 'at'> => {
+  const asked = lines.slice(0, line.seq).findLast((each): each is JournalLineOf<'gate.asked'> => each.type === 'gate.asked' && each.key === line.key)
+  const [sentence = formatStepName(lines, line), ...changes] = asked?.gate.text ?? []
+  return {
+    who: describeApprover(lines, line),
+    what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
+    why: changes.length === 0 ? null : capitalizeSentence(changes.join('; ')),
+  }
+}
+
+const FAILURE_CHOICE_LABELS: Readonly<Record<string, string>> = { retry: 'Try again', look: 'Look at the cluster again', skip: 'Skip', stop: 'Stop' }
+
+const toFailureDecision = (lines: readonly JournalLine[], line: JournalLineOf<'failure.answered'>): Omit<ReportDecision, 'at'> => {
+  const failed = lines.slice(0, line.seq).findLast((each): each is JournalLineOf<'step.failed'> => each.type === 'step.failed' && each.key === line.key)
+  const next = lines[line.seq + 1]
+  const reason = next?.type === 'step.skipped' ? next.reason : (failed?.why ?? null)
+  return {
+    who: line.by === 'operator' ? findActorAt(lines, line) : 'kdr, unattended',
+    what: `${FAILURE_CHOICE_LABELS[line.choice] ?? line.choice}: ${formatStepName(lines, line)}`,
+    why: reason,
+  }
+}
+
+const toDecision = (lines: readonly JournalLine[], line: JournalLine): Omit<ReportDecision, 'at'> | null => {
+  if (line.type === 'gate.answered') return toGateDecision(lines, line)
+  if (line.type === 'failure.answered') return toFailureDecision(lines, line)
+  if (line.type === 'choice.made')
+    return { who: 'kdr', what: line.title ?? capitalizeSentence(`${line.choose} `).trim(), why: capitalizeSentence(line.because) }
+  if (line.type !== 'guard.refused' || !line.forced) return null
+  return { who: findActorAt(lines, line), what: `Override the guard ${getGuardName(line.guard)}`, why: capitalizeSentence(line.because) }
+}
+
+export const listDecisions = (lines: readonly JournalLine[]): readonly ReportDecision[] =>
+  lines.flatMap((line) => {
+    const decision = toDecision(lines, line)
+    return decision === null ? [] : [{ at: line.at, ...decision }]
+  })
+
+// Where the time of a run went: its phases, the target, the questions to the operator, and the time in which kdr did not run.
+
+/** A crash writes no end. A phase ends at the latest with the last line before kdr was started again. */
+export const computePhaseTimes = (lines: readonly JournalLine[]): readonly PhaseTime[] => {
+  const start = lines[0]?.at ?? ''
+  const phases = new Map<string, { title: string; spans: { from: number; to: number }[] }>()
+  const open = new Map<string, number>()
+  const close = (phase: string, to: number): void => {
+    const from = open.get(phase)
+    if (from !== undefined) phases.get(phase)?.spans.push({ from, to: Math.max(from, to) })
+    open.delete(phase)
+  }
+  let last = 0
+  for (const line of lines) {
+    const now = secondsBetween(start, line.at)
+    if (line.type === 'run.resumed' || line.type === 'run.finished')
+      for (const phase of [...open.keys()]) close(phase, line.type === 'run.finished' ? now : last)
+    if (line.type === 'phase.started') {
+      if (!phases.has(line.phase)) phases.set(line.phase, { title: line.title, spans: [] })
+      open.set(line.phase, now)
+    }
+    if (line.type === 'phase.finished') close(line.phase, now)
+    last = now
+  }
+  for (const phase of [...open.keys()]) close(phase, last)
+  return [...phases].map(([phase, { title, spans }]) => ({ phase, title, spans }))
+}
+
+/** The journal begins with the first numbers. If they came late, the run could not see any before. */
+const LATE_SAMPLE_SECONDS = 3
+
+export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
+  const start = lines[0]?.at ?? ''
+  const samples = lines.filter(isLineType('cluster.sampled')).map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => {
+    return { at, seconds: secondsBetween(start, at), partitions, underReplicated, leaderless, consumerLag }
+  })
+  const emptySample = { at: start, seconds: 0, partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+  return (samples[0]?.seconds ?? 0) > LATE_SAMPLE_SECONDS ? [emptySample, ...samples] : samples
+}
+
+/** From each question to its answer, if a person gave it. */
+const sumAnswerSeconds = (lines: readonly JournalLine[]): number => {
+  let asked: string | null = null
+  let waited = 0
+  for (const line of lines) {
+    if (line.type === 'gate.asked' || line.type === 'step.failed') asked = line.at
+    if ((line.type === 'gate.answered' || line.type === 'failure.answered') && line.by === 'operator' && asked !== null)
+      waited += secondsBetween(asked, line.at)
+  }
+  return waited
+}
+
+/** From the last line before a resume until kdr went on. */
+const sumInterruptedSeconds = (lines: readonly JournalLine[]): number =>
+  lines.reduce((sum, line, at) => (line.type === 'run.resumed' ? sum + secondsBetween(lines[at - 1]?.at ?? line.at, line.at) : sum), 0)
+
+/** What counts towards the time target: until the recovery was verified, otherwise the time so far. */
+export const computeRtoUsage = (
+  lines: readonly JournalLine[],
+  started: JournalLineOf<'run.started'>,
+  finished: JournalLineOf<'run.finished'> | null,
+): RtoUsage => {
+  const rto = hasVerifiedRecovery(finished) ? (finished?.rtoSeconds ?? null) : null
+  return {
+    targetSeconds: started.rtoTargetSeconds,
+    usedSeconds: rto ?? secondsBetween(started.at, (finished ?? lines.at(-1) ?? started).at),
+    verified: rto !== null,
+    answersSeconds: sumAnswerSeconds(lines),
+    interruptedSeconds: sumInterruptedSeconds(lines),
+  }
 }

@@ -1,13 +1,20 @@
 // All scenarios, in the order in which the diagnosis tries them. A new scenario needs a folder and a line here.
-import { completeLoss } from './complete-loss/index.ts'
-import { diskFull } from './disk-full/index.ts'
-import { multiBroker } from './multi-broker/index.ts'
+import { completeLossScenario } from './complete-loss/index.ts'
+import { diskFullScenario } from './disk-full/index.ts'
+import { multiBrokerScenario } from './multi-broker/index.ts'
 import type { Scenario } from './scenario.ts'
-import { schemaRegistry } from './schema-registry/index.ts'
-import { singleBroker } from './single-broker/index.ts'
-import { zookeeper } from './zookeeper/index.ts'
+import { schemaRegistryScenario } from './schema-registry/index.ts'
+import { singleBrokerScenario } from './single-broker/index.ts'
+import { zookeeperScenario } from './zookeeper/index.ts'
 
-export const SCENARIOS: readonly Scenario[] = [completeLoss, zookeeper, multiBroker, diskFull, singleBroker, schemaRegistry]
+export const SCENARIOS: readonly Scenario[] = [
+  completeLossScenario,
+  zookeeperScenario,
+  multiBrokerScenario,
+  diskFullScenario,
+  singleBrokerScenario,
+  schemaRegistryScenario,
+]
 
-/** The same list for people: the quickest recovery first. */
-export const FOR_PEOPLE: readonly Scenario[] = [...SCENARIOS].sort((one, other) => one.objectives.rto - other.objectives.rto)
+/** The order for help and printed pages: the quickest recovery first. */
+export const SCENARIOS_BY_RTO: readonly Scenario[] = [...SCENARIOS].sort((one, other) => one.objectives.rto - other.objectives.rto)

@@ -1,18 +1,64 @@
-// A scenario is one object with everything that kdr says and does about one disaster. Commands, flags, help, completion, diagnosis,
-// drills and printed pages follow from the list in index.ts. A scenario with a missing part does not compile.
-import type { ArchiveSource } from '../backup/restore/options.ts'
-import { type Objectives, type Part, type Runbook, Undecided } from '../engine/step.ts'
-import type { Row } from '../judgement/diagnosis/rows.ts'
+// A scenario is one object with everything that kdr says and does about one disaster. Commands, flags, help,
+// completion, diagnosis, drills and printed pages follow from the list in index.ts. A scenario with a missing part
+// does not compile.
+import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
+import { type RecoveryObjectives, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
+import type { DiagnosisRule } from '../judgement/diagnosis/rules.ts'
+import type { HealthThresholds } from '../judgement/findings.ts'
 import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
-import type { PlatformKind } from '../model/member.ts'
-import type { RebuildQuestion } from '../model/rebuild.ts'
-import type { Aspect, Survey, Verdict } from '../model/survey.ts'
+import type { PlatformKind } from '../model/node.ts'
+import type { RebuildQuery } from '../model/rebuild.ts'
+import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'
-import type { Need } from '../ports/platform.ts'
-import type { PasswordOf } from '../steps/rebuild/users.ts'
-import type { Example } from '../survey/project-broken.ts'
-import type { Options } from './options.ts'
+import type { PermissionScope } from '../ports/platform.ts'
+import type { ZkSnapshotFiles } from '../steps/quorum/snapshot.ts'
+import type { ScramPasswordLookup } from '../steps/rebuild/users-and-configs.ts'
+import type { SchemaManifestFile } from '../steps/registry/assess.ts'
+import type { ProjectedDisaster } from '../survey/projection-disasters.ts'
+import type { Millis } from '../units.ts'
+
+// The options of all scenarios. Each scenario reads those that concern it.
+
+/** An application to start once Kafka has its data. The order of the list is the start order: each waits until the one before is ready. */
+interface ApplicationToStart {
+  /** Its name on the platform, for example `deployment/billing`. */
+  readonly name: string
+  /** URLs that must answer with 2xx before the next application starts. */
+  readonly health: readonly string[]
+}
+
+/** How to rebuild a cluster after everything was lost. */
+export interface RebuildOptions {
+  /** The backup to restore; null: there is no store, or no backup in it. */
+  readonly backup: RestoreOptions | null
+  /** Id of the cluster that was backed up; null or omitted: not known. */
+  readonly backupOf?: string | null
+  /** Absolute paths of the deployment's files and folders; empty: kdr uses what the platform knows. */
+  readonly deployment: readonly string[]
+  /** Empty: kdr finds the applications by their settings, in no particular order. */
+  readonly applications: readonly ApplicationToStart[]
+  /** kdr sends one event to `url` (POST, JSON with its id) and must find it in `topic`; null: no event. */
+  readonly event: { readonly url: string; readonly topic: string } | null
+  /** Names of nodes that are lost for good, as the operator says. Brokers by id are in `gone`. */
+  readonly goneNodes: readonly string[]
+}
+
+export interface RecoveryOptions {
+  /** The broker to recover if several are possible; null: the one that is down. */
+  readonly broker: number | null
+  /** Brokers that will not come back: kdr moves their replicas to others. */
+  readonly gone: readonly number[]
+  /** A manifest from `kdr schemas export`, to restore lost schemas; null: none. */
+  readonly schemas: SchemaManifestFile | null
+  /** A copy of a ZooKeeper node's data, for an ensemble that has lost all its data; null: none. */
+  readonly snapshot: ZkSnapshotFiles | null
+  /** Only for the complete-loss scenario. */
+  readonly rebuild?: RebuildOptions
+  readonly thresholds: HealthThresholds
+  /** How long the cluster must stay healthy after the verification. */
+  readonly stability: Millis
+}
 
 /** What a drill expects of a fault, if that is not the scenario's own verdict and a verified recovery. */
 interface DrillExpectation {
@@ -25,23 +71,23 @@ interface DrillExpectation {
   readonly loses?: true
   /** What the drill prepares before the fault: schemas to lose and their manifest, or backups, after which the drill continues to write. */
   readonly prepares?: 'schemas' | 'backups'
-  /** The platform restarts what the fault kills before anyone could recover it. */
+  /** On this platform, what the fault kills is restarted before a recovery could begin. */
   readonly undoneOn?: PlatformKind
 }
 
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type Flag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'deployment'
+export type ScenarioFlag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'deployment'
 
 /** What the steps read apart from the cluster. */
-export interface Sources {
+export interface ScenarioSources {
   /** Opened when a step reads them. */
   readonly archives: ArchiveSource
-  readonly passwordOf: PasswordOf
+  readonly passwordOf: ScramPasswordLookup
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */
-export const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new Undecided('the choice of a backup')) }
-export const NO_SOURCES: Sources = { archives: NO_ARCHIVES, passwordOf: () => unknown('no password is configured', 'configuration') }
+export const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new UndecidedError('the choice of a backup')) }
+export const NO_SCENARIO_SOURCES: ScenarioSources = { archives: NO_ARCHIVES, passwordOf: () => unknown('no password is configured', 'configuration') }
 
 export interface Scenario {
   /** The name that people type: `kdr recover <id>`. */
@@ -50,21 +96,21 @@ export interface Scenario {
   /** The diagnosis that this scenario repairs. */
   readonly verdict: Verdict
   readonly symptoms: readonly string[]
-  readonly objectives: Objectives
+  readonly objectives: RecoveryObjectives
   /** Help texts of the flags that only some scenarios have. */
-  readonly flags: Readonly<Partial<Record<Flag, string>>>
-  /** Rows of the diagnosis table; empty: only the operator can choose this scenario. */
-  readonly diagnosis: readonly Row[]
+  readonly flags: Readonly<Partial<Record<ScenarioFlag, string>>>
+  /** Its rules in the diagnosis table; empty: only the operator can choose this scenario. */
+  readonly diagnosis: readonly DiagnosisRule[]
   /** The cluster with this disaster, for the printed page; null: too little of the cluster is known. `broker` is the one that fails. */
-  readonly example: (now: Survey, broker: number | null) => Example | null
+  readonly example: (now: Survey, broker: number | null) => ProjectedDisaster | null
   /** The permissions on the platform that it may need, depending on the options. */
-  readonly need: (options: Options) => Need
+  readonly need: (options: RecoveryOptions) => PermissionScope
   /** It rebuilds the cluster: its options have `rebuild`, and `--gone` also names nodes. */
   readonly rebuilds?: true
   /** Aspects that its surveys need in addition to those of every survey. */
-  readonly aspects?: readonly Aspect[]
+  readonly aspects?: readonly SurveyAspect[]
   /** What its surveys ask the platform when the cluster is rebuilt. */
-  readonly about?: (options: Options) => RebuildQuestion
+  readonly about?: (options: RecoveryOptions) => RebuildQuery
   readonly drill: {
     /** All faults that its drill can cause. */
     readonly faults: Readonly<Partial<Record<Fault, DrillExpectation>>>
@@ -79,12 +125,12 @@ export interface Scenario {
     readonly services?: readonly LabService[]
   }
   /** The step list, loaded on demand. */
-  readonly steps: (sources: Sources) => Promise<(options: Options) => readonly Part[]>
+  readonly steps: (sources: ScenarioSources) => Promise<(options: RecoveryOptions) => readonly RunbookPart[]>
 }
 
 /** The runbook that the engine runs. */
-export const runbookOf = async (scenario: Scenario, sources: Sources = NO_SOURCES): Promise<Runbook<Options>> => {
-  const { id, title, verdict, symptoms, objectives, aspects, about } = scenario
+export const loadRunbook = async (scenario: Scenario, sources: ScenarioSources = NO_SCENARIO_SOURCES): Promise<Runbook<RecoveryOptions>> => {
+  const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery } = scenario
   const steps = await scenario.steps(sources)
-  return { id, title, verdict, symptoms, objectives, ...(aspects && { aspects }), ...(about && { about }), steps }
+  return { id, title, verdict, symptoms, objectives, ...(aspects && { aspects }), ...(rebuildQuery && { rebuildQuery }), steps }
 }

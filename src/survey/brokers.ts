@@ -1,17 +1,119 @@
-// Builds every expected broker from its node, its registration, Metadata and its own answer. A node is matched by the id on its disk and by
-// the address that the broker advertises, never by its name.
+// Builds every expected broker from its node, its registration, Metadata and its own answer. A node is matched by the
+// id on its disk and by the address that the broker advertises, never by its name.
 import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
-import type { Member } from '../model/member.ts'
+import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
-import type { Broker } from '../model/survey.ts'
-import type { MetadataView, Ping } from '../ports/kafka.ts'
-import { advertised, brokerMembers, idsOf, matchesOf, registrationsOf, type Sightings } from './match-brokers.ts'
+import type { LogDir, SurveyedBroker } from '../model/survey.ts'
+import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
+import type { BrokerRegistration } from './zookeeper-tree.ts'
+
+export interface BrokerSources {
+  readonly members: Known<readonly ClusterNode[]>
+  readonly metadata: Known<MetadataView>
+  /** Metadata was asked only for the brokers: its ISRs are those of the last survey, and prove nothing about now. */
+  readonly quick?: boolean
+  /** null: the cluster has no ZooKeeper. */
+  readonly registrations: Known<readonly BrokerRegistration[]> | null
+  /** Whether a live quorum confirms registrations and Metadata. */
+  readonly quorum: Known<boolean>
+  readonly pings: readonly BrokerPing[]
+  readonly logDirs: ReadonlyMap<number, Known<readonly LogDir[]>>
+  /** Brokers that the KRaft controllers report as alive, if no broker answers; null: not asked. */
+  readonly unfenced: Known<readonly number[]> | null
+  /** Recorded partitions, for their replica lists: if no broker answers Metadata and no node shows the owner of its disk, these name the expected brokers. */
+  readonly recorded: Known<PartitionTable>
+}
+
+const filterBrokerNodes = (nodes: Known<readonly ClusterNode[]>): readonly ClusterNode[] =>
+  nodes.known ? nodes.value.filter((node) => node.roles.includes('broker')) : []
+
+const getRegistrations = (sources: BrokerSources): readonly BrokerRegistration[] => (sources.registrations?.known ? sources.registrations.value : [])
+
+/** Ids from nodes, registrations, Metadata and replica lists. Unknown only if none of them could be read. */
+const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
+  const { members: nodes, metadata, registrations, recorded } = sources
+  if (!nodes.known && !metadata.known && registrations?.known !== true && !recorded.known) return unknown(nodes.why, `${nodes.by}, ${metadata.by}`)
+  const ids = new Set<number>()
+  for (const node of filterBrokerNodes(nodes)) if (node.id.known) ids.add(node.id.value)
+  for (const registration of getRegistrations(sources)) ids.add(registration.id)
+  if (metadata.known) {
+    for (const broker of metadata.value.brokers) ids.add(broker.id)
+    for (const id of metadata.value.partitions.hosts()) ids.add(id)
+  }
+  if (recorded.known) for (const id of recorded.value.hosts()) ids.add(id)
+  const by = [nodes, metadata, registrations, recorded].flatMap((source) => (source?.known ? [source.by] : [])).join(', ')
+  return known(
+    [...ids].filter((id) => id >= 0).sort((a, b) => a - b),
+    by,
+  )
+}
+
+/** Advertised addresses, from the registration and from Metadata. */
+const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly string[] => {
+  const registration = getRegistrations(sources).find((candidate) => candidate.id === id)
+  const view = sources.metadata.known ? sources.metadata.value.brokers.find((broker) => broker.id === id) : undefined
+  return [...new Set([...(view === undefined ? [] : [view.endpoint]), ...(registration?.endpoints ?? [])])]
+}
+
+const matchBrokerToNode = (id: number, endpoints: readonly string[], nodes: Known<readonly ClusterNode[]>): Known<string> => {
+  if (!nodes.known) return unknown(nodes.why, nodes.by)
+  const all = filterBrokerNodes(nodes)
+  const byId = all.filter((node) => node.id.known && node.id.value === id)
+  const byAddress = all.filter((node) => node.addresses.some((address) => endpoints.includes(address)))
+  const [first] = byId
+  const [other] = byAddress
+  if (byId.length > 1) return unknown(`${byId.map((node) => node.name).join(' and ')} both have broker id ${id}`, nodes.by)
+  if (first !== undefined) {
+    if (byAddress.length === 0 || byAddress.includes(first)) return known(first.name, first.id.by)
+    return unknown(
+      `its disk belongs to ${first.name}, but it advertises ${endpoints.join(', ')}, the address of ${byAddress.map((node) => node.name).join(', ')}`,
+      nodes.by,
+    )
+  }
+  if (byAddress.length === 1 && other !== undefined) {
+    if (other.id.known) return unknown(`the broker advertises ${endpoints.join(', ')}, but ${other.name} has broker id ${other.id.value}`, nodes.by)
+    return known(other.name, `advertised ${endpoints.join(', ')}`)
+  }
+  return unknown(
+    byAddress.length > 1
+      ? `${byAddress.map((node) => node.name).join(' and ')} both listen at its advertised address`
+      : 'no node has its id or listens at its advertised address',
+    nodes.by,
+  )
+}
+
+/** On most platforms ids and node names have a fixed distance (pod kafka-2 is broker 3). The distance of the other brokers must also fit this one. */
+const fitsOrdinalOffset = (id: number, name: string, matched: ReadonlyMap<number, string>): boolean => {
+  const offsets = new Set([...matched].map(([each, node]) => each - parsePodOrdinal(node)).filter((offset) => !Number.isNaN(offset)))
+  const own = id - parsePodOrdinal(name)
+  return offsets.size === 0 || Number.isNaN(own) || (offsets.size === 1 && offsets.has(own))
+}
+
+/** The only broker and the only node that are left belong together, because a deleted pod can no longer report its id. */
+const matchByElimination = (matches: ReadonlyMap<number, Known<string>>, nodes: Known<readonly ClusterNode[]>): ReadonlyMap<number, Known<string>> => {
+  const matched = new Map([...matches].flatMap(([id, match]): [number, string][] => (match.known ? [[id, match.value]] : [])))
+  const taken = new Set(matched.values())
+  const left = filterBrokerNodes(nodes).filter((node) => !taken.has(node.name))
+  const [id, ...others] = [...matches.keys()].filter((each) => !matched.has(each))
+  // Volume claims that old scale-downs left behind come after nodes that should exist.
+  const expected = left.filter((each) => !isScaleDownLeftover(each))
+  const [node, ...more] = expected.length > 0 ? expected : left
+  if (id === undefined || others.length > 0 || node === undefined || more.length > 0 || node.id.known) return matches
+  if (!fitsOrdinalOffset(id, node.name, matched)) return matches
+  return new Map([...matches, [id, known(node.name, `the only unmatched node; broker ${id} is the only unmatched broker`)]])
+}
+
+const matchBrokersToNodes = (ids: readonly number[], sources: BrokerSources): ReadonlyMap<number, Known<string>> =>
+  matchByElimination(
+    new Map(ids.map((id): [number, Known<string>] => [id, matchBrokerToNode(id, listAdvertisedAddresses(id, sources), sources.members)])),
+    sources.members,
+  )
 
 /**
  * In an ISR with other replicas: the controller removes a fenced broker from every ISR (ReplicationControlManager), so this one is alive.
  * The last replica of an ISR stays in it, dead or not.
  */
-const inSyncBeside = (id: number, table: PartitionTable): boolean => {
+const isInSharedIsr = (id: number, table: PartitionTable): boolean => {
   for (const { isr } of table.rows()) if (isr.length > 1 && isr.includes(id)) return true
   return false
 }
@@ -20,39 +122,40 @@ const inSyncBeside = (id: number, table: PartitionTable): boolean => {
  * ZooKeeper reports registrations only while it has a quorum. In KRaft, Metadata lists only unfenced brokers (KIP-631), and only those that
  * have the listener through which kdr asks (KRaftMetadataCache.getAliveBrokerNodes).
  */
-const registeredOf = (id: number, seen: Sightings, turnedAway: Ping | undefined): Known<boolean> => {
-  if (!isKnownTrue(seen.quorum)) return seen.quorum.known ? unknown('the quorum is lost', seen.quorum.by) : unknown(seen.quorum.why, seen.quorum.by)
-  if (seen.registrations !== null) return mapKnown(seen.registrations, (all) => all.some((registration) => registration.id === id))
-  const { metadata, unfenced } = seen
+const checkRegistered = (id: number, sources: BrokerSources, refusedPing: BrokerPing | undefined): Known<boolean> => {
+  if (!isKnownTrue(sources.quorum))
+    return sources.quorum.known ? unknown('the quorum is lost', sources.quorum.by) : unknown(sources.quorum.why, sources.quorum.by)
+  if (sources.registrations !== null) return mapKnown(sources.registrations, (all) => all.some((registration) => registration.id === id))
+  const { metadata, unfenced } = sources
   if (!metadata.known) return unfenced === null ? metadata : mapKnown(unfenced, (ids) => ids.includes(id))
   if (metadata.value.brokers.some((broker) => broker.id === id)) return known(true, metadata.by)
-  if (seen.quick !== true && inSyncBeside(id, metadata.value.partitions))
+  if (sources.quick !== true && isInSharedIsr(id, metadata.value.partitions))
     return known(true, `${metadata.by}, from the ISRs: the broker lacks the listener that kdr uses`)
-  return turnedAway === undefined ? known(false, metadata.by) : unknown(awayWords(turnedAway), `ApiVersions from ${turnedAway.endpoint}`)
+  return refusedPing === undefined ? known(false, metadata.by) : unknown(describeRefusedLogin(refusedPing), `ApiVersions from ${refusedPing.endpoint}`)
 }
 
 /** Whether a broker answers that Metadata does not list. It has just started, or it lacks the listener that kdr uses: then only ISRs show that it is registered. */
-export const answersUnlisted = (members: Known<readonly Member[]>, { brokers }: MetadataView, pings: readonly Ping[]): boolean =>
-  brokerMembers(members).some(
+export const hasUnlistedLiveBroker = (nodes: Known<readonly ClusterNode[]>, { brokers }: MetadataView, pings: readonly BrokerPing[]): boolean =>
+  filterBrokerNodes(nodes).some(
     ({ id, addresses }) =>
       id.known && !brokers.some((broker) => broker.id === id.value) && pings.some(({ endpoint, answer }) => answer === 'ready' && addresses.includes(endpoint)),
   )
 
-const awayWords = ({ endpoint, detail }: Ping): string => `the broker answers at ${endpoint} but refuses this login: ${detail}`
+const describeRefusedLogin = ({ endpoint, detail }: BrokerPing): string => `the broker answers at ${endpoint} but refuses this login: ${detail}`
 
 /** The broker's own answers, from any of its addresses. */
-const answersOf = (id: number, endpoints: readonly string[], pings: readonly Ping[]): readonly Ping[] =>
+const listOwnPings = (id: number, endpoints: readonly string[], pings: readonly BrokerPing[]): readonly BrokerPing[] =>
   pings.filter((ping) => ping.id === id || (ping.id === null && endpoints.includes(ping.endpoint)))
 
-const reachableOf = (id: number, endpoints: readonly string[], pings: readonly Ping[]): Known<boolean> => {
-  const own = answersOf(id, endpoints, pings)
-  const strange = pings.filter((ping) => ping.id !== null && ping.id !== id && endpoints.includes(ping.endpoint))
-  const ready = own.find((ping) => ping.answer === 'ready' && ping.turnedAway !== true)
+const checkReachable = (id: number, endpoints: readonly string[], pings: readonly BrokerPing[]): Known<boolean> => {
+  const own = listOwnPings(id, endpoints, pings)
+  const foreignPings = pings.filter((ping) => ping.id !== null && ping.id !== id && endpoints.includes(ping.endpoint))
+  const ready = own.find((ping) => ping.answer === 'ready' && ping.loginRefused !== true)
   if (ready !== undefined) return known(true, `ApiVersions from ${ready.endpoint}`)
-  const away = own.find((ping) => ping.turnedAway === true)
-  if (away !== undefined) return unknown(awayWords(away), `ApiVersions from ${away.endpoint}`, OTHER_LISTENER)
+  const refusedPing = own.find((ping) => ping.loginRefused === true)
+  if (refusedPing !== undefined) return unknown(describeRefusedLogin(refusedPing), `ApiVersions from ${refusedPing.endpoint}`, OTHER_LISTENER_HINT)
   if (own.length === 0) {
-    const [other] = strange
+    const [other] = foreignPings
     return unknown(other === undefined ? 'its address is not known' : `broker ${other.id} answers at ${other.endpoint}`, 'ApiVersions')
   }
   const silent = own.find((ping) => ping.answer === 'silent')
@@ -60,13 +163,13 @@ const reachableOf = (id: number, endpoints: readonly string[], pings: readonly P
   return known(false, `connection to ${own.map((ping) => ping.endpoint).join(', ')}`)
 }
 
-const OTHER_LISTENER = 'in kafka.bootstrap, name a listener that every broker has, with its login'
+const OTHER_LISTENER_HINT = 'in kafka.bootstrap, name a listener that every broker has, with its login'
 
 /** Whether clients reach the broker at its advertised address. An answer at its node's own address does not help them. */
-const advertisedOf = (id: number, seen: Sightings): Known<boolean> | null => {
-  const brokers = seen.metadata.known ? seen.metadata.value.brokers : []
+const checkAdvertised = (id: number, sources: BrokerSources): Known<boolean> | null => {
+  const brokers = sources.metadata.known ? sources.metadata.value.brokers : []
   const endpoint = brokers.find((broker) => broker.id === id)?.endpoint
-  const ping = seen.pings.find((one) => one.endpoint === endpoint)
+  const ping = sources.pings.find((one) => one.endpoint === endpoint)
   if (endpoint === undefined || ping === undefined) return null
   const twin = brokers.find((broker) => broker.id !== id && broker.endpoint === endpoint)
   if (twin !== undefined) return known(false, `Metadata: broker ${twin.id} also advertises ${endpoint}`)
@@ -77,59 +180,59 @@ const advertisedOf = (id: number, seen: Sightings): Known<boolean> | null => {
 }
 
 /** Changes with every start: ZooKeeper's czxid of the registration, in KRaft the start time of the registered process. */
-const incarnationOf = (id: number, registered: Known<boolean>, member: Member | undefined, seen: Sightings): Known<bigint> => {
+const findIncarnation = (id: number, registered: Known<boolean>, node: ClusterNode | undefined, sources: BrokerSources): Known<bigint> => {
   if (!isKnownTrue(registered)) return unknown('the broker may not be registered', registered.by)
-  if (seen.registrations !== null) {
-    const registration = registrationsOf(seen).find((candidate) => candidate.id === id)
+  if (sources.registrations !== null) {
+    const registration = getRegistrations(sources).find((candidate) => candidate.id === id)
     return registration === undefined ? unknown('its registration was not read', registered.by) : known(registration.czxid, `czxid of /brokers/ids/${id}`)
   }
-  if (member === undefined) return unknown('its node could not be read', registered.by)
-  if (!member.startedAt.known) return unknown(member.startedAt.why, member.startedAt.by)
-  return member.startedAt.value === null
-    ? unknown('its process does not run', member.startedAt.by)
-    : known(BigInt(Math.trunc(member.startedAt.value)), member.startedAt.by)
+  if (node === undefined) return unknown('its node could not be read', registered.by)
+  if (!node.startedAt.known) return unknown(node.startedAt.why, node.startedAt.by)
+  return node.startedAt.value === null
+    ? unknown('its process does not run', node.startedAt.by)
+    : known(BigInt(Math.trunc(node.startedAt.value)), node.startedAt.by)
 }
 
-const brokerOf = (id: number, match: Known<string>, seen: Sightings): Broker => {
-  const endpoints = advertised(id, seen)
-  const member = match.known ? brokerMembers(seen.members).find((candidate) => candidate.name === match.value) : undefined
-  const addresses = [...new Set([...endpoints, ...(member?.addresses ?? [])])]
-  const registered = registeredOf(
+const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): SurveyedBroker => {
+  const endpoints = listAdvertisedAddresses(id, sources)
+  const node = match.known ? filterBrokerNodes(sources.members).find((candidate) => candidate.name === match.value) : undefined
+  const addresses = [...new Set([...endpoints, ...(node?.addresses ?? [])])]
+  const registered = checkRegistered(
     id,
-    seen,
-    answersOf(id, addresses, seen.pings).find((ping) => ping.turnedAway === true),
+    sources,
+    listOwnPings(id, addresses, sources.pings).find((ping) => ping.loginRefused === true),
   )
-  const reachable = reachableOf(id, addresses, seen.pings)
-  const ready = answersOf(id, addresses, seen.pings).filter(({ answer }) => answer === 'ready')
+  const reachable = checkReachable(id, addresses, sources.pings)
+  const ready = listOwnPings(id, addresses, sources.pings).filter(({ answer }) => answer === 'ready')
   // If the broker does not answer anywhere, a silent advertised address tells nothing more.
-  const told = isKnownTrue(reachable) ? advertisedOf(id, seen) : null
-  const view = seen.metadata.known ? seen.metadata.value.brokers.find((broker) => broker.id === id) : undefined
+  const advertised = isKnownTrue(reachable) ? checkAdvertised(id, sources) : null
+  const view = sources.metadata.known ? sources.metadata.value.brokers.find((broker) => broker.id === id) : undefined
   return {
     id,
     member: match,
     registered,
     reachable,
-    incarnation: incarnationOf(id, registered, member, seen),
-    rack: view?.rack ?? registrationsOf(seen).find((candidate) => candidate.id === id)?.rack ?? null,
+    incarnation: findIncarnation(id, registered, node, sources),
+    rack: view?.rack ?? getRegistrations(sources).find((candidate) => candidate.id === id)?.rack ?? null,
     endpoint: endpoints[0] ?? null,
-    ...(told === null ? {} : { advertised: told }),
+    ...(advertised === null ? {} : { advertised }),
     ...(ready.length > 0 && ready.every(({ uninformed }) => uninformed === true) ? { uninformed: true as const } : {}),
-    logDirs: seen.logDirs.get(id) ?? unknown('not asked', 'DescribeLogDirs'),
+    logDirs: sources.logDirs.get(id) ?? unknown('not asked', 'DescribeLogDirs'),
   }
 }
 
-export const brokersOf = (seen: Sightings): Known<readonly Broker[]> =>
-  mapKnown(idsOf(seen), (ids) => [...matchesOf(ids, seen)].map(([id, match]) => brokerOf(id, match, seen)))
+export const buildSurveyedBrokers = (sources: BrokerSources): Known<readonly SurveyedBroker[]> =>
+  mapKnown(collectBrokerIds(sources), (ids) => [...matchBrokersToNodes(ids, sources)].map(([id, match]) => buildBroker(id, match, sources)))
 
-/** Advertised addresses: endpoints to connect to in addition to those of `whereMembersListen`. */
-export const endpointsOf = (seen: Pick<Sightings, 'metadata' | 'registrations'>): readonly string[] => [
+/** Advertised addresses: endpoints to connect to in addition to those of `listBrokerNodeAddresses`. */
+export const listAdvertisedEndpoints = (sources: Pick<BrokerSources, 'metadata' | 'registrations'>): readonly string[] => [
   ...new Set([
-    ...(seen.metadata.known ? seen.metadata.value.brokers.map((broker) => broker.endpoint) : []),
-    ...(seen.registrations?.known ? seen.registrations.value.flatMap((registration) => registration.endpoints) : []),
+    ...(sources.metadata.known ? sources.metadata.value.brokers.map((broker) => broker.endpoint) : []),
+    ...(sources.registrations?.known ? sources.registrations.value.flatMap((registration) => registration.endpoints) : []),
   ]),
 ]
 
 /** The addresses of broker nodes, with the first of their names. */
-export const whereMembersListen = (members: Known<readonly Member[]>): readonly string[] => [
-  ...new Set(brokerMembers(members).flatMap((member) => member.addresses.slice(0, 1))),
+export const listBrokerNodeAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] => [
+  ...new Set(filterBrokerNodes(nodes).flatMap((node) => node.addresses.slice(0, 1))),
 ]

@@ -1,28 +1,36 @@
 // Exports every schema of a registry as a manifest: from an instance that answers, compared with the topic. The manifest names what could
 // not be read, so that an incomplete one never counts as complete.
-import { wordsOf } from '../errors.ts'
-import type { RegistryView } from '../model/registry.ts'
-import { isCanary, type SchemaManifest, type SchemaSet, schemaIdentity, schemaName } from '../model/schemas.ts'
+import { errorMessage } from '../errors.ts'
+import { describeSchemaVersion, isCanarySubject, type RegistryView, type SchemaManifest, type SchemaSet, toSchemaIdentity } from '../model/schema-registry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
-import { extentOf, foldRecords, rawOf, readSettings, readTopic, readVersions } from './schemas.ts'
+import {
+  readPartitionExtent,
+  readPartitionRecords,
+  readSchemaVersions,
+  readSubjectSettings,
+  replaySchemaRecords,
+  toRawSchemaRecord,
+} from './schema-registry.ts'
 
-const NOTHING: SchemaSet = { versions: [], configs: {}, modes: {} }
+const EMPTY_SCHEMA_SET: SchemaSet = { versions: [], configs: {}, modes: {} }
 
 /** Compares instance and topic: a version that only one of them has means that something is missing. */
-const differences = (view: RegistryView, served: SchemaSet, stored: SchemaSet): readonly string[] => {
-  const [here, there] = [served, stored].map(({ versions }) => new Set(versions.map(schemaIdentity)))
+const listDifferences = (view: RegistryView, served: SchemaSet, stored: SchemaSet): readonly string[] => {
+  const [servedIds, storedIds] = [served, stored].map(({ versions }) => new Set(versions.map(toSchemaIdentity)))
   return [
-    ...served.versions.filter((version) => there?.has(schemaIdentity(version)) !== true).map((version) => `${schemaName(version)} is not in ${view.topic}`),
+    ...served.versions
+      .filter((version) => storedIds?.has(toSchemaIdentity(version)) !== true)
+      .map((version) => `${describeSchemaVersion(version)} is not in ${view.topic}`),
     ...stored.versions
-      .filter((version) => here?.has(schemaIdentity(version)) !== true)
-      .map((version) => `${schemaName(version)} is not served by the instance`),
+      .filter((version) => servedIds?.has(toSchemaIdentity(version)) !== true)
+      .map((version) => `${describeSchemaVersion(version)} is not served by the instance`),
   ]
 }
 
-const readServed = async ({ registry }: ReadPorts, url: string, signal: AbortSignal): Promise<SchemaSet> => {
-  const versions = await readVersions(registry, url, signal)
-  return { versions, ...(await readSettings(registry, url, [...new Set(versions.map(({ subject }) => subject))], signal)) }
+const readServedSchemas = async ({ registry }: ReadPorts, url: string, signal: AbortSignal): Promise<SchemaSet> => {
+  const versions = await readSchemaVersions(registry, url, signal)
+  return { versions, ...(await readSubjectSettings(registry, url, [...new Set(versions.map(({ subject }) => subject))], signal)) }
 }
 
 /** Asks the instances one after the other until one answers completely. Throws only the signal's reason. */
@@ -32,12 +40,12 @@ export const exportSchemas = async (ports: ReadPorts, view: RegistryView, cluste
   let registry = 'none answered'
   for (const { url } of view.instances) {
     try {
-      served = await readServed(ports, url, signal)
+      served = await readServedSchemas(ports, url, signal)
       registry = url
       break
-    } catch (thrown) {
+    } catch (error) {
       signal.throwIfAborted()
-      missing.push(`${url}: ${wordsOf(thrown)}`)
+      missing.push(`${url}: ${errorMessage(error)}`)
     }
   }
   // Another instance has answered for those that did not.
@@ -46,22 +54,22 @@ export const exportSchemas = async (ports: ReadPorts, view: RegistryView, cluste
   let stored: SchemaSet | null = null
   try {
     const at = { topic: view.topic, partition: 0 }
-    const records = await readTopic(ports.kafka, at, await extentOf(ports.kafka, at, signal), signal)
-    stored = foldRecords(records)
-    raw = { topic: view.topic, records: records.filter((record) => !ofCanary(record.key)).map(rawOf) }
-  } catch (thrown) {
+    const records = await readPartitionRecords(ports.kafka, at, await readPartitionExtent(ports.kafka, at, signal), signal)
+    stored = replaySchemaRecords(records)
+    raw = { topic: view.topic, records: records.filter((record) => !isCanaryRecord(record.key)).map(toRawSchemaRecord) }
+  } catch (error) {
     signal.throwIfAborted()
-    missing.push(`records of ${view.topic}: ${wordsOf(thrown)}`)
+    missing.push(`records of ${view.topic}: ${errorMessage(error)}`)
   }
-  const apart = served !== null && stored !== null ? differences(view, served, stored) : []
-  missing.push(...apart)
+  const mismatches = served !== null && stored !== null ? listDifferences(view, served, stored) : []
+  missing.push(...mismatches)
   // A topic that lacks served schemas must not be replayed. If no instance serves any, the topic is all there is.
-  if (apart.length > 0) raw = null
-  return { schema: 'kdr/schemas/1', clusterId, takenAt: formatInstant(ports.clock.now()), registry, ...(served ?? stored ?? NOTHING), raw, missing }
+  if (mismatches.length > 0) raw = null
+  return { schema: 'kdr/schemas/1', clusterId, takenAt: formatInstant(ports.clock.now()), registry, ...(served ?? stored ?? EMPTY_SCHEMA_SET), raw, missing }
 }
 
 /** Records of kdr's own canary subjects. */
-const ofCanary = (key: Buffer | null): boolean => {
+const isCanaryRecord = (key: Buffer | null): boolean => {
   const parsed = JSON.parse(key?.toString('utf8') ?? '{}') as { subject?: unknown }
-  return typeof parsed.subject === 'string' && isCanary({ subject: parsed.subject })
+  return typeof parsed.subject === 'string' && isCanarySubject({ subject: parsed.subject })
 }

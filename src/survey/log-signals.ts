@@ -1,13 +1,16 @@
-// Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery. They come from brokers 3.5.2 and 4.3.1 that were made to fail on
-// purpose. This file is in survey/ because a survey reads logs.
-import type { LogSignal } from '../model/member.ts'
+// Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery, and how a survey reads them. The patterns come
+// from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
+import { type Known, known, mapKnown } from '../model/known.ts'
+import type { ClusterNode, LogSignal } from '../model/node.ts'
+import type { Survey } from '../model/survey.ts'
+import { mapConcurrently, readKnown, type SurveyContext } from './requests.ts'
 
-type Kind = LogSignal['kind']
+type LogSignalKind = LogSignal['kind']
 
 /** The first match wins. Causes come before `fatal`, which only says that the process ended. */
-const SIGNS: readonly (readonly [Kind, RegExp])[] = [
+const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
   ['out-of-memory', /java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime Environment/],
-  // The last is SIGBUS: the broker wrote to an index that it had mapped, and the disk had no room for that page.
+  // The last is SIGBUS: the broker wrote to an index that it had mapped, and the disk had no space for that page.
   ['disk-full', /No space left on device|Disk quota exceeded|InternalError: a fault occurred in an? (?:recent )?unsafe memory access operation/],
   // ZooKeeper: an exception at the start. 3.7 and later: MetaPropertiesEnsemble.verify. KRaft: in every fetch response, without end.
   ['inconsistent-cluster-id', /InconsistentClusterIdException|Invalid cluster\.id in: |INCONSISTENT_CLUSTER_ID/],
@@ -43,38 +46,80 @@ const SIGNS: readonly (readonly [Kind, RegExp])[] = [
 ]
 
 /** First lines of a new process: lines before them come from an earlier incarnation. */
-const BIRTH =
+const PROCESS_START_PATTERN =
   /Registered `?kafka:type=kafka\.Log4jController`? MBean|Registered signal handlers for |^===> User$|\bstarting \(kafka\.server\.KafkaServer\)|Starting quorum peer/
-const RECOVERY_OVER = /Loaded \d+ logs in \d+ ?ms/
-const STACK_FRAME = /^\s+(?:at |\.\.\. \d+ more)/
+const RECOVERY_DONE_PATTERN = /Loaded \d+ logs in \d+ ?ms/
+const STACK_FRAME_PATTERN = /^\s+(?:at |\.\.\. \d+ more)/
 /** The lines after a fatal line name its cause, the root cause last. */
-const CAUSE = /^(?:Caused by: )?(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error|Throwable|Fault)\b/
+const CAUSE_PATTERN = /^(?:Caused by: )?(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error|Throwable|Fault)\b/
 /** Enough to read. A line may have megabytes. */
-const LONGEST = 400
+const MAX_LINE_CHARS = 400
 
 /** Cuts between words, because redaction would not recognise half a secret. */
-const beginningOf = (line: string): string => (line.length <= LONGEST ? line : line.slice(0, Math.max(0, line.lastIndexOf(' ', LONGEST)) || LONGEST))
+const truncateLine = (line: string): string =>
+  line.length <= MAX_LINE_CHARS ? line : line.slice(0, Math.max(0, line.lastIndexOf(' ', MAX_LINE_CHARS)) || MAX_LINE_CHARS)
 
-const kindOf = (line: string): Kind | null => SIGNS.find(([, sign]) => sign.test(line))?.[0] ?? null
+const classifyLine = (line: string): LogSignalKind | null => SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
 
 /**
  * Signals of the latest incarnation in `lines` (oldest first), in order. Repeated signals appear once, but every fatal line is kept with its
  * cause. Finished log recovery is no signal. For a running one the newest line is kept, because it shows the progress.
  */
-export const recognise = (lines: readonly string[]): readonly LogSignal[] => {
+export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] => {
   let signals: LogSignal[] = []
-  let dying = false
+  let afterFatal = false
   for (const full of lines) {
-    const line = beginningOf(full)
-    if (BIRTH.test(line)) signals = []
-    if (RECOVERY_OVER.test(line)) signals = signals.filter((signal) => signal.kind !== 'log-recovery')
-    if (STACK_FRAME.test(line)) continue
-    const kind: Kind | null = kindOf(line) ?? (dying && CAUSE.test(line) ? 'fatal' : null)
-    dying = kind === 'fatal'
+    const line = truncateLine(full)
+    if (PROCESS_START_PATTERN.test(line)) signals = []
+    if (RECOVERY_DONE_PATTERN.test(line)) signals = signals.filter((signal) => signal.kind !== 'log-recovery')
+    if (STACK_FRAME_PATTERN.test(line)) continue
+    const kind: LogSignalKind | null = classifyLine(line) ?? (afterFatal && CAUSE_PATTERN.test(line) ? 'fatal' : null)
+    afterFatal = kind === 'fatal'
     if (kind === null) continue
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && last.line !== line)) signals.push({ kind, line })
     else if (kind === 'log-recovery') signals[signals.length - 1] = { kind, line }
   }
   return signals
+}
+
+/** How many log lines are searched for signals. */
+const RUNNING_TAIL_LINES = 200
+/** More for a broker that does not run: the cause may come before the stack traces of every partition, and the log no longer changes. */
+const STOPPED_TAIL_LINES = 5000
+
+/** Only brokers that are not certainly up have relevant log lines. The logs of the others are not read. */
+export const readLogSignals = async (
+  context: SurveyContext,
+  nodes: Known<readonly ClusterNode[]>,
+  brokers: Survey['brokers'],
+): Promise<Known<readonly ClusterNode[]>> => {
+  if (!nodes.known) return nodes
+  const before = context.base?.members.known ? context.base.members.value : []
+  const findPrevious = (node: ClusterNode) =>
+    before.find((old) => old.name === node.name && old.uid.known && node.uid.known && old.uid.value === node.uid.value)
+  if (!context.wants('signals')) return mapKnown(nodes, (all) => all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })))
+  const up = new Set(
+    (brokers.known ? brokers.value : []).flatMap((broker) =>
+      broker.member.known && broker.registered.known && broker.registered.value && broker.reachable.known && broker.reachable.value
+        ? [broker.member.value]
+        : [],
+    ),
+  )
+  const isCertainlyUp = (node: ClusterNode) => up.has(node.name) && node.state.known && node.state.value === 'running'
+  const read = await mapConcurrently(nodes.value, 8, async (node) =>
+    !node.roles.includes('broker') || isCertainlyUp(node) ? node : { ...node, signals: await readNodeSignals(context, node) },
+  )
+  return known(read, nodes.by)
+}
+
+/** The last lines of the latest incarnation, or of the one before it if there are none yet. */
+const readNodeSignals = async (context: SurveyContext, node: ClusterNode): Promise<ClusterNode['signals']> => {
+  const { platform } = context.ports
+  const tail = node.state.known && node.state.value === 'running' ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
+  const lines = await readKnown(context, context.timeLeft('last'), `log of ${node.name}`, async (signal) => {
+    const current = await platform.logs(node.name, { tail, previous: false }, signal)
+    return current.length > 0 ? current : platform.logs(node.name, { tail, previous: true }, signal)
+  })
+  return mapKnown(lines, parseLogSignals)
 }

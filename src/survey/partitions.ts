@@ -1,23 +1,80 @@
-// The partition table, as far as it is reliable. Without a quorum brokers answer Metadata from a frozen cache, Metadata hides topics that a
-// principal may not see, and it has no ISR for partitions without a leader.
-import type { Known } from '../model/known.ts'
-import { isKnownTrue, known, unknown } from '../model/known.ts'
-import type { PartitionRow, PartitionTable } from '../model/partitions.ts'
-import { partitionName } from '../model/partitions.ts'
-import type { CoordinationReader } from '../ports/coordination.ts'
-import type { MetadataView, RecordedView } from '../ports/kafka.ts'
-import type { Millis } from '../units.ts'
-import type { Stage } from './reading.ts'
-import { each, reading } from './reading.ts'
+// The partition table, as far as it is reliable. Without a quorum brokers answer Metadata from a frozen cache, Metadata
+// hides topics that a principal may not see, and it has no ISR for partitions without a leader.
+import { errorMessage, KdrError } from '../errors.ts'
+import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { type ClusterNode, findCommonSetting } from '../model/node.ts'
+import { formatPartition, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
+import type { Survey, SurveyAspect } from '../model/survey.ts'
+import type { ControllerMetadata, MetadataView, PartialMetadata } from '../ports/kafka.ts'
+import type { ZNode, ZooKeeperReader } from '../ports/services.ts'
+import { type Millis, minutes } from '../units.ts'
+import { mapConcurrently, type RequestScope, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
+import type { ZooKeeperResponses } from './zookeeper-tree.ts'
+
+// Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every broker is healthy.
+
+/** As long as Kafka's own tools wait for an answer (default.api.timeout.ms). */
+const MAX_METADATA_WAIT_MS = minutes(1)
+
+/** Aspects that need every topic: also registrations, because ISRs show brokers that lack the listener that kdr uses. */
+const FULL_METADATA_ASPECTS: readonly SurveyAspect[] = ['brokers', 'partitions', 'logs', 'lagging', 'throttles', 'transactions']
+
+export const isPartialSurvey = (aspects: readonly SurveyAspect[], base: Survey | null): boolean =>
+  base?.partitions.known === true && !FULL_METADATA_ASPECTS.some((aspect) => aspects.includes(aspect))
+
+/** A dead broker does not answer a ping. A busy one does, and gets more time for Metadata. */
+const extendWhileBrokersAnswer = ({ ports, settings, surveySignal, clock }: SurveyContext, timeout: Millis) => {
+  const end = clock.monotonic() + MAX_METADATA_WAIT_MS
+  return async (): Promise<Millis> => {
+    if (settings.fixed === true || clock.monotonic() >= end) return 0
+    const pings = await readKnown({ clock, surveySignal }, timeout / 2, 'ApiVersions', (signal) => ports.kafka.ping(settings.endpoints, signal))
+    return pings.known && pings.value.some(({ answer }) => answer === 'ready') ? timeout : 0
+  }
+}
+
+export const readFullMetadata = async (context: SurveyContext): Promise<Known<MetadataView>> => {
+  const timeout = context.timeLeft('first')
+  const result = await readKnown(context, timeout, 'Metadata', (signal) => context.ports.kafka.metadata(signal), extendWhileBrokersAnswer(context, timeout))
+  if (result.known) context.setPartitionCount(result.value.partitions.size)
+  return result
+}
+
+const lacksLeaderOrReplica = ({ leader, replicas, isr }: PartitionRow): boolean => leader < 0 || replicas.some((id) => !isr.includes(id))
+
+const listUnhealthyTopics = (table: PartitionTable): readonly string[] => {
+  const names = new Set<string>()
+  for (const row of table.rows()) if (lacksLeaderOrReplica(row)) names.add(row.topic)
+  return [...names]
+}
+
+/** Partitions without a leader keep their last known ISR, which partial Metadata does not have. */
+const mergePartialMetadata = (table: PartitionTable, { rows }: PartialMetadata): PartitionTable => {
+  const now = PartitionTable.of(
+    table.topics,
+    rows.filter(({ leader }) => leader >= 0),
+  )
+  return table.map((row) => now.find(row) ?? row)
+}
+
+/** Metadata as far as the requested aspects need it. */
+export const readSurveyMetadata = async (context: SurveyContext): Promise<Known<MetadataView>> => {
+  const { base, wants, ports } = context
+  if (!wants(...FULL_METADATA_ASPECTS, 'log-dirs')) return unknownNotAsked('Metadata')
+  if (base?.partitions.known !== true || !context.quick) return readFullMetadata(context)
+  const { value: table, by } = base.partitions
+  const topics = wants('partitions') ? listUnhealthyTopics(table) : []
+  const result = await readKnown(context, context.timeLeft('first'), 'Metadata', (signal) => ports.kafka.partialMetadata(topics, signal))
+  return mapKnown(result, (partial) => ({ ...partial, partitions: mergePartialMetadata(table, partial), complete: { known: true, value: true, by } }))
+}
 
 /** /brokers/topics/T/partitions/P/state, kafka.zk.TopicPartitionStateZNode. */
-interface PersistedState {
+interface PartitionStateZnode {
   readonly leader: number
   readonly leaderEpoch: number
   readonly isr: readonly number[]
 }
 
-export const stateOf = (data: Buffer): PersistedState | null => {
+export const parsePartitionState = (data: Buffer): PartitionStateZnode | null => {
   const value = JSON.parse(data.toString('utf8')) as { leader?: unknown; leader_epoch?: unknown; isr?: unknown }
   const { leader, leader_epoch: leaderEpoch, isr } = value
   if (typeof leader !== 'number' || typeof leaderEpoch !== 'number' || !Array.isArray(isr)) return null
@@ -25,51 +82,51 @@ export const stateOf = (data: Buffer): PersistedState | null => {
 }
 
 /** ZooKeeper's state of the partitions that Metadata shows without a leader. Unreadable ones are omitted. */
-export const readPersisted = async (
-  stage: Stage,
-  zk: CoordinationReader,
+export const readLeaderlessStates = async (
+  scope: RequestScope,
+  zk: ZooKeeperReader,
   table: PartitionTable,
-  length: Millis,
-): Promise<ReadonlyMap<string, PersistedState>> => {
-  const found = new Map<string, PersistedState>()
+  timeout: Millis,
+): Promise<ReadonlyMap<string, PartitionStateZnode>> => {
+  const found = new Map<string, PartitionStateZnode>()
   const leaderless = Array.from(table.rows()).filter((row) => row.leader < 0)
-  await reading(stage, length, 'znodes', (signal) =>
-    each(leaderless, 32, async (row) => {
+  await readKnown(scope, timeout, 'znodes', (signal) =>
+    mapConcurrently(leaderless, 32, async (row) => {
       if (signal.aborted) return
       const node = await zk.get(`/brokers/topics/${row.topic}/partitions/${row.partition}/state`, signal)
-      const state = node === null ? null : stateOf(node.data)
-      if (state !== null) found.set(partitionName(row), state)
+      const state = node === null ? null : parsePartitionState(node.data)
+      if (state !== null) found.set(formatPartition(row), state)
     }),
   )
   return found
 }
 
-/** A partition without a leader and without a persisted state has no known ISR, which `elr: null` expresses (model/partitions.ts). */
-const withRecord = (row: PartitionRow, persisted: ReadonlyMap<string, PersistedState>): PartitionRow => {
+/** A partition without a leader and without a persisted state has no known ISR, which `elr: null` expresses (src/model/partitions.ts). */
+const applyZnodeState = (row: PartitionRow, persisted: ReadonlyMap<string, PartitionStateZnode>): PartitionRow => {
   if (row.leader >= 0) return row
-  const state = persisted.get(partitionName(row))
+  const state = persisted.get(formatPartition(row))
   return state === undefined
     ? { ...row, elr: null }
     : { ...row, leader: state.leader, leaderEpoch: state.leaderEpoch, isr: state.isr, elr: [], lastKnownElr: [] }
 }
 
 /** A broker that the controllers still consider alive may still lead its partitions, so the table is unknown until its session ends. */
-export const recordedTable = (record: Known<RecordedView>): Known<PartitionTable> => {
-  if (!record.known) return record
-  const { registered, partitions, by } = record.value
+export const toControllerPartitionTable = (controllerLog: Known<ControllerMetadata>): Known<PartitionTable> => {
+  if (!controllerLog.known) return controllerLog
+  const { registered, partitions, by } = controllerLog.value
   const source = `the log of controller ${by}; no broker answers`
   if (registered.length > 0) return unknown(`no broker answers, and the controllers still consider broker ${registered.join(', ')} alive`, source)
   return known(partitions, source)
 }
 
-export interface TableSightings {
+interface PartitionSources {
   readonly metadata: Known<MetadataView>
   readonly quorum: Known<boolean>
   /** null: the cluster has no ZooKeeper. */
-  readonly zookeeper: { readonly topics: Known<readonly string[]>; readonly persisted: ReadonlyMap<string, PersistedState> } | null
+  readonly zookeeper: { readonly topics: Known<readonly string[]>; readonly persisted: ReadonlyMap<string, PartitionStateZnode> } | null
 }
 
-const incomplete = ({ zookeeper }: TableSightings, view: MetadataView): string | null => {
+const explainHiddenTopics = ({ zookeeper }: PartitionSources, view: MetadataView): string | null => {
   if (view.complete.known) return null
   if (zookeeper === null || !zookeeper.topics.known) return view.complete.why
   const shown = new Set(view.partitions.topics.map((topic) => topic.name))
@@ -77,16 +134,137 @@ const incomplete = ({ zookeeper }: TableSightings, view: MetadataView): string |
   return hidden.length === 0 ? null : `${hidden.length} topics are in ZooKeeper but not in Metadata (${hidden.slice(0, 3).join(', ')})`
 }
 
-export const partitionsOf = (seen: TableSightings): Known<PartitionTable> => {
-  const { metadata, quorum, zookeeper } = seen
+export const buildPartitionTable = (sources: PartitionSources): Known<PartitionTable> => {
+  const { metadata, quorum, zookeeper } = sources
   if (!metadata.known) return metadata
   const by = `Metadata from ${metadata.value.by}`
   if (!isKnownTrue(quorum)) return unknown('Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum', by)
-  const why = incomplete(seen, metadata.value)
+  const why = explainHiddenTopics(sources, metadata.value)
   if (why !== null) return unknown(`topics may be hidden: ${why}`, by)
   if (zookeeper === null) return known(metadata.value.partitions, by)
   return known(
-    metadata.value.partitions.map((row) => withRecord(row, zookeeper.persisted)),
+    metadata.value.partitions.map((row) => applyZnodeState(row, zookeeper.persisted)),
     `${by}, znodes for partitions without a leader`,
   )
 }
+
+// The partition table in ZooKeeper, for a cluster without any live broker: replica assignments, the persisted leader and ISR, and the settings
+// stored there. Paths and JSON as in kafka.zk.ZkData.
+
+const ZNODE_SOURCE = 'znodes; no broker answers'
+const ZNODE_CONCURRENCY = 32
+
+const parseRequiredZnode = (node: ZNode | null, path: string): Record<string, unknown> => {
+  const value: unknown = node === null ? null : JSON.parse(node.data.toString('utf8'))
+  if (typeof value !== 'object' || value === null) throw new Error(`${path} does not exist`)
+  return value as Record<string, unknown>
+}
+
+type ZnodeConfig = Readonly<Record<string, unknown>>
+
+const readZnodeConfig = async (zk: ZooKeeperReader, path: string, signal: AbortSignal): Promise<ZnodeConfig> => {
+  const node = await zk.get(path, signal)
+  return node === null ? {} : ((parseRequiredZnode(node, path)['config'] ?? {}) as ZnodeConfig)
+}
+
+/** Dynamic settings of the brokers, of all of them or of a single one. */
+interface DynamicBrokerConfigs {
+  readonly defaults: ZnodeConfig
+  /** Keys that are set for a single broker. They take precedence over the default for all brokers. */
+  readonly single: ReadonlySet<string>
+}
+
+/** The settings that apply to topics without their own. */
+interface TopicConfigDefaults {
+  readonly dynamic: Known<DynamicBrokerConfigs>
+  readonly members: Known<readonly ClusterNode[]>
+}
+
+const KAFKA_DEFAULTS: Readonly<Record<string, string>> = { 'unclean.leader.election.enable': 'false', 'min.insync.replicas': '1' }
+
+/** The topic's own setting, or else the dynamic default of the brokers, or else the common value of all their configuration files. */
+const resolveTopicSetting = (key: string, own: ZnodeConfig, { dynamic, members: nodes }: TopicConfigDefaults): Known<string> => {
+  const topicValue = own[key]
+  if (typeof topicValue === 'string') return known(topicValue, ZNODE_SOURCE)
+  if (!dynamic.known) return unknown(`${key} is not set for the topic, and the dynamic defaults of the brokers could not be read: ${dynamic.why}`, dynamic.by)
+  const { defaults, single } = dynamic.value
+  if (single.has(key)) return unknown(`${key} is set in ZooKeeper for single brokers, and no broker answers`, ZNODE_SOURCE)
+  const value = defaults[key]
+  if (typeof value === 'string') return known(value, ZNODE_SOURCE)
+  const fallback = KAFKA_DEFAULTS[key]
+  if (fallback === undefined) return unknown(`${key} is not set in ZooKeeper, and no broker answers to show its configuration file`, ZNODE_SOURCE)
+  const file = findCommonSetting(nodes, 'broker', key, fallback)
+  return file.known ? file : unknown(`${key} is not set in ZooKeeper, no broker answers, and ${file.why}`, ZNODE_SOURCE)
+}
+
+interface ZnodeTopic {
+  readonly info: TopicInfo
+  readonly rows: readonly PartitionRow[]
+}
+
+const readZnodeTopic = async (
+  zk: ZooKeeperReader,
+  name: string,
+  defaults: TopicConfigDefaults,
+  live: ReadonlySet<number>,
+  signal: AbortSignal,
+): Promise<ZnodeTopic> => {
+  const path = `/brokers/topics/${name}`
+  const [node, own] = await Promise.all([zk.get(path, signal), readZnodeConfig(zk, `/config/topics/${name}`, signal)])
+  const { partitions, topic_id: id } = parseRequiredZnode(node, path)
+  const rows = await mapConcurrently(
+    Object.entries((partitions ?? {}) as Record<string, readonly number[]>),
+    ZNODE_CONCURRENCY,
+    async ([index, replicas]): Promise<PartitionRow> => {
+      const found = await zk.get(`${path}/partitions/${index}/state`, signal)
+      const state = found === null ? null : parsePartitionState(found.data)
+      const row = { topic: name, partition: Number(index), replicas }
+      if (state === null) return { ...row, leader: -1, leaderEpoch: -1, isr: [], elr: null, lastKnownElr: null }
+      // The leader at the time of the last controller's death stays recorded.
+      return { ...row, leader: live.has(state.leader) ? state.leader : -1, leaderEpoch: state.leaderEpoch, isr: state.isr, elr: [], lastKnownElr: [] }
+    },
+  )
+  const info: TopicInfo = {
+    name,
+    id: typeof id === 'string' ? id : null,
+    internal: name.startsWith('__'),
+    minIsr: mapKnown(resolveTopicSetting('min.insync.replicas', own, defaults), Number),
+    uncleanElection: mapKnown(resolveTopicSetting('unclean.leader.election.enable', own, defaults), (value) => value === 'true'),
+    cleanupPolicy: resolveTopicSetting('cleanup.policy', own, defaults),
+  }
+  return { info, rows }
+}
+
+const DEFAULT_BROKER_ZNODE = '<default>'
+
+/** With zookeeper.set.acl only brokers may read these znodes. The others are readable for everyone (ZkData.SensitiveRootPaths). */
+const readDynamicBrokerConfigs = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<Known<DynamicBrokerConfigs>> => {
+  try {
+    const names = ((await zk.children('/config/brokers', signal)) ?? []).filter((name) => name !== DEFAULT_BROKER_ZNODE)
+    const [defaults, ...single] = await Promise.all([DEFAULT_BROKER_ZNODE, ...names].map((name) => readZnodeConfig(zk, `/config/brokers/${name}`, signal)))
+    return known({ defaults: defaults ?? {}, single: new Set(single.flatMap((own) => Object.keys(own))) }, ZNODE_SOURCE)
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'zookeeper-no-auth') return unknown(errorMessage(error), ZNODE_SOURCE)
+    throw error
+  }
+}
+
+/** Unknown as a whole if a part of it could not be read, except for the dynamic defaults of the brokers. */
+export const readZnodePartitionTable = (
+  scope: RequestScope,
+  zk: ZooKeeperReader,
+  read: ZooKeeperResponses,
+  nodes: Known<readonly ClusterNode[]>,
+  timeout: Millis,
+): Promise<Known<PartitionTable>> =>
+  readKnown(scope, timeout, ZNODE_SOURCE, async (signal) => {
+    if (!read.topics.known) throw new Error(read.topics.why)
+    if (!read.registrations.known) throw new Error(read.registrations.why)
+    const live = new Set(read.registrations.value.map(({ id }) => id))
+    const defaults = { dynamic: await readDynamicBrokerConfigs(zk, signal), members: nodes }
+    const topics = await mapConcurrently(read.topics.value, ZNODE_CONCURRENCY, (name) => readZnodeTopic(zk, name, defaults, live, signal))
+    return PartitionTable.of(
+      topics.map(({ info }) => info),
+      topics.flatMap(({ rows }) => rows),
+    )
+  })

@@ -1,14 +1,124 @@
-// Reads what ZooKeeper has of the cluster: registrations, cluster id, controller and topics. Paths and JSON as in kafka.zk.ZkData.
-import { addressAt } from '../model/address.ts'
-import { CLUSTER_ID } from '../model/chroot.ts'
+// Reads what ZooKeeper has of the cluster: registrations, cluster id, controller and topics. Paths and JSON as in
+// kafka.zk.ZkData.
+import { formatHostPort } from '../model/connection.ts'
 import { type Known, unknown } from '../model/known.ts'
-import type { CoordinationReader, ZNode } from '../ports/coordination.ts'
-import { areItsOwn, findTrees, idsOnDisk, placeOf, toldChroot, type Wanted } from './chroot.ts'
-import { each } from './reading.ts'
-import type { Votes, Words } from './zookeeper-servers.ts'
+import type { ClusterNode } from '../model/node.ts'
+import { CLUSTER_ID_ZNODE, type KafkaChroot, parseClusterIdZnode, parseZooKeeperConnect } from '../model/zookeeper-data.ts'
+import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
+import { mapConcurrently } from './requests.ts'
+
+export type FourLetterReplies = ReadonlyMap<string, Known<string>>
+
+/** The voting servers, from the ensemble's own configuration. */
+export interface EnsembleVotes {
+  /** Server ids. */
+  readonly voters: readonly number[]
+  /** Votes have weights or groups (QuorumHierarchical): a majority of servers may have no quorum, and a minority may have one. */
+  readonly weighted: boolean
+}
+
+// Finds the znodes of this cluster. An ensemble may serve several Kafka clusters, each in its own chroot, and in the wrong chroot kdr would
+// see a healthy cluster without brokers. The cluster.id tells the clusters apart.
+
+/** Other information about which cluster is meant. */
+export interface ClusterHints {
+  readonly members: Known<readonly ClusterNode[]>
+  /** The cluster.id that brokers report, or that the last survey had; null: not known. */
+  readonly clusterId: Promise<string | null>
+}
+
+const listHintedBrokers = ({ members: nodes }: ClusterHints): readonly ClusterNode[] =>
+  nodes.known ? nodes.value.filter(({ roles }) => roles.includes('broker')) : []
+
+const listZooKeeperConnects = (hints: ClusterHints) =>
+  listHintedBrokers(hints).flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)]))
+
+/** From zookeeper.connect of the brokers; null: none could be read, or they differ. */
+const findConfiguredChroot = (hints: ClusterHints): string | null => {
+  const [chroot, ...others] = new Set(listZooKeeperConnects(hints).map((connect) => connect.chroot))
+  return others.length > 0 ? null : (chroot ?? null)
+}
+
+/** The cluster.ids on the brokers' disks. */
+const listClusterIdsOnDisk = (hints: ClusterHints): readonly string[] =>
+  listHintedBrokers(hints).flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => (clusterId.known && clusterId.value !== null ? [clusterId.value] : [])))
+
+/** Whether one of these servers certainly belongs to this cluster: the platform runs it, or a broker is configured to use it. */
+const isOwnEnsemble = (servers: readonly string[], hints: ClusterHints): boolean => {
+  const own = hints.members.known ? hints.members.value.filter(({ roles }) => roles.includes('zookeeper')).flatMap(({ addresses }) => addresses) : []
+  const used = listZooKeeperConnects(hints).flatMap((connect) => connect.servers)
+  return servers.some((server) => own.includes(server) || used.includes(server))
+}
+
+interface ChrootSearch {
+  readonly trees: readonly KafkaChroot[]
+  /** Why there may be more clusters; null: kdr searched the whole ensemble. */
+  readonly incompleteReason: string | null
+}
+
+/** A chroot has few levels, but other programs may have many znodes next to it. */
+const MAX_CHROOT_DEPTH = 4
+const MAX_SEARCHED_ZNODES = 2000
+const SEARCH_CONCURRENCY = 32
+
+/** Kafka's own znodes in its chroot (kafka.zk.ZkData): they contain no other cluster. */
+const KAFKA_ZNODE_PATTERN =
+  /^(?:admin|brokers|cluster|config|consumers|controller|controller_epoch|delegation_token|feature|isr_change_notification|kafka-acl.*|latest_producer_id_block|log_dir_event_notification|migration)$/
+
+const describeSearchError = (error: unknown): string => (error instanceof Error ? error.message : String(error))
+
+/** Every Kafka cluster of the ensemble, level by level. Throws only if aborted. */
+const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<ChrootSearch> => {
+  const trees: KafkaChroot[] = []
+  let incompleteReason: string | null = null
+  let visited = 0
+  const visit = async (folder: string): Promise<readonly string[]> => {
+    try {
+      const [node, names] = await Promise.all([zk.get(`${folder}${CLUSTER_ID_ZNODE}`, signal), zk.children(folder === '' ? '/' : folder, signal)])
+      const clusterId = node === null ? null : parseClusterIdZnode(node.data)
+      if (clusterId !== null) trees.push({ chroot: folder, clusterId })
+      if (names === null && folder === '') incompleteReason ??= 'its root znode could not be listed'
+      const others = (names ?? []).filter((name) => !(folder === '' && name === 'zookeeper') && !(clusterId !== null && KAFKA_ZNODE_PATTERN.test(name)))
+      return others.map((name) => `${folder}/${name}`)
+    } catch (error) {
+      signal.throwIfAborted()
+      incompleteReason ??= describeSearchError(error)
+      return []
+    }
+  }
+  for (let [depth, level] = [0, ['']]; level.length > 0; depth += 1) {
+    if (depth > MAX_CHROOT_DEPTH || visited + level.length > MAX_SEARCHED_ZNODES) {
+      incompleteReason ??= 'there are too many znodes to search'
+      break
+    }
+    visited += level.length
+    level = (await mapConcurrently(level, SEARCH_CONCURRENCY, visit)).flat()
+  }
+  return { trees, incompleteReason }
+}
+
+/** The chroot of the cluster, or that the ensemble does not have it, or why neither is certain. */
+type ChrootChoice = { readonly chroot: string } | { readonly nowhere: true } | { readonly unsure: string }
+
+const formatChroots = (trees: readonly KafkaChroot[]): string =>
+  trees.map(({ chroot, clusterId }) => `${clusterId} below ${chroot === '' ? '/' : chroot}`).join(', ')
+
+const CHROOT_HINT = 'if the cluster uses a chroot, name it in zookeeper.servers of the configuration (zk-1:2181/kafka)'
+
+/** `ids`: known ids of the cluster; `own`: whether the ensemble certainly belongs to it. */
+const chooseChroot = ({ trees, incompleteReason }: ChrootSearch, ids: readonly string[], own: boolean): ChrootChoice => {
+  const [match, second] = trees.filter(({ clusterId }) => ids.includes(clusterId))
+  if (match !== undefined && second === undefined) return { chroot: match.chroot }
+  const [only] = trees
+  if (ids.length === 0 && own && incompleteReason === null && only !== undefined && trees.length === 1) return { chroot: only.chroot }
+  if (own && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
+  const why =
+    incompleteReason !== null ? `kdr could not search all of ZooKeeper: ${incompleteReason}` : own ? null : 'this ZooKeeper may be that of another cluster'
+  return { unsure: [CHROOT_HINT, ...(trees.length === 0 ? [] : [`found: ${formatChroots(trees)}`]), ...(why === null ? [] : [why])].join('; ') }
+}
 
 /** A broker's registration in /brokers/ids. */
-export interface Registration {
+export interface BrokerRegistration {
   readonly id: number
   readonly czxid: bigint
   /** `host:port` of every listener. */
@@ -16,13 +126,13 @@ export interface Registration {
   readonly rack: string | null
 }
 
-export interface ZooKeeperReading {
-  readonly words: Known<{ readonly srvr: Words; readonly mntr: Words }>
+export interface ZooKeeperResponses {
+  readonly words: Known<{ readonly srvr: FourLetterReplies; readonly mntr: FourLetterReplies }>
   /** Omitted or null: the ensemble does not report which servers vote. */
-  readonly votes?: Known<Votes | null>
+  readonly votes?: Known<EnsembleVotes | null>
   /** The chroot of these values; omitted: the root. */
   readonly chroot?: string
-  readonly registrations: Known<readonly Registration[]>
+  readonly registrations: Known<readonly BrokerRegistration[]>
   /** null: the cluster has none. */
   readonly clusterId: Known<string | null>
   readonly controller: Known<number | null>
@@ -30,43 +140,43 @@ export interface ZooKeeperReading {
   readonly topics: Known<readonly string[]>
 }
 
-const json = (node: ZNode): Record<string, unknown> => {
+const parseZnodeJson = (node: ZNode): Record<string, unknown> => {
   const value: unknown = JSON.parse(node.data.toString('utf8'))
   if (typeof value !== 'object' || value === null) throw new Error('the znode has no JSON object')
   return value as Record<string, unknown>
 }
 
-const LISTENER = /^[^:]*:\/\/(.+):(\d+)$/
+const LISTENER_PATTERN = /^[^:]*:\/\/(.+):(\d+)$/
 
-const registrationOf = (id: number, node: ZNode): Registration => {
-  const data = json(node)
+const parseRegistration = (id: number, node: ZNode): BrokerRegistration => {
+  const data = parseZnodeJson(node)
   const listeners = Array.isArray(data.endpoints) ? data.endpoints.map(String) : []
   const endpoints = listeners.flatMap((listener) => {
-    const [, host, port] = LISTENER.exec(listener) ?? []
-    return host === undefined || port === undefined ? [] : [addressAt(host, port)]
+    const [, host, port] = LISTENER_PATTERN.exec(listener) ?? []
+    return host === undefined || port === undefined ? [] : [formatHostPort(host, port)]
   })
   return { id, czxid: node.czxid, endpoints, rack: typeof data.rack === 'string' ? data.rack : null }
 }
 
-const readRegistrations = async (zk: CoordinationReader, signal: AbortSignal): Promise<readonly Registration[]> => {
+const readRegistrations = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<readonly BrokerRegistration[]> => {
   const ids = (await zk.children('/brokers/ids', signal)) ?? []
-  const found = await each(ids.map(Number).filter(Number.isInteger), 16, async (id) => {
+  const found = await mapConcurrently(ids.map(Number).filter(Number.isInteger), 16, async (id) => {
     const node = await zk.get(`/brokers/ids/${id}`, signal)
-    return node === null ? null : registrationOf(id, node)
+    return node === null ? null : parseRegistration(id, node)
   })
   return found.filter((registration) => registration !== null)
 }
 
-const readClusterId = async (zk: CoordinationReader, signal: AbortSignal): Promise<string | null> => {
-  const node = await zk.get(CLUSTER_ID, signal)
+const readClusterId = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<string | null> => {
+  const node = await zk.get(CLUSTER_ID_ZNODE, signal)
   if (node === null) return null
-  const { id } = json(node)
+  const { id } = parseZnodeJson(node)
   if (typeof id !== 'string') throw new Error('/cluster/id has no id')
   return id
 }
 
-const controllerOf = (node: ZNode | null): number | null => {
-  const id = node === null ? null : json(node).brokerid
+const parseControllerId = (node: ZNode | null): number | null => {
+  const id = node === null ? null : parseZnodeJson(node).brokerid
   return typeof id === 'number' && id >= 0 ? id : null
 }
 
@@ -74,53 +184,60 @@ const controllerOf = (node: ZNode | null): number | null => {
  * KIP-866: /controller has the epoch of a KRaft controller, or /migration names one (ZkMigrationLeadershipState; NONE has controller id -1).
  * Any other unexpected value there also counts as a migration.
  */
-const readMigrating = async (zk: CoordinationReader, controller: ZNode | null, signal: AbortSignal): Promise<boolean> => {
-  const epoch = controller === null ? undefined : json(controller).kraftControllerEpoch
+const readMigrating = async (zk: ZooKeeperReader, controller: ZNode | null, signal: AbortSignal): Promise<boolean> => {
+  const epoch = controller === null ? undefined : parseZnodeJson(controller).kraftControllerEpoch
   if (typeof epoch === 'number' && epoch >= 0) return true
   const node = await zk.get('/migration', signal)
-  return node !== null && json(node).kraft_controller_id !== -1
+  return node !== null && parseZnodeJson(node).kraft_controller_id !== -1
 }
 
-type Tree = Pick<ZooKeeperReading, 'registrations' | 'clusterId' | 'controller' | 'migrating' | 'topics'>
-export type Ask = <T>(what: string, read: (signal: AbortSignal) => Promise<T>) => Promise<Known<T>>
+type ClusterZnodes = Pick<ZooKeeperResponses, 'registrations' | 'clusterId' | 'controller' | 'migrating' | 'topics'>
+export type ZooKeeperRequester = <T>(what: string, read: (signal: AbortSignal) => Promise<T>) => Promise<Known<T>>
 
-export const BY = 'ZooKeeper'
+export const ZOOKEEPER_SOURCE = 'ZooKeeper'
 
-const readTree = async (ask: Ask, zk: CoordinationReader): Promise<Tree> => {
+const readClusterZnodes = async (request: ZooKeeperRequester, zk: ZooKeeperReader): Promise<ClusterZnodes> => {
   const [registrations, clusterId, controller, migrating, topics] = await Promise.all([
-    ask('/brokers/ids', (signal) => readRegistrations(zk, signal)),
-    ask(CLUSTER_ID, (signal) => readClusterId(zk, signal)),
-    ask('/controller', async (signal) => controllerOf(await zk.get('/controller', signal))),
-    ask('/controller, /migration', async (signal) => readMigrating(zk, await zk.get('/controller', signal), signal)),
-    ask('/brokers/topics', async (signal) => (await zk.children('/brokers/topics', signal)) ?? []),
+    request('/brokers/ids', (signal) => readRegistrations(zk, signal)),
+    request(CLUSTER_ID_ZNODE, (signal) => readClusterId(zk, signal)),
+    request('/controller', async (signal) => parseControllerId(await zk.get('/controller', signal))),
+    request('/controller, /migration', async (signal) => readMigrating(zk, await zk.get('/controller', signal), signal)),
+    request('/brokers/topics', async (signal) => (await zk.children('/brokers/topics', signal)) ?? []),
   ])
   return { registrations, clusterId, controller, migrating, topics }
 }
 
-const unsure = (why: string): Tree => {
-  const nothing = unknown(why, `${BY} ${CLUSTER_ID}`)
+const buildUnknownZnodes = (why: string): ClusterZnodes => {
+  const nothing = unknown(why, `${ZOOKEEPER_SOURCE} ${CLUSTER_ID_ZNODE}`)
   return { registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing }
 }
 
-/** Reads the tree of the wanted cluster, wherever it is in the ensemble: znodes that are missing in another chroot are not lost. */
-export const readOwnTree = async (ask: Ask, zk: CoordinationReader, servers: readonly string[], wanted: Wanted): Promise<Tree> => {
+/** Finds the cluster wherever it is in the ensemble: znodes that are missing in another chroot are not lost. */
+export const findAndReadClusterZnodes = async (
+  request: ZooKeeperRequester,
+  zk: ZooKeeperReader,
+  servers: readonly string[],
+  hints: ClusterHints,
+): Promise<ClusterZnodes> => {
   const { ensemble } = zk
-  const told = toldChroot(wanted)
-  if (ensemble?.chroot === null && told !== null) ensemble.settle(told)
-  const found = await readTree(ask, zk)
+  const configuredChroot = findConfiguredChroot(hints)
+  if (ensemble?.chroot === null && configuredChroot !== null) ensemble.setChroot(configuredChroot)
+  const found = await readClusterZnodes(request, zk)
   const { clusterId } = found
-  const disks = idsOnDisk(wanted)
+  const disks = listClusterIdsOnDisk(hints)
   if (!clusterId.known || (clusterId.value !== null && disks.includes(clusterId.value))) return found
-  const searching = clusterId.value === null ? ask('every chroot', (signal) => findTrees(ensemble ?? zk, signal)) : null
-  const answered = await wanted.clusterId
+  const searching = clusterId.value === null ? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)) : null
+  const answered = await hints.clusterId
   const ids = [...new Set([...(answered === null ? [] : [answered]), ...disks])]
   if (clusterId.value !== null && (ids.length === 0 || ids.includes(clusterId.value))) return found
-  const search = await (searching ?? ask('every chroot', (signal) => findTrees(ensemble ?? zk, signal)))
-  const place = placeOf(search.known ? search.value : { trees: [], left: search.why }, ids, areItsOwn(servers, wanted))
-  if ('nowhere' in place) return found
-  if ('unsure' in place)
-    return unsure(`${clusterId.value === null ? `ZooKeeper has no ${CLUSTER_ID}` : `ZooKeeper has cluster ${clusterId.value}`}: ${place.unsure}`)
-  if (ensemble === undefined) return unsure(`the znodes of the cluster are below ${place.chroot}`)
-  ensemble.settle(place.chroot)
-  return readTree(ask, zk)
+  const search = await (searching ?? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)))
+  const choice = chooseChroot(search.known ? search.value : { trees: [], incompleteReason: search.why }, ids, isOwnEnsemble(servers, hints))
+  if ('nowhere' in choice) return found
+  if ('unsure' in choice)
+    return buildUnknownZnodes(
+      `${clusterId.value === null ? `ZooKeeper has no ${CLUSTER_ID_ZNODE}` : `ZooKeeper has cluster ${clusterId.value}`}: ${choice.unsure}`,
+    )
+  if (ensemble === undefined) return buildUnknownZnodes(`the znodes of the cluster are below ${choice.chroot}`)
+  ensemble.setChroot(choice.chroot)
+  return readClusterZnodes(request, zk)
 }

@@ -1,54 +1,168 @@
-// Asks ZooKeeper for everything at once, and judges what its answers are worth without a quorum.
-import { parseConnect } from '../model/chroot.ts'
-import { isKnownTrue, type Known, mapKnown, unknown } from '../model/known.ts'
-import { isLeftover, type Member } from '../model/member.ts'
-import { configuredVotes } from '../model/votes.ts'
-import type { ZooKeeperView } from '../model/zookeeper.ts'
-import type { CoordinationReader } from '../ports/coordination.ts'
+// Asks ZooKeeper for everything at once, and judges whether its servers have quorum and what their answers are worth
+// without one. `srvr` shows a quorum. `ruok` never does, because it only proves that a process runs.
+import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { type ClusterNode, isScaleDownLeftover } from '../model/node.ts'
+import { countConfiguredVotes, type ZooKeeperServer, type ZooKeeperView } from '../model/quorum.ts'
+import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
+import type { ZooKeeperReader } from '../ports/services.ts'
 import type { Millis } from '../units.ts'
-import type { Wanted } from './chroot.ts'
-import { reading, type Stage } from './reading.ts'
-import { majorityOf, memberAt, quorumOf, serverAt, votesAmong, votesOf } from './zookeeper-servers.ts'
-import { type Ask, BY, readOwnTree, type ZooKeeperReading } from './zookeeper-tree.ts'
+import { type RequestScope, readKnown } from './requests.ts'
+import {
+  type ClusterHints,
+  type EnsembleVotes,
+  type FourLetterReplies,
+  findAndReadClusterZnodes,
+  ZOOKEEPER_SOURCE,
+  type ZooKeeperRequester,
+  type ZooKeeperResponses,
+} from './zookeeper-tree.ts'
+
+const CONFIG_ZNODE = '/zookeeper/config'
+
+/** In the format of QuorumMaj and QuorumHierarchical; null: the configuration does not say, as before 3.5. */
+const parseEnsembleVotes = (config: string): EnsembleVotes | null => {
+  const servers = [...config.matchAll(/^server\.(\d+)=([^;\n]*)/gm)]
+  const voters = servers.filter(([, , where]) => !/:observer\s*$/.test(where ?? '')).map(([, id]) => Number(id))
+  return voters.length === 0 ? null : { voters, weighted: /^(?:group|weight)\./m.test(config) }
+}
+
+const MODE_PATTERN = /^Mode: (leader|follower|observer|standalone|read-only)\s*$/m
+
+const parseServerMode = (answer: Known<string>, node: ClusterNode | undefined): ZooKeeperServer['mode'] => {
+  if (answer.known) {
+    const mode = MODE_PATTERN.exec(answer.value)?.[1]
+    if (mode === 'leader' || mode === 'follower' || mode === 'observer' || mode === 'standalone') return known(mode, answer.by)
+    // A server that is disconnected from the others may still answer reads from its memory.
+    if (mode === 'read-only' || /not currently serving requests/.test(answer.value)) return known('not-serving', answer.by)
+    return unknown('srvr shows no mode', answer.by)
+  }
+  // After a refused connection or without an answer, the platform is the second witness.
+  if (node?.state.known === true && node.state.value !== 'running') return known('not-serving', node.state.by)
+  return answer
+}
+
+const stripPort = (address: string): string => address.slice(0, address.lastIndexOf(':'))
+
+/** The node at an address. The platform does not list secure ports: then only one node may have that host. */
+const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>): ClusterNode | undefined => {
+  const own = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('zookeeper')) : []
+  const exact = own.find(({ addresses }) => addresses.includes(address))
+  if (exact !== undefined) return exact
+  const [near, ...more] = own.filter(({ addresses }) => addresses.some((each) => stripPort(each) === stripPort(address)))
+  return more.length === 0 ? near : undefined
+}
+
+const buildZooKeeperServer = (
+  address: string,
+  replies: Known<{ readonly srvr: FourLetterReplies; readonly mntr: FourLetterReplies }>,
+  nodes: Known<readonly ClusterNode[]>,
+): ZooKeeperServer => {
+  const node = findZooKeeperNode(address, nodes)
+  const none = unknown('not asked', address)
+  const srvr = replies.known ? (replies.value.srvr.get(address) ?? none) : replies
+  const mntr = replies.known ? (replies.value.mntr.get(address) ?? none) : replies
+  const zxid = srvr.known ? /^Zxid: (0x[0-9a-f]+)\s*$/m.exec(srvr.value)?.[1] : undefined
+  return {
+    member: node?.name ?? address,
+    id: node?.id ?? unknown('not matched to a node', address),
+    mode: parseServerMode(srvr, node),
+    syncedFollowers: mapKnown(mntr, (text) => {
+      const count = /^zk_synced_followers\s+([\d.]+)/m.exec(text)?.[1]
+      return count === undefined ? null : Math.trunc(Number(count))
+    }),
+    zxid: zxid === undefined ? unknown(srvr.known ? 'srvr shows none' : srvr.why, srvr.by) : known(BigInt(zxid), srvr.by),
+  }
+}
+
+const hasMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean => mode.known && modes.includes(mode.value)
+
+/** Voting servers, from the ensemble's configuration, or else all servers that do not report to be observers. */
+const listVoters = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null): readonly ZooKeeperServer[] =>
+  servers.filter((server) => !hasMode(server, 'observer') && (votes === null || !server.id.known || votes.voters.includes(server.id.value)))
+
+/** The number of votes, from the ensemble's configuration or else from that of all its servers (`configured`): before 3.5, and without a quorum, the ensemble does not report it. */
+const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | null): Known<number> => {
+  if (votes?.weighted === true) return unknown('the votes have weights or groups', CONFIG_ZNODE)
+  if (votes !== null) return known(votes.voters.length, CONFIG_ZNODE)
+  return configured === null
+    ? unknown('neither the ensemble nor its servers show which servers vote', CONFIG_ZNODE)
+    : known(configured, 'configuration of its servers')
+}
+
+const computeEnsembleMajority = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null, configured: number | null = null): Known<number> => {
+  const count = countEnsembleVotes(votes, configured)
+  if (!count.known && votes !== null) return count
+  const { value, by } = count.known ? count : { value: listVoters(servers, votes).length, by: 'srvr' }
+  return known(Math.floor(value / 2) + 1, by)
+}
 
 /**
- * Reads everything in parallel. Each part that fails is unknown by itself. Without `wanted`, the tree at the configured chroot counts as that
- * of the cluster.
+ * There is a quorum if a session could read after a sync, which needs a leader with a majority, or if enough servers lead and follow. It is
+ * lost if the remaining voters are no majority. A single server that reports to follow may not have noticed yet that it is alone.
+ */
+const checkZooKeeperQuorum = (
+  servers: readonly ZooKeeperServer[],
+  votes: EnsembleVotes | null,
+  served: Known<unknown>,
+  configured: number | null = null,
+): Known<boolean> => {
+  const by = `srvr of ${servers.length} servers`
+  const voters = listVoters(servers, votes)
+  const withMode = (...modes: readonly string[]) => voters.filter((server) => hasMode(server, ...modes))
+  const [leader, second] = withMode('leader', 'standalone')
+  const majority = computeEnsembleMajority(servers, votes, configured)
+  const out = withMode('not-serving').length
+  // One name may stand for a whole ensemble, so a voter that was not asked does not count as lost.
+  const left = Math.max(voters.length, votes?.voters.length ?? configured ?? 0) - out
+  if (servers.length === 0) return unknown('no ZooKeeper server is known', by)
+  if (second !== undefined) return unknown(`${leader?.member} and ${second.member} both lead`, by)
+  if ((voters.length > 0 && out === voters.length) || (majority.known && left < majority.value && (votes !== null || !served.known)))
+    // A leader has a majority and serves before its followers do: an election has just ended.
+    return leader === undefined ? known(false, by) : unknown(`${leader.member} leads, but its followers do not serve`, by)
+  if (served.known) return known(true, served.by)
+  if (!majority.known) return majority
+  if (leader !== undefined && withMode('leader', 'standalone', 'follower').length >= majority.value) return known(true, by)
+  const unanswered = servers.filter((server) => !server.mode.known).map((server) => server.member)
+  return unknown(unanswered.length > 0 ? `${unanswered.join(', ')} did not answer` : `there are ${withMode('follower').length} followers and no leader`, by)
+}
+
+/**
+ * Reads everything in parallel. Each part that fails is unknown by itself. Without `hints`, the tree at the configured chroot counts as that of the cluster.
  */
 export const readZooKeeper = async (
-  stage: Stage,
-  zk: CoordinationReader,
+  scope: RequestScope,
+  zk: ZooKeeperReader,
   servers: readonly string[],
-  length: Millis,
-  wanted: Wanted = { members: unknown('not asked', 'platform'), clusterId: Promise.resolve(null) },
-): Promise<ZooKeeperReading> => {
-  const start = stage.clock.monotonic()
-  const ask: Ask = (what, read) => reading(stage, length - (stage.clock.monotonic() - start), `${BY} ${what}`, read)
+  timeout: Millis,
+  hints: ClusterHints = { members: unknown('not asked', 'platform'), clusterId: Promise.resolve(null) },
+): Promise<ZooKeeperResponses> => {
+  const start = scope.clock.monotonic()
+  const request: ZooKeeperRequester = (what, read) => readKnown(scope, timeout - (scope.clock.monotonic() - start), `${ZOOKEEPER_SOURCE} ${what}`, read)
   const { ensemble } = zk
   const [words, votes, tree] = await Promise.all([
-    ask('srvr, mntr', async (signal) => {
-      const [srvr, mntr] = await Promise.all([zk.word('srvr', servers, signal), zk.word('mntr', servers, signal)])
+    request('srvr, mntr', async (signal) => {
+      const [srvr, mntr] = await Promise.all([zk.fourLetterWord('srvr', servers, signal), zk.fourLetterWord('mntr', servers, signal)])
       return { srvr, mntr }
     }),
-    ask('/zookeeper/config', async (signal) => votesOf((await (ensemble ?? zk).get('/zookeeper/config', signal))?.data.toString('utf8') ?? '')),
-    readOwnTree(ask, zk, servers, wanted),
+    request('/zookeeper/config', async (signal) => parseEnsembleVotes((await (ensemble ?? zk).get('/zookeeper/config', signal))?.data.toString('utf8') ?? '')),
+    findAndReadClusterZnodes(request, zk, servers, hints),
   ])
   return { words, votes, chroot: ensemble?.chroot ?? '', ...tree }
 }
 
-export const zooKeeperView = (read: ZooKeeperReading, addresses: readonly string[], members: Known<readonly Member[]>): ZooKeeperView => {
-  const servers = addresses.map((address) => serverAt(address, read.words, members))
+export const buildZooKeeperView = (read: ZooKeeperResponses, addresses: readonly string[], nodes: Known<readonly ClusterNode[]>): ZooKeeperView => {
+  const servers = addresses.map((address) => buildZooKeeperServer(address, read.words, nodes))
   const votes = read.votes?.known === true ? read.votes.value : null
-  const configured = configuredVotes(members, 'zookeeper')
-  const quorum = quorumOf(servers, votes, read.votes ?? unknown('not asked', '/zookeeper/config'), configured)
+  const configured = countConfiguredVotes(nodes, 'zookeeper')
+  const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknown('not asked', '/zookeeper/config'), configured)
   // Without a quorum the tree is not reliable: a single server may have old data.
   const tree = <T>(value: Known<T>): Known<T> => (isKnownTrue(quorum) || !value.known ? value : unknown('there may be no quorum', value.by))
   return {
     kind: 'zookeeper',
     servers,
     quorum,
-    majority: majorityOf(servers, votes, configured),
-    votes: votesAmong(votes, configured),
+    majority: computeEnsembleMajority(servers, votes, configured),
+    votes: countEnsembleVotes(votes, configured),
     chroot: read.chroot ?? '',
     clusterId: tree(read.clusterId),
     brokerIds: tree(mapKnown(read.registrations, (all) => all.map((registration) => registration.id))),
@@ -57,12 +171,14 @@ export const zooKeeperView = (read: ZooKeeperReading, addresses: readonly string
   }
 }
 
-const setOf = ({ workload }: Member): string | null => (workload.known && workload.value !== null ? workload.value.name : null)
+const getWorkloadName = ({ workload }: ClusterNode): string | null => (workload.known && workload.value !== null ? workload.value.name : null)
 
 /** One server is enough to find an ensemble but does not report about the others. So kdr also asks the other servers of the same StatefulSet, on the configured port. */
-const othersOf = (named: readonly Member[], all: readonly Member[], [first = '']: readonly string[]): readonly string[] => {
-  const sets = new Set(named.flatMap((member) => setOf(member) ?? []))
-  const others = all.filter((member) => sets.has(setOf(member) ?? '') && !named.includes(member) && member.roles.includes('zookeeper') && !isLeftover(member))
+const listPeerAddresses = (named: readonly ClusterNode[], all: readonly ClusterNode[], [first = '']: readonly string[]): readonly string[] => {
+  const statefulSets = new Set(named.flatMap((node) => getWorkloadName(node) ?? []))
+  const others = all.filter(
+    (node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && node.roles.includes('zookeeper') && !isScaleDownLeftover(node),
+  )
   const port = first.slice(first.lastIndexOf(':'))
   return others.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${address.slice(0, address.lastIndexOf(':'))}${port}`))
 }
@@ -71,12 +187,12 @@ const othersOf = (named: readonly Member[], all: readonly Member[], [first = '']
  * The configured addresses if they belong to known nodes, or else the addresses that the brokers use. A published port belongs to no node: kdr
  * could not match its answers to a node, and the platform could not be the second witness.
  */
-export const zooKeeperAddresses = (configured: readonly string[], members: Known<readonly Member[]>): readonly string[] => {
-  const all = members.known ? members.value : []
+export const resolveZooKeeperAddresses = (configured: readonly string[], nodes: Known<readonly ClusterNode[]>): readonly string[] => {
+  const all = nodes.known ? nodes.value : []
   const own = all.flatMap(({ roles, addresses }) => (roles.includes('zookeeper') ? addresses.slice(0, 1) : []))
-  const named = configured.flatMap((address) => memberAt(address, members) ?? [])
-  if (named.length > 0) return [...configured, ...othersOf(named, all, configured)]
+  const named = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
+  if (named.length > 0) return [...configured, ...listPeerAddresses(named, all, configured)]
   if (own.length > 0) return own
   if (configured.length > 0) return configured
-  return [...new Set(all.flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : parseConnect(zookeeperConnect).servers)))]
+  return [...new Set(all.flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers)))]
 }

@@ -6,29 +6,29 @@ import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { writeDockerLab } from '../../src/lab/docker/lab-file.ts'
-import { closedAddress } from '../helpers/closed.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
 import { writeDeadCluster } from '../helpers/dead-cluster.ts'
-import { kdrIn } from '../helpers/kdr.ts'
-import { surroundings } from '../helpers/surroundings.ts'
-import { UNFINISHED, unpackReleased } from '../released/released.ts'
-import { NEED_BROKERS, ON_DEMAND, packagesOnDemand, tracerIn } from './on-demand.ts'
-import { type Binary, PACKAGE_USES } from './packages.ts'
+import { createFakeMachine } from '../helpers/fake-machine.ts'
+import { createKdrRunner } from '../helpers/kdr.ts'
+import { UNFINISHED_RUNS, unpackReleasedSamples } from '../released/release-samples.ts'
+import { createModuleTracer, LAZY_MODULES, listLazyPackages, MODULES_NEEDING_BROKERS } from './on-demand.ts'
+import { type BundledKdr, PACKAGE_CHECKS } from './packages.ts'
 
-const around = surroundings()
+const around = createFakeMachine()
 const { home } = around
-const kdr = kdrIn(home)
-const tracer = tracerIn(home)
+const kdr = createKdrRunner(home)
+const tracer = createModuleTracer(home)
 const env = { ...around.env, ...tracer.env, AWS_EC2_METADATA_DISABLED: 'true', COLUMNS: '200' }
 /** With its own ssh first. */
 const PATH = `${join(home, 'bin')}:${process.env['PATH']}`
-const binary: Binary = { home, env, run: (line, more) => kdr(line.split(' '), { ...env, PATH, ...more }) }
-const KILLED = UNFINISHED['7d68559'].run
+const binary: BundledKdr = { home, env, run: (line, more) => kdr(line.split(' '), { ...env, PATH, ...more }) }
+const KILLED = UNFINISHED_RUNS['7d68559'].run
 const IN_PODS = '--cluster pods --in-cluster --workers 2 --image kdr:1 --claim backups'
 const CONFIG = '--config=kdr.test.yaml'
 
 beforeAll(async () => {
-  const closed = await closedAddress()
-  const samples = unpackReleased('7d68559')
+  const closed = await findClosedAddress()
+  const samples = unpackReleasedSamples('7d68559')
   for (const folder of ['backups', 'unsealed']) cpSync(join(samples.folder, folder), join(home, folder), { recursive: true })
   cpSync(join(samples.folder, 'survey.json'), join(home, 'survey.json'))
   cpSync(join(samples.folder, 'runs'), join(home, 'kdr', 'runs'), { recursive: true })
@@ -113,7 +113,7 @@ it.each(COMMANDS)('kdr %s', async (line, code, words) => {
 })
 
 it('kdr readiness --serve', async () => {
-  const [, port] = (await closedAddress()).split(':')
+  const [, port] = (await findClosedAddress()).split(':')
   const server = spawn(
     process.execPath,
     [join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'), 'readiness', CONFIG, '--format', 'prometheus', '--serve', `${port}`],
@@ -127,13 +127,13 @@ it('kdr readiness --serve', async () => {
   }
 })
 
-it.each(Object.entries(PACKAGE_USES))('uses %s', (_, use) => use(binary))
+it.each(Object.entries(PACKAGE_CHECKS))('uses %s', (_, use) => use(binary))
 
 it('has a use for every package that is loaded on demand', () => {
-  const used = Object.keys(PACKAGE_USES).flatMap((names) => names.split(' '))
-  expect(packagesOnDemand().filter((name) => !used.includes(name))).toEqual([])
+  const used = Object.keys(PACKAGE_CHECKS).flatMap((names) => names.split(' '))
+  expect(listLazyPackages().filter((name) => !used.includes(name))).toEqual([])
 })
 
 it('has used every module that needs no broker', () => {
-  expect(tracer.unused(ON_DEMAND.filter((module) => !NEED_BROKERS.includes(module)))).toEqual([])
+  expect(tracer.unused(LAZY_MODULES.filter((module) => !MODULES_NEEDING_BROKERS.includes(module)))).toEqual([])
 })

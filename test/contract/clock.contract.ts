@@ -2,13 +2,13 @@
 import { describe, expect, it } from 'vitest'
 import type { Clock } from '../../src/ports/clock.ts'
 
-const caught = (promise: Promise<unknown>): Promise<unknown> =>
+const captureRejection = (promise: Promise<unknown>): Promise<unknown> =>
   promise.then(
     () => 'it resolved',
-    (thrown) => thrown,
+    (error) => error,
   )
 
-export const clockContract = (name: string, setUp: () => Clock): void => {
+export const describeClockContract = (name: string, setUp: () => Clock): void => {
   describe(`${name}: clock`, () => {
     const clock = setUp()
 
@@ -33,9 +33,9 @@ export const clockContract = (name: string, setUp: () => Clock): void => {
 
     it('wakes early with the reason of its signal', async () => {
       const reason = new Error('enough')
-      expect(await caught(clock.sleep(10_000, AbortSignal.abort(reason)))).toBe(reason)
+      expect(await captureRejection(clock.sleep(10_000, AbortSignal.abort(reason)))).toBe(reason)
       const controller = new AbortController()
-      const sleeping = caught(clock.sleep(10_000, controller.signal))
+      const sleeping = captureRejection(clock.sleep(10_000, controller.signal))
       const start = clock.monotonic()
       controller.abort(reason)
       expect(await sleeping).toBe(reason)
@@ -52,7 +52,7 @@ export const clockContract = (name: string, setUp: () => Clock): void => {
     })
 
     it('ends a sleep at a deadline', async () => {
-      expect(await caught(clock.sleep(10_000, clock.deadline(50)))).toMatchObject({ name: 'TimeoutError' })
+      expect(await captureRejection(clock.sleep(10_000, clock.deadline(50)))).toMatchObject({ name: 'TimeoutError' })
     })
 
     it('aborts with its parent, for the same reason', () => {

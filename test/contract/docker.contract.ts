@@ -1,42 +1,42 @@
 // The same contracts on real Kafka in containers.
 import { afterAll, beforeAll, describe } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
-import { openServices } from '../../src/adapters/http/open-services.ts'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openServiceProbe } from '../../src/adapters/http/client.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import { fileReader } from '../../src/adapters/system/files.ts'
+import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
-import { openFaults } from '../../src/lab/faults.ts'
+import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
-import type { OneLab } from '../docker/one-lab.ts'
-import { labsOf } from '../docker/stand.ts'
-import { faultsContract } from './faults.contract.ts'
-import { platformContract } from './platform.contract.ts'
-import { rebuildContract } from './rebuild.contract.ts'
-import type { Subject } from './subject.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { getLabsFolder } from '../docker/harness.ts'
+import type { SharedDockerLab } from '../docker/shared-lab.ts'
+import { describeFaultsContract } from './faults.contract.ts'
+import { describePlatformContract } from './platform.contract.ts'
+import { describeRebuildContract } from './rebuild.contract.ts'
+import type { ClusterSubject } from './subject.ts'
 
-interface Opened {
-  readonly subject: Subject
+interface DockerSubject {
+  readonly subject: ClusterSubject
   close(): Promise<void>
 }
 
-const open = ({ here, name, kafka }: OneLab): Opened => {
-  const lab = findLab(name, labsOf(here))
+const openDockerSubject = ({ sandbox, name, kafka }: SharedDockerLab): DockerSubject => {
+  const lab = findLab(name, getLabsFolder(sandbox))
   if (lab?.settings.kind !== 'docker') throw new Error(`lab ${name} did not come up`)
   const { settings, bootstrap, zookeeper } = lab
   const platform = openDocker({ cluster: name, ...settings, env: process.env })
   const dial = platform.dial
   const opened = openKafka({ bootstrap, clientId: 'kdr-contract', tls: null, sasl: null, dial, requestTimeout: 3000 })
   const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
-  const services = openServices({ dial, ca: null, auth: null, timeout: 3000 })
+  const services = openServiceProbe({ dial, ca: null, auth: null, timeout: 3000 })
   const coordination = zookeeper.length === 0 ? null : openZooKeeper({ servers: zookeeper, dial, timeout: 3000 })
-  const subject: Subject = {
-    mode: RELEASES[kafka].mode,
-    ports: { clock: systemClock(), platform, kafka: opened, backup: opened, coordination, connect: null, registry, files: fileReader() },
+  const subject: ClusterSubject = {
+    mode: KAFKA_RELEASES[kafka].mode,
+    ports: { clock: systemClock, platform, kafka: opened, backup: opened, coordination, connect: null, registry, files: createFileReader() },
     write: { platform, kafka: opened, probe: opened, restore: opened, registry, services },
-    faults: openFaults(lab.stateFile),
+    faults: openLabFaults(lab.stateFile),
     endpoints: bootstrap,
     zookeeperServers: zookeeper,
   }
@@ -48,22 +48,25 @@ const open = ({ here, name, kafka }: OneLab): Opened => {
   return { subject, close }
 }
 
-/** What only a platform of its own can get wrong; what Kafka answers is the same in a container as in a process. With `everything`, every fault of a lab, too, and the cluster built again: on a lab with all its services. */
-export const dockerContract = (lab: OneLab, scope: 'platform' | 'everything'): void => {
+/**
+ * Runs the platform contract only: Kafka answers the same in a container as in a process.
+ * `everything` adds the fault and rebuild contracts, which need a lab with all its services.
+ */
+export const describeDockerContracts = (lab: SharedDockerLab, scope: 'platform' | 'everything'): void => {
   describe(`Kafka ${lab.kafka} in containers`, () => {
-    let opened: Opened | null = null
+    let opened: DockerSubject | null = null
     beforeAll(async () => {
       await lab.up()
-      opened = open(lab)
+      opened = openDockerSubject(lab)
     })
     afterAll(() => opened?.close())
-    const subject = async (): Promise<Subject> => {
+    const subject = async (): Promise<ClusterSubject> => {
       if (opened === null) throw new Error('the lab is not up')
       return opened.subject
     }
-    platformContract(lab.kafka, subject, 'crashes')
+    describePlatformContract(lab.kafka, subject, 'crashes')
     if (scope !== 'everything') return
-    faultsContract(lab.kafka, subject)
-    rebuildContract(lab.kafka, subject)
+    describeFaultsContract(lab.kafka, subject)
+    describeRebuildContract(lab.kafka, subject)
   })
 }

@@ -3,39 +3,38 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe } from 'vitest'
-import { openServices } from '../../src/adapters/http/open-services.ts'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openServiceProbe } from '../../src/adapters/http/client.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import { fileReader } from '../../src/adapters/system/files.ts'
+import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
-import { labDown } from '../../src/lab/down.ts'
-import { openFaults } from '../../src/lab/faults.ts'
+import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { labUp } from '../../src/lab/up.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
+import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabService, LabVersion } from '../../src/model/lab.ts'
-import { coordinationContract } from './coordination.contract.ts'
-import { faultsContract } from './faults.contract.ts'
-import { kafkaContract } from './kafka.contract.ts'
-import { kafkaBackupContract } from './kafka-backup.contract.ts'
-import { brokenKafkaContract } from './kafka-broken.contract.ts'
-import { kafkaRawContract } from './kafka-raw.contract.ts'
-import { platformContract } from './platform.contract.ts'
-import { rebuildContract } from './rebuild.contract.ts'
-import { registryContract } from './registry.contract.ts'
-import type { Subject } from './subject.ts'
+import { describeCoordinationContract } from './coordination.contract.ts'
+import { describeFaultsContract } from './faults.contract.ts'
+import { describeKafkaContract } from './kafka.contract.ts'
+import { describeKafkaBackupContract } from './kafka-backup.contract.ts'
+import { describeDegradedKafkaContract } from './kafka-degraded.contract.ts'
+import { describeKafkaRawContract } from './kafka-raw.contract.ts'
+import { describePlatformContract } from './platform.contract.ts'
+import { describeRebuildContract } from './rebuild.contract.ts'
+import { describeRegistryContract } from './registry.contract.ts'
+import type { ClusterSubject } from './subject.ts'
 
-interface Opened {
-  readonly subject: Subject
+interface ProcessSubject {
+  readonly subject: ClusterSubject
   close(): Promise<void>
 }
 
-const bringUp = async (home: string, name: string, kafka: LabVersion, services: readonly LabService[]): Promise<Opened> => {
+const startProcessSubject = async (home: string, name: string, kafka: LabVersion, services: readonly LabService[]): Promise<ProcessSubject> => {
   const cache = path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr')
   const { signal } = new AbortController()
-  await labUp({ name, platform: 'process', with: services, kafka, home, cache, kafkaHome: process.env['KAFKA_HOME'] ?? null, progress: () => {}, signal })
+  await startLab({ name, platform: 'process', with: services, kafka, home, cache, kafkaHome: process.env['KAFKA_HOME'] ?? null, progress: () => {}, signal })
   const lab = findLab(name, home)
   if (lab === null) throw new Error(`lab ${name} did not come up`)
   const platform = openProcess(lab.stateFile)
@@ -43,11 +42,11 @@ const bringUp = async (home: string, name: string, kafka: LabVersion, services: 
   const opened = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-contract', tls: null, sasl: null, dial, requestTimeout: 3000 })
   const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
   const coordination = lab.zookeeper.length === 0 ? null : openZooKeeper({ servers: lab.zookeeper, dial, timeout: 3000 })
-  const subject: Subject = {
-    mode: RELEASES[kafka].mode,
-    ports: { clock: systemClock(), platform, kafka: opened, backup: opened, coordination, connect: null, registry, files: fileReader() },
-    write: { platform, kafka: opened, probe: opened, restore: opened, registry, services: openServices({ dial, ca: null, auth: null, timeout: 3000 }) },
-    faults: openFaults(lab.stateFile),
+  const subject: ClusterSubject = {
+    mode: KAFKA_RELEASES[kafka].mode,
+    ports: { clock: systemClock, platform, kafka: opened, backup: opened, coordination, connect: null, registry, files: createFileReader() },
+    write: { platform, kafka: opened, probe: opened, restore: opened, registry, services: openServiceProbe({ dial, ca: null, auth: null, timeout: 3000 }) },
+    faults: openLabFaults(lab.stateFile),
     endpoints: lab.bootstrap,
     zookeeperServers: lab.zookeeper,
   }
@@ -59,19 +58,19 @@ const bringUp = async (home: string, name: string, kafka: LabVersion, services: 
   return { subject, close }
 }
 
-/** Suites on a lab of their own; a file a lab, so that two may run side by side. */
-const onLab = (kafka: LabVersion, services: readonly LabService[], suites: (subject: () => Promise<Subject>) => void): void => {
+/** Runs suites on their own lab. Use one lab per test file, so that two files can run in parallel. */
+const describeWithLab = (kafka: LabVersion, services: readonly LabService[], suites: (subject: () => Promise<ClusterSubject>) => void): void => {
   describe(`Kafka ${kafka} as processes`, () => {
     const lab = ['contract', kafka, ...services].join('-')
     let home = ''
-    let opened: Opened | null = null
+    let opened: ProcessSubject | null = null
     beforeAll(async () => {
       home = mkdtempSync(path.join(tmpdir(), 'kdr-contract-'))
-      opened = await bringUp(home, lab, kafka, services)
+      opened = await startProcessSubject(home, lab, kafka, services)
     })
     afterAll(async () => {
       await opened?.close()
-      await labDown(lab, home)
+      await takeLabDown(lab, home)
       rmSync(home, { recursive: true, force: true })
     })
     suites(async () => {
@@ -81,21 +80,21 @@ const onLab = (kafka: LabVersion, services: readonly LabService[], suites: (subj
   })
 }
 
-/** All suites of what runs on a lab of this version. */
-export const processContract = (kafka: LabVersion): void =>
-  onLab(kafka, [], (subject) => {
-    platformContract(kafka, subject)
-    faultsContract(kafka, subject)
-    kafkaContract(kafka, subject)
-    kafkaBackupContract(kafka, subject)
-    kafkaRawContract(kafka, subject)
-    brokenKafkaContract(kafka, subject)
-    if (RELEASES[kafka].mode === 'zookeeper') coordinationContract(kafka, subject)
+/** All cluster contracts, on a lab of this version. */
+export const describeProcessContracts = (kafka: LabVersion): void =>
+  describeWithLab(kafka, [], (subject) => {
+    describePlatformContract(kafka, subject)
+    describeFaultsContract(kafka, subject)
+    describeKafkaContract(kafka, subject)
+    describeKafkaBackupContract(kafka, subject)
+    describeKafkaRawContract(kafka, subject)
+    describeDegradedKafkaContract(kafka, subject)
+    if (KAFKA_RELEASES[kafka].mode === 'zookeeper') describeCoordinationContract(kafka, subject)
   })
 
-/** What uses a cluster, and in the end the cluster built again below it. */
-export const processServicesContract = (kafka: LabVersion): void =>
-  onLab(kafka, ['schema-registry', 'application'], (subject) => {
-    registryContract(kafka, subject)
-    rebuildContract(kafka, subject)
+/** The registry contract, then the rebuild contract, which replaces the cluster below the services. */
+export const describeServiceContracts = (kafka: LabVersion): void =>
+  describeWithLab(kafka, ['schema-registry', 'application'], (subject) => {
+    describeRegistryContract(kafka, subject)
+    describeRebuildContract(kafka, subject)
   })

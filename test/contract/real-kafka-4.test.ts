@@ -1,4 +1,4 @@
 // Every contract on a real Kafka 4, as processes of this machine.
-import { processContract } from './process.contract.ts'
+import { describeProcessContracts } from './process.contract.ts'
 
-processContract('4')
+describeProcessContracts('4')

@@ -1,79 +1,79 @@
-// What a platform must do that builds clusters again: hold applications back with their count, make every node anew on empty disks,
-// and bring the applications back.
+// The contract of a platform that rebuilds clusters: stop the applications and remember their replica counts,
+// recreate every node on empty disks, and start the applications again.
 import { beforeAll, describe, expect, it } from 'vitest'
-import type { Member } from '../../src/model/member.ts'
-import type { Application } from '../../src/model/rebuild.ts'
+import type { ClusterNode } from '../../src/model/node.ts'
+import type { KafkaApplication } from '../../src/model/rebuild.ts'
 import { minutes } from '../../src/units.ts'
-import { codeOf, eventually, heal, metadata, type Subject, seen, soon, whole } from './subject.ts'
+import { type ClusterSubject, captureErrorCode, eventually, healCluster, newDeadline, readMetadata, requireKnown, waitForHealthy } from './subject.ts'
 
-const applicationsOf = async (subject: Subject): Promise<readonly Application[]> =>
-  (await subject.ports.platform.rebuild?.applications([], soon(subject))) ?? []
+const listApplications = async (subject: ClusterSubject): Promise<readonly KafkaApplication[]> =>
+  (await subject.ports.platform.rebuild?.applications([], newDeadline(subject))) ?? []
 
-const builderOf = ({ write }: Subject) => {
+const getBuilder = ({ write }: ClusterSubject) => {
   if (write.platform.builder === null) throw new Error('this platform builds no cluster')
   return write.platform.builder
 }
 
-const ready = (subject: Subject): Promise<true> =>
+const waitForApplications = (subject: ClusterSubject): Promise<true> =>
   eventually(subject, 'every application is ready', async () =>
-    (await applicationsOf(subject)).every(({ replicas, ready: count }) => replicas > 0 && count.known && count.value >= replicas),
+    (await listApplications(subject)).every(({ replicas, ready: count }) => replicas > 0 && count.known && count.value >= replicas),
   )
 
-/** Each by itself, or with those that its StatefulSet makes. */
-const buildersOf = ({ name, workload }: Member): readonly string[] => [
+/** The names under which a plan may list this node: its own, or that of its StatefulSet. */
+const listPlanEntries = ({ name, workload }: ClusterNode): readonly string[] => [
   `node ${name}`,
-  ...(seen(workload) === null ? [] : [`StatefulSet ${seen(workload)?.name}`]),
+  ...(requireKnown(workload) === null ? [] : [`StatefulSet ${requireKnown(workload)?.name}`]),
 ]
 
-/** The id of a KRaft cluster stands in its manifests or compose file. */
-const keepsId = ({ mode, ports }: Subject): boolean => mode === 'kraft' && ['docker', 'kubernetes'].includes(ports.platform.kind)
+/** The id of a KRaft cluster is fixed in its manifests or compose file. */
+const keepsClusterId = ({ mode, ports }: ClusterSubject): boolean => mode === 'kraft' && ['docker', 'kubernetes'].includes(ports.platform.kind)
 
-/** With a Schema Registry and one application at least. */
-export const rebuildContract = (name: string, setUp: () => Promise<Subject>): void => {
+/** Needs a Schema Registry and at least one application. */
+export const describeRebuildContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
   describe(`${name}: rebuild`, () => {
-    let subject: Subject
+    let subject: ClusterSubject
     beforeAll(async () => {
       subject = await setUp()
-      await heal(subject)
-      await ready(subject)
+      await healCluster(subject)
+      await waitForApplications(subject)
     })
 
     it('finds what uses the cluster, and has nothing to build while all of it runs', async () => {
-      const all = await applicationsOf(subject)
+      const all = await listApplications(subject)
       expect(new Set(all.map(({ role }) => role))).toEqual(new Set(['schema-registry', 'application']))
       expect(all.map(({ held }) => held)).toEqual(all.map(() => null))
-      expect(await subject.ports.platform.rebuild?.looseVolumes(soon(subject))).toEqual([])
-      expect((await subject.ports.platform.rebuild?.plan([], soon(subject)))?.changes).toEqual([])
+      expect(await subject.ports.platform.rebuild?.looseVolumes(newDeadline(subject))).toEqual([])
+      expect((await subject.ports.platform.rebuild?.plan([], newDeadline(subject)))?.changes).toEqual([])
     })
 
     it('builds everything again for a new cluster, with the applications held back until they are released', async () => {
-      const { clusterId } = await metadata(subject)
-      const before = await applicationsOf(subject)
-      for (const application of before) await builderOf(subject).hold(application, soon(subject, minutes(1)))
-      const held = await applicationsOf(subject)
+      const { clusterId } = await readMetadata(subject)
+      const before = await listApplications(subject)
+      for (const application of before) await getBuilder(subject).hold(application, newDeadline(subject, minutes(1)))
+      const held = await listApplications(subject)
       expect(held.map((each) => [each.name, each.replicas, each.held])).toEqual(before.map((each) => [each.name, 0, each.replicas]))
       const [first] = before
-      if (first !== undefined) expect(await codeOf(builderOf(subject).release(first, 1, soon(subject)))).toBe('application-changed')
+      if (first !== undefined) expect(await captureErrorCode(getBuilder(subject).release(first, 1, newDeadline(subject)))).toBe('application-changed')
 
-      await subject.faults.inject('lose-everything', {}, soon(subject, minutes(3)))
-      const plan = await subject.ports.platform.rebuild?.plan([], soon(subject))
+      await subject.faults.inject('lose-everything', {}, newDeadline(subject, minutes(3)))
+      const plan = await subject.ports.platform.rebuild?.plan([], newDeadline(subject))
       if (plan === undefined) throw new Error('this platform plans no cluster')
-      const nodes = (await subject.ports.platform.members(soon(subject))).filter(({ volumes }) => volumes.length > 0)
-      expect(nodes.flatMap(({ volumes }) => volumes.map(({ state }) => seen(state))).filter((state) => state === 'intact')).toEqual([])
+      const nodes = (await subject.ports.platform.members(newDeadline(subject))).filter(({ volumes }) => volumes.length > 0)
+      expect(nodes.flatMap(({ volumes }) => volumes.map(({ state }) => requireKnown(state))).filter((state) => state === 'intact')).toEqual([])
       const changes = plan.changes.map(({ what }) => what)
-      for (const node of nodes) expect(buildersOf(node).filter((builder) => changes.includes(builder))).not.toEqual([])
-      expect(await codeOf(builderOf(subject).deploy([], { digest: 'another' }, soon(subject)))).toBe('deployment-changed')
-      await builderOf(subject).deploy([], plan, soon(subject, minutes(5)))
-      await whole(subject)
-      const built = await metadata(subject)
-      if (!keepsId(subject)) expect(built.clusterId).not.toBe(clusterId)
+      for (const node of nodes) expect(listPlanEntries(node).filter((builder) => changes.includes(builder))).not.toEqual([])
+      expect(await captureErrorCode(getBuilder(subject).deploy([], { digest: 'another' }, newDeadline(subject)))).toBe('deployment-changed')
+      await getBuilder(subject).deploy([], plan, newDeadline(subject, minutes(5)))
+      await waitForHealthy(subject)
+      const built = await readMetadata(subject)
+      if (!keepsClusterId(subject)) expect(built.clusterId).not.toBe(clusterId)
       expect([...built.partitions.rows()]).toEqual([])
 
-      const waiting = await applicationsOf(subject)
+      const waiting = await listApplications(subject)
       expect(waiting.map((each) => [each.name, each.replicas, each.held])).toEqual(held.map((each) => [each.name, 0, each.held]))
-      for (const application of waiting) await builderOf(subject).release(application, application.held ?? 0, soon(subject, minutes(3)))
-      await ready(subject)
-      expect((await applicationsOf(subject)).map((each) => each.held)).toEqual(before.map(() => null))
+      for (const application of waiting) await getBuilder(subject).release(application, application.held ?? 0, newDeadline(subject, minutes(3)))
+      await waitForApplications(subject)
+      expect((await listApplications(subject)).map((each) => each.held)).toEqual(before.map(() => null))
     })
   })
 }

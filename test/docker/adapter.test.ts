@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
 import { KdrError } from '../../src/errors.ts'
-import type { Member } from '../../src/model/member.ts'
+import type { ClusterNode } from '../../src/model/node.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
 import { minutes, seconds } from '../../src/units.ts'
-import { type Shells, shellsUp } from './shells.ts'
+import { type ShellProject, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-adapter-test'
 const soon = () => AbortSignal.timeout(seconds(60))
@@ -16,14 +16,14 @@ const seen = <T>(fact: { known: true; value: T } | { known: false; why: string }
 const codeOf = (attempt: Promise<unknown>): Promise<string> =>
   attempt.then(
     () => 'it did not throw',
-    (thrown: unknown) => (thrown instanceof KdrError ? thrown.code : String(thrown)),
+    (error: unknown) => (error instanceof KdrError ? error.code : String(error)),
   )
 
 describe('a project of containers', () => {
-  let shells: Shells
+  let shells: ShellProject
   let platform: PlatformReader & PlatformWriter
   const nameOf = (service: string) => `${PROJECT}-${service}-1`
-  const member = async (service: string): Promise<Member> => {
+  const member = async (service: string): Promise<ClusterNode> => {
     const found = (await platform.members(soon())).find(({ name }) => name === nameOf(service))
     if (found === undefined) throw new Error(`${service} is not listed`)
     return found
@@ -32,7 +32,7 @@ describe('a project of containers', () => {
   const logs = (service: string, previous: boolean) => platform.logs(nameOf(service), { tail: 100, previous }, soon())
 
   beforeAll(async () => {
-    shells = await shellsUp(PROJECT)
+    shells = await startShellProject(PROJECT)
     platform = openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: [], env: process.env })
   })
   afterAll(async () => {
@@ -115,7 +115,7 @@ describe('a project of containers', () => {
     // The engine itself reports 137 for what died with its container; anything but a plain success will do.
     const ended = await running.then(
       ({ code }) => code,
-      (thrown: unknown) => (thrown instanceof KdrError ? thrown.code : 'another error'),
+      (error: unknown) => (error instanceof KdrError ? error.code : 'another error'),
     )
     expect([137, 'outcome-unknown']).toContain(ended)
     await platform.start({ name: nameOf('named'), uid: null }, soon())

@@ -10,22 +10,22 @@ import { join } from 'node:path'
 import { type Readable, Transform } from 'node:stream'
 import { createServer as createTlsServer } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { resolveEndpoint } from '../../src/adapters/docker/endpoint.ts'
+import { resolveDockerEndpoint } from '../../src/adapters/docker/endpoint.ts'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { KdrError } from '../../src/errors.ts'
-import { reading } from '../../src/survey/reading.ts'
+import { readKnown } from '../../src/survey/requests.ts'
 import { seconds } from '../../src/units.ts'
-import { type Shells, shellsUp } from './shells.ts'
+import { type ShellProject, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-engine-test'
 const soon = () => AbortSignal.timeout(seconds(60))
 
 describe('an engine is reached', () => {
-  let shells: Shells
+  let shells: ShellProject
   let home = ''
   const servers: Server[] = []
-  const real = resolveEndpoint({ host: null, context: null }, process.env)
+  const real = resolveDockerEndpoint({ host: null, context: null }, process.env)
 
   /** A socket of this machine, made to look like a far one. */
   const forward = (client: Socket, requests: Readable = client): void => {
@@ -64,7 +64,7 @@ describe('an engine is reached', () => {
   }
 
   beforeAll(async () => {
-    shells = await shellsUp(PROJECT)
+    shells = await startShellProject(PROJECT)
     home = mkdtempSync(join(tmpdir(), 'kdr-engine-'))
   })
   afterAll(async () => {
@@ -146,7 +146,7 @@ describe('an engine is reached', () => {
       forward(client, client.pipe(held))
     }
     const platform = open({ host: `tcp://127.0.0.1:${await listen(createServer(holding))}` })
-    const seen = await reading({ clock: systemClock(), outer: soon() }, seconds(5), 'platform', platform.members)
+    const seen = await readKnown({ clock: systemClock, surveySignal: soon() }, seconds(5), 'platform', platform.members)
     await platform.close()
     expect(seen).toMatchObject({
       known: false,
@@ -164,9 +164,9 @@ describe('an engine is reached', () => {
       [`unix://${home}/no.sock`, /does not answer \(ENOENT\)/],
     ] as const) {
       const platform = open({ host })
-      const thrown = await platform.members(soon()).catch((error: unknown) => error)
-      expect(thrown).toBeInstanceOf(KdrError)
-      expect(thrown).toMatchObject({ code: 'docker-unreachable', message: expect.stringMatching(why) })
+      const error = await platform.members(soon()).catch((error: unknown) => error)
+      expect(error).toBeInstanceOf(KdrError)
+      expect(error).toMatchObject({ code: 'docker-unreachable', message: expect.stringMatching(why) })
       await platform.close()
     }
   })

@@ -2,11 +2,11 @@
 // have data refused, and a rebuild that was cut short known as one. With shells instead of servers.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
-import type { Application } from '../../src/model/rebuild.ts'
+import type { KafkaApplication } from '../../src/model/rebuild.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
 import { seconds } from '../../src/units.ts'
-import { codeOf, seen } from '../contract/subject.ts'
-import { type Shells, shell, shellsUp } from './shells.ts'
+import { captureErrorCode, requireKnown } from '../contract/subject.ts'
+import { makeShellEntrypoint, type ShellProject, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-rebuild-test'
 const soon = () => AbortSignal.timeout(seconds(60))
@@ -17,29 +17,31 @@ const broker = (image: string, id: number, volume: string) => ({
   image,
   environment: { KAFKA_BROKER_ID: id, KAFKA_ZOOKEEPER_CONNECT: 'nowhere:2181', KAFKA_LOG_DIRS: '/var/lib/kafka/data', KAFKA_LISTENERS: 'PLAINTEXT://:29092' },
   volumes: [`${volume}:/var/lib/kafka/data`],
-  entrypoint: shell(`printf "version=0\\nbroker.id=${id}\\ncluster.id=abc\\n" > /var/lib/kafka/data/meta.properties; mkdir -p /var/lib/kafka/data/orders-0`),
+  entrypoint: makeShellEntrypoint(
+    `printf "version=0\\nbroker.id=${id}\\ncluster.id=abc\\n" > /var/lib/kafka/data/meta.properties; mkdir -p /var/lib/kafka/data/orders-0`,
+  ),
 })
 const services = (image: string) => ({
   one: broker(image, 1, 'data'),
   two: broker(image, 2, 'more'),
-  billing: { image, restart: 'always', scale: 2, environment: { BROKERS: 'one:29092' }, entrypoint: shell('true') },
+  billing: { image, restart: 'always', scale: 2, environment: { BROKERS: 'one:29092' }, entrypoint: makeShellEntrypoint('true') },
   'create-topics': { image, environment: { BROKERS: 'one:29092' }, entrypoint: ['true'] },
-  database: { image, entrypoint: shell('true') },
+  database: { image, entrypoint: makeShellEntrypoint('true') },
 })
 
 describe('a compose project that is built again', () => {
-  let shells: Shells
+  let shells: ShellProject
   let platform: PlatformReader & PlatformWriter
   const open = () => openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: [shells.file], env: process.env })
   const builder = () => {
     if (platform.builder === null || platform.rebuild === null) throw new Error('Docker builds clusters')
     return { ...platform.rebuild, ...platform.builder }
   }
-  const applications = (): Promise<readonly Application[]> => builder().applications([], soon())
+  const applications = (): Promise<readonly KafkaApplication[]> => builder().applications([], soon())
   const policyOf = (name: string) => shells.docker('inspect', '--format', '{{.HostConfig.RestartPolicy.Name}}', name)
 
   beforeAll(async () => {
-    shells = await shellsUp(PROJECT, services)
+    shells = await startShellProject(PROJECT, services)
     platform = open()
   })
   afterAll(async () => {
@@ -59,7 +61,7 @@ describe('a compose project that is built again', () => {
     expect(held).toMatchObject({ name: 'billing', replicas: 0, ready: { value: 0 }, held: 2 })
     // The engine would start it again with its own next start.
     expect(await policyOf(nameOf('billing'))).toBe('no')
-    expect(await codeOf(builder().release(billing, 2, soon()))).toBe('application-changed')
+    expect(await captureErrorCode(builder().release(billing, 2, soon()))).toBe('application-changed')
     if (held === undefined) return
     await shells.docker('rm', `${PROJECT}-billing-2`)
     const [left] = await applications()
@@ -79,10 +81,10 @@ describe('a compose project that is built again', () => {
       `create volume ${PROJECT}_more`,
       `create node ${nameOf('two')}`,
     ])
-    expect(await codeOf(builder().deploy([], { digest: 'another' }, soon()))).toBe('deployment-changed')
-    expect(await codeOf(builder().deploy([], plan, soon()))).toBe('old-data')
+    expect(await captureErrorCode(builder().deploy([], { digest: 'another' }, soon()))).toBe('deployment-changed')
+    expect(await captureErrorCode(builder().deploy([], plan, soon()))).toBe('old-data')
     // The operator's word is no match for what is seen.
-    expect(await codeOf(builder().deploy([], { ...plan, lost: ['1', nameOf('one')] }, soon()))).toBe('old-data')
+    expect(await captureErrorCode(builder().deploy([], { ...plan, lost: ['1', nameOf('one')] }, soon()))).toBe('old-data')
     expect(await shells.docker('ps', '--all', '--quiet', '--filter', `name=${nameOf('one')}`)).toBe('')
   })
 
@@ -119,7 +121,7 @@ describe('a compose project that is built again', () => {
     const cut = new Error('killed')
     await expect(builder().deploy([], { ...plan, registered: async () => Promise.reject(cut) }, soon())).rejects.toBe(cut)
     const members = await platform.members(soon())
-    expect(members.filter(({ roles }) => roles.includes('broker')).map(({ state }) => seen(state))).toEqual(['running', 'running'])
+    expect(members.filter(({ roles }) => roles.includes('broker')).map(({ state }) => requireKnown(state))).toEqual(['running', 'running'])
     expect((await applications()).map(({ replicas }) => replicas)).toEqual([2])
     // Its own disks have no topics; these shells make one at once, as a cluster that was used since would have it.
     const used = await builder().plan([], soon())

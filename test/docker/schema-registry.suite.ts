@@ -1,108 +1,109 @@
-// The registry's recovery on containers, one deployment from the drill to the last incident: what its topic loses, what it
-// depends on, and what fails at the same time below it and above it; nothing answers later than in ten seconds.
+// The Schema Registry recovery in Docker, on one deployment: its topic is lost, its dependencies fail,
+// and Kafka and Connect fail at the same time. Every diagnosis must take less than 10 s.
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { Engine } from '../../src/adapters/docker/engine.ts'
+import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
-import { type Ledger, openLedger } from '../../src/drill/ledger.ts'
-import type { SchemaManifest } from '../../src/model/schemas.ts'
-import { readVersions } from '../../src/survey/schemas.ts'
-import { inWords } from '../helpers/schemas.ts'
-import { eventsOf, type Ran, type Stand, until } from '../real/harness.ts'
-import { type DockerTruth, dockerStand, engineHere, stateOf, truthOf, watchChanges } from './stand.ts'
+import { type DrillLedger, openLedger } from '../../src/drill/ledger.ts'
+import type { SchemaManifest } from '../../src/model/schema-registry.ts'
+import { readSchemaVersions } from '../../src/survey/schema-registry.ts'
+import { formatSchemaVersions } from '../helpers/sample-schemas.ts'
+import { type KdrResult, type KdrSandbox, parseEvents, waitUntil } from '../real/harness.ts'
+import { createDockerSandbox, type DockerLabClients, openDockerLabClients, openTestEngine, snapshotProject, watchProjectEvents } from './harness.ts'
 
-const URLS = ['http://schema-registry:8081', 'http://schema-registry-2:8081'] as const
-/** What the drill puts there: ids with gaps, a reference, a soft-deleted version. */
-const ALL = [
+const REGISTRY_URLS = ['http://schema-registry:8081', 'http://schema-registry-2:8081'] as const
+/** The versions that the drill registers: ids with gaps, a reference, a soft-deleted version. */
+const DRILL_VERSIONS = [
   '__kdr_drill_orders-value 1 107',
   '__kdr_drill_orders-value 2 109',
   'kdr-drill-basket 1 112',
   'kdr-drill-customer 1 104',
   'kdr-drill-retired 1 103 deleted',
 ]
-const soon = () => AbortSignal.timeout(60_000)
+const newDeadline = () => AbortSignal.timeout(60_000)
 
-interface Told {
+interface DiagnosisJson {
   readonly verdict: string
   readonly compound: readonly string[]
   readonly because: string
   readonly next: readonly string[]
 }
 
-/** `quorum`: what its members are called. With `everything`, what half a cluster that is gone makes of the diagnosis, too. */
-export const registryIn = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller', scope: 'essentials' | 'everything') =>
+/** `quorum`: the service name of the quorum nodes. `everything` adds the diagnoses with half of the cluster down. */
+export const describeDockerRegistry = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller', scope: 'essentials' | 'everything') =>
   describe(`the schema registry in Docker on Kafka ${kafka}`, () => {
     const NAME = `drill-docker-${kafka}-schema-registry`
     const CLUSTER = ['--cluster', NAME]
     const GRANTS = ['--non-interactive', '--allow', 'restart,change,stop', '--confirm', NAME]
     const REGISTRIES = [`${NAME}-schema-registry`, `${NAME}-schema-registry-2`] as const
-    let here: Stand
-    let engine: Engine
-    let truth: DockerTruth
-    let ledger: Ledger
-    const registry = () => openSchemaRegistry({ dial: truth.platform.dial, ca: null, auth: null, timeout: 10_000 })
-    const manifest = () => path.join(here.home, 'schemas.json')
-    const plain = () => path.join(here.home, 'schemas-plain.json')
+    let sandbox: KdrSandbox
+    let engine: DockerEngine
+    let clients: DockerLabClients
+    let ledger: DrillLedger
+    const registry = () => openSchemaRegistry({ dial: clients.platform.dial, ca: null, auth: null, timeout: 10_000 })
+    const manifest = () => path.join(sandbox.home, 'schemas.json')
+    const plainManifest = () => path.join(sandbox.home, 'schemas-plain.json')
 
     beforeAll(() => {
-      here = dockerStand()
-      engine = engineHere()
+      sandbox = createDockerSandbox()
+      engine = openTestEngine()
     })
     afterAll(async () => {
       await ledger?.stop()
-      await truth?.close()
-      await here?.clear()
+      await clients?.close()
+      await sandbox?.clear()
       engine?.close()
     })
 
-    const recover = (scenario: string, ...flags: readonly string[]): Promise<Ran> => here.kdr(['recover', scenario, ...CLUSTER, ...flags])
-    const breakIt = async (fault: string, ...flags: readonly string[]): Promise<void> => {
-      const ran = await here.kdr(['lab', 'break', fault, '--name', NAME, ...flags])
-      expect(ran.code, ran.err).toBe(0)
+    const recover = (scenario: string, ...flags: readonly string[]): Promise<KdrResult> => sandbox.kdr(['recover', scenario, ...CLUSTER, ...flags])
+    const injectFault = async (fault: string, ...flags: readonly string[]): Promise<void> => {
+      const result = await sandbox.kdr(['lab', 'break', fault, '--name', NAME, ...flags])
+      expect(result.code, result.err).toBe(0)
     }
-    const diagnosis = async (): Promise<Told> => (await here.json(['diagnose', ...CLUSTER])) as Told
-    const healthy = () => until('healthy', async () => (await diagnosis()).verdict === 'healthy', 120_000)
-    const askedInTime = async (): Promise<Told> => {
-      const ran = await here.kdr(['diagnose', ...CLUSTER, '--output', 'json'])
-      expect(ran.seconds).toBeLessThan(10)
-      return JSON.parse(ran.out) as Told
+    const diagnosis = async (): Promise<DiagnosisJson> => (await sandbox.json(['diagnose', ...CLUSTER])) as DiagnosisJson
+    const waitForHealthy = () => waitUntil('healthy', async () => (await diagnosis()).verdict === 'healthy', 120_000)
+    const diagnoseInTime = async (): Promise<DiagnosisJson> => {
+      const result = await sandbox.kdr(['diagnose', ...CLUSTER, '--output', 'json'])
+      expect(result.seconds).toBeLessThan(10)
+      return JSON.parse(result.out) as DiagnosisJson
     }
-    /** Until it is told so, and then once more with a clock beside it. */
-    const toldInTime = async (wanted: readonly string[]): Promise<Told> => {
-      await until(wanted.join(), async () => (await diagnosis()).compound.join() === wanted.join(), 60_000)
-      return askedInTime()
+    /** Waits for this diagnosis, then times one more. */
+    const expectDiagnosis = async (expected: readonly string[]): Promise<DiagnosisJson> => {
+      await waitUntil(expected.join(), async () => (await diagnosis()).compound.join() === expected.join(), 60_000)
+      return diagnoseInTime()
     }
     const container = (service: string) => engine.docker.getContainer(`${NAME}-${service}`)
-    const served = async () => Promise.all(URLS.map(async (url) => inWords(await readVersions(registry(), url, soon()))))
-    const recovered = async (scenario: string, ...flags: readonly string[]): Promise<readonly string[]> => {
-      const ran = await recover(scenario, ...GRANTS, '--output', 'ndjson', ...flags)
-      expect(ran.code, ran.out + ran.err).toBe(0)
-      const events = eventsOf(ran)
+    const readServedVersions = async () =>
+      Promise.all(REGISTRY_URLS.map(async (url) => formatSchemaVersions(await readSchemaVersions(registry(), url, newDeadline()))))
+    const expectRecovery = async (scenario: string, ...flags: readonly string[]): Promise<readonly string[]> => {
+      const result = await recover(scenario, ...GRANTS, '--output', 'ndjson', ...flags)
+      expect(result.code, result.out + result.err).toBe(0)
+      const events = parseEvents(result)
       expect(events.at(-1)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
       return events.filter(({ type }) => type === 'step.intent').map((event) => String(event['key']))
     }
-    const whole = async (): Promise<void> => {
-      await until('both serve everything', async () => (await served()).every((each) => each.join() === ALL.join()))
-      for (const url of URLS) expect(await registry().mode(url, null, soon())).toBe('READWRITE')
+    const expectAllVersions = async (): Promise<void> => {
+      await waitUntil('both serve everything', async () => (await readServedVersions()).every((each) => each.join() === DRILL_VERSIONS.join()))
+      for (const url of REGISTRY_URLS) expect(await registry().mode(url, null, newDeadline())).toBe('READWRITE')
     }
-    const writable = () =>
-      until('it takes a write', async () => {
-        for (const url of URLS) await registry().configure(url, '__kdr_canary_test', 'NONE', soon())
-        await registry().remove(URLS[0], '__kdr_canary_test', soon())
+    const waitForWritable = () =>
+      waitUntil('it takes a write', async () => {
+        for (const url of REGISTRY_URLS) await registry().configure(url, '__kdr_canary_test', 'NONE', newDeadline())
+        await registry().remove(REGISTRY_URLS[0], '__kdr_canary_test', newDeadline())
         return true
       })
-    /** Refused with this exit code, and nothing was touched. */
-    const refused = async (code: number, ...flags: readonly string[]): Promise<string> => {
-      const before = await stateOf(engine, truth.project)
-      const ran = await recover('schema-registry', ...flags)
-      expect(ran.code, ran.out + ran.err).toBe(code)
-      expect(await stateOf(engine, truth.project)).toEqual(before)
-      return (ran.out + ran.err).replaceAll(/\s+/g, ' ')
+    /** Expects this exit code, and that nothing was touched. */
+    const expectRefused = async (code: number, ...flags: readonly string[]): Promise<string> => {
+      const before = await snapshotProject(engine, clients.project)
+      const result = await recover('schema-registry', ...flags)
+      expect(result.code, result.out + result.err).toBe(code)
+      expect(await snapshotProject(engine, clients.project)).toEqual(before)
+      return (result.out + result.err).replaceAll(/\s+/g, ' ')
     }
 
     it('drills: loses every schema under load, and puts them back under their old ids', async () => {
-      const ran = await here.kdr([
+      const result = await sandbox.kdr([
         'drill',
         'schema-registry',
         '--platform',
@@ -115,8 +116,8 @@ export const registryIn = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller
         '--output',
         'json',
       ])
-      expect(ran.code, ran.err).toBe(0)
-      expect(JSON.parse(ran.out)).toMatchObject({
+      expect(result.code, result.err).toBe(0)
+      expect(JSON.parse(result.out)).toMatchObject({
         platform: 'docker',
         fault: 'lose-schemas',
         broken: [...REGISTRIES],
@@ -124,63 +125,65 @@ export const registryIn = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller
         outcome: 'recovered',
         problems: [],
       })
-      truth = truthOf(here, NAME)
-      ledger = await openLedger(truth.ledgerPorts, [1, 2, 3], soon())
-      await whole()
+      clients = openDockerLabClients(sandbox, NAME)
+      ledger = await openLedger(clients.ledgerPorts, [1, 2, 3], newDeadline())
+      await expectAllVersions()
     })
 
     it('is exported through its published ports, for its owner only', async () => {
-      const ran = await here.kdr(['schemas', 'export', manifest(), ...CLUSTER, '--output', 'json'])
-      expect(ran.code, ran.err).toBe(0)
-      expect(JSON.parse(ran.out)).toMatchObject({ versions: ALL.length, complete: true, missing: [] })
+      const result = await sandbox.kdr(['schemas', 'export', manifest(), ...CLUSTER, '--output', 'json'])
+      expect(result.code, result.err).toBe(0)
+      expect(JSON.parse(result.out)).toMatchObject({ versions: DRILL_VERSIONS.length, complete: true, missing: [] })
       expect(statSync(manifest()).mode & 0o777).toBe(0o600)
       const exported = JSON.parse(readFileSync(manifest(), 'utf8')) as SchemaManifest
-      expect(inWords(exported.versions)).toEqual(ALL)
-      writeFileSync(plain(), JSON.stringify({ ...exported, checksum: undefined, raw: null }))
+      expect(formatSchemaVersions(exported.versions)).toEqual(DRILL_VERSIONS)
+      writeFileSync(plainManifest(), JSON.stringify({ ...exported, checksum: undefined, raw: null }))
     })
 
     describe('one of the two killed', () => {
       it('is told, previewed without a trace, and refused without a grant', async () => {
-        await healthy()
-        await breakIt('kill-registry')
-        expect(await toldInTime(['schema-registry'])).toMatchObject({ next: expect.arrayContaining(['recover', 'schema-registry']) })
-        const before = await stateOf(engine, truth.project)
-        const changes = await watchChanges(engine, truth.project)
+        await waitForHealthy()
+        await injectFault('kill-registry')
+        expect(await expectDiagnosis(['schema-registry'])).toMatchObject({ next: expect.arrayContaining(['recover', 'schema-registry']) })
+        const before = await snapshotProject(engine, clients.project)
+        const changes = await watchProjectEvents(engine, clients.project)
         const dry = await recover('schema-registry', '--dry-run', '--output', 'ndjson')
         expect(dry.code, dry.out + dry.err).toBe(0)
-        const events = eventsOf(dry)
+        const events = parseEvents(dry)
         expect(events.filter(({ type }) => type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
         expect(events.filter(({ type }) => type === 'step.intent')).toEqual([])
-        expect(await stateOf(engine, truth.project)).toEqual(before)
+        expect(await snapshotProject(engine, clients.project)).toEqual(before)
         expect(await changes()).toEqual([])
-        expect(await refused(4, '--non-interactive')).toContain('--allow')
+        expect(await expectRefused(4, '--non-interactive')).toContain('--allow')
       })
 
       it('is started again, and nobody else is touched', async () => {
-        const before = await stateOf(engine, truth.project)
-        expect((await recovered('schema-registry'))[0]).toBe(`restart-registry[${REGISTRIES[1]}]`)
-        const after = await stateOf(engine, truth.project)
+        const before = await snapshotProject(engine, clients.project)
+        expect((await expectRecovery('schema-registry'))[0]).toBe(`restart-registry[${REGISTRIES[1]}]`)
+        const after = await snapshotProject(engine, clients.project)
         expect({ ...after, [REGISTRIES[1]]: '' }).toEqual({ ...before, [REGISTRIES[1]]: '' })
-        await whole()
+        await expectAllVersions()
       })
     })
 
     it('not empty: nothing is imported over what is there', async () => {
-      const manifest = JSON.parse(readFileSync(plain(), 'utf8')) as SchemaManifest
+      const manifest = JSON.parse(readFileSync(plainManifest(), 'utf8')) as SchemaManifest
       const [first] = manifest.versions
-      const other = path.join(here.home, 'schemas-other.json')
+      const other = path.join(sandbox.home, 'schemas-other.json')
       writeFileSync(
         other,
         JSON.stringify({ ...manifest, versions: [...manifest.versions, { ...first, subject: 'kdr-drill-unheard-of', id: 130, references: [] }] }),
       )
-      expect(await refused(5, ...GRANTS, '--schemas', other)).toContain('42205')
+      expect(await expectRefused(5, ...GRANTS, '--schemas', other)).toContain('42205')
     })
 
     it('its topic lost again: imported with ids and versions from a manifest without records', async () => {
-      await breakIt('lose-schemas')
-      await writable()
-      expect(await recovered('schema-registry', '--schemas', plain())).toEqual(expect.arrayContaining(['enter-import', 'import-schemas', 'leave-import']))
-      await whole()
+      await injectFault('lose-schemas')
+      await waitForWritable()
+      expect(await expectRecovery('schema-registry', '--schemas', plainManifest())).toEqual(
+        expect.arrayContaining(['enter-import', 'import-schemas', 'leave-import']),
+      )
+      await expectAllVersions()
     })
 
     it('its topic without a leader, and Connect down above it: each is named, in the order to repair them; only Kafka may be touched first', async () => {
@@ -202,65 +205,65 @@ export const registryIn = (kafka: '3.5' | '4', quorum: 'zookeeper' | 'controller
           'CONNECT_PLUGIN_DISCOVERY=service_load',
         ],
         Healthcheck: { Test: ['NONE'] },
-        HostConfig: { NetworkMode: `${truth.project}_kafka-network` },
-        NetworkingConfig: { EndpointsConfig: { [`${truth.project}_kafka-network`]: { Aliases: ['kafka-connect'] } } },
+        HostConfig: { NetworkMode: `${clients.project}_kafka-network` },
+        NetworkingConfig: { EndpointsConfig: { [`${clients.project}_kafka-network`]: { Aliases: ['kafka-connect'] } } },
       })
       try {
         await connect.start()
-        await until('Connect answers', async () => (await diagnosis()).verdict === 'healthy', 120_000)
+        await waitUntil('Connect answers', async () => (await diagnosis()).verdict === 'healthy', 120_000)
         await connect.kill({ signal: 'SIGKILL' })
-        await toldInTime(['connect'])
-        await breakIt('schemas-leaderless')
-        await breakIt('kill-registry')
-        expect(await toldInTime(['single-broker', 'schema-registry', 'connect'])).toMatchObject({ verdict: 'single-broker' })
-        expect(await refused(5, ...GRANTS)).toContain('kdr recover single-broker')
+        await expectDiagnosis(['connect'])
+        await injectFault('schemas-leaderless')
+        await injectFault('kill-registry')
+        expect(await expectDiagnosis(['single-broker', 'schema-registry', 'connect'])).toMatchObject({ verdict: 'single-broker' })
+        expect(await expectRefused(5, ...GRANTS)).toContain('kdr recover single-broker')
       } finally {
         await connect.remove({ force: true })
       }
-      await recovered('single-broker')
-      await recovered('schema-registry')
-      await whole()
+      await expectRecovery('single-broker')
+      await expectRecovery('schema-registry')
+      await expectAllVersions()
     })
 
-    const halfGone = (): void => {
+    const testHalfClusterDown = (): void => {
       it('beside a lost quorum: told in time, and repaired in the order of what depends on what', async () => {
-        await healthy()
+        await waitForHealthy()
         for (const id of [1, 2]) await container(`${quorum}-${id}`).kill({ signal: 'SIGKILL' })
-        await breakIt('stop-registry')
-        expect(await toldInTime(['zookeeper', 'schema-registry'])).toMatchObject({
+        await injectFault('stop-registry')
+        expect(await expectDiagnosis(['zookeeper', 'schema-registry'])).toMatchObject({
           verdict: 'zookeeper',
           next: expect.arrayContaining(['recover', 'zookeeper']),
         })
-        expect(await refused(5, ...GRANTS)).toContain('kdr recover zookeeper')
-        await recovered('zookeeper')
-        await recovered('schema-registry')
-        await whole()
+        expect(await expectRefused(5, ...GRANTS)).toContain('kdr recover zookeeper')
+        await expectRecovery('zookeeper')
+        await expectRecovery('schema-registry')
+        await expectAllVersions()
       })
 
       it.each([
         ['paused', (name: string) => container(name).pause(), (name: string) => container(name).unpause()],
         [
           'cut off',
-          (name: string) => engine.docker.getNetwork(`${truth.project}_kafka-network`).disconnect({ Container: `${NAME}-${name}`, Force: true }),
+          (name: string) => engine.docker.getNetwork(`${clients.project}_kafka-network`).disconnect({ Container: `${NAME}-${name}`, Force: true }),
           (name: string) =>
-            engine.docker.getNetwork(`${truth.project}_kafka-network`).connect({ Container: `${NAME}-${name}`, EndpointConfig: { Aliases: [name] } }),
+            engine.docker.getNetwork(`${clients.project}_kafka-network`).connect({ Container: `${NAME}-${name}`, EndpointConfig: { Aliases: [name] } }),
         ],
-      ])('two of three brokers %s: the majority is told lost within ten seconds', async (_, lose, giveBack) => {
-        await healthy()
+      ])('two of three brokers %s: the majority is told lost within ten seconds', async (_, lose, repair) => {
+        await waitForHealthy()
         for (const id of [1, 2]) await lose(`kafka-${id}`)
         try {
-          await until('it is told', async () => (await diagnosis()).verdict === 'multi-broker', 60_000)
-          expect(await askedInTime()).toMatchObject({ verdict: 'multi-broker' })
+          await waitUntil('it is told', async () => (await diagnosis()).verdict === 'multi-broker', 60_000)
+          expect(await diagnoseInTime()).toMatchObject({ verdict: 'multi-broker' })
         } finally {
-          for (const id of [1, 2]) await giveBack(`kafka-${id}`)
+          for (const id of [1, 2]) await repair(`kafka-${id}`)
         }
-        await healthy()
+        await waitForHealthy()
       })
     }
-    if (scope === 'everything') describe('half the cluster gone', halfGone)
+    if (scope === 'everything') describe('half the cluster gone', testHalfClusterDown)
 
     it('has lost nothing that was acknowledged in all of this', async () => {
-      await healthy()
+      await waitForHealthy()
       await ledger.stop()
       const score = await ledger.score(AbortSignal.timeout(120_000))
       expect(score).toMatchObject({ lost: 0, lostIn: {}, unread: {} })

@@ -6,9 +6,9 @@ import path from 'node:path'
 import { type WebSocket, WebSocketServer } from 'ws'
 
 /** `done`: the request was carried out although the answer is an error, as from a gateway that timed out. */
-type Answer = 'done' | { readonly code: number; readonly after?: string; readonly done?: true } | 'lost'
+type ScriptedResponse = 'done' | { readonly code: number; readonly after?: string; readonly done?: true } | 'lost'
 
-const SET = {
+const STATEFUL_SET = {
   apiVersion: 'apps/v1',
   kind: 'StatefulSet',
   metadata: { name: 'kafka', namespace: 'kafka', uid: 'u1', generation: 3, resourceVersion: '77' },
@@ -21,7 +21,7 @@ const SET = {
   },
 }
 
-interface ApiServer {
+interface FakeApiServer {
   readonly kubeconfig: string
   readonly folder: string
   readonly log: string[]
@@ -31,34 +31,34 @@ interface ApiServer {
 }
 
 /**
- * `bad`: the answer to the first request of a verb; a `lost` answer belongs to a request that was carried out.
- * `user`: the user of the kubeconfig, as JSON. `forwarded` is given every port-forward that opens.
+ * `firstResponses`: the response to the first request of each HTTP method. With `lost`, the request is carried out and gets no response.
+ * `user`: the user of the kubeconfig, as JSON. `forwarded` gets every port-forward that opens.
  */
-export const apiServer = async (
-  bad: Readonly<Record<string, Answer>>,
+export const startFakeApiServer = async (
+  firstResponses: Readonly<Record<string, ScriptedResponse>>,
   user: object = { token: 't' },
   accepts: (header: string) => boolean = () => true,
   forwarded: (channels: WebSocket) => void = () => {},
 ) => {
   const log: string[] = []
   const headers: IncomingMessage['headers'][] = []
-  const troubled = new Set<string>()
-  let set: Record<string, unknown> | null = SET
+  const seenMethods = new Set<string>()
+  let set: Record<string, unknown> | null = STATEFUL_SET
   const send = (response: ServerResponse, code: number, value: object, after?: string) => {
     response.writeHead(code, { 'content-type': 'application/json', ...(after === undefined ? {} : { 'retry-after': after }) })
     response.end(JSON.stringify(value))
   }
   const status = (code: number) => ({ kind: 'Status', status: code < 400 ? 'Success' : 'Failure', code, message: `status ${code}` })
-  const carryOut = (method: string, dry: boolean, body: string): readonly [number, object] => {
+  const handle = (method: string, dry: boolean, body: string): readonly [number, object] => {
     if (method === 'DELETE') {
-      const there = set !== null
+      const existed = set !== null
       set = null
-      return [there ? 200 : 404, status(there ? 200 : 404)]
+      return [existed ? 200 : 404, status(existed ? 200 : 404)]
     }
     if (method === 'POST' && !dry && set !== null) return [409, status(409)]
-    const made = { ...JSON.parse(body || '{}') }
-    if (method === 'POST' && !dry) set = { ...made, metadata: { ...made.metadata, uid: 'u2', generation: 1, resourceVersion: '99' } }
-    return method === 'POST' ? [201, made] : set === null ? [404, status(404)] : [200, set]
+    const created = { ...JSON.parse(body || '{}') }
+    if (method === 'POST' && !dry) set = { ...created, metadata: { ...created.metadata, uid: 'u2', generation: 1, resourceVersion: '99' } }
+    return method === 'POST' ? [201, created] : set === null ? [404, status(404)] : [200, set]
   }
   const server = createServer((request, response) => {
     const url = new URL(request.url ?? '/', 'http://api')
@@ -73,12 +73,12 @@ export const apiServer = async (
       if (url.pathname.endsWith('/statefulsets') && request.method === 'GET')
         return send(response, 200, { kind: 'StatefulSetList', metadata: {}, items: set === null ? [] : [set] })
       const method = request.method ?? ''
-      const answer = dry || troubled.has(method) ? 'done' : (bad[method] ?? 'done')
-      if (!dry) troubled.add(method)
+      const answer = dry || seenMethods.has(method) ? 'done' : (firstResponses[method] ?? 'done')
+      if (!dry) seenMethods.add(method)
       log.push(`${method}${dry ? ' (dry run)' : ''}`)
-      if (typeof answer === 'object' && answer.done === true) carryOut(method, dry, body)
+      if (typeof answer === 'object' && answer.done === true) handle(method, dry, body)
       if (typeof answer === 'object') return send(response, answer.code, status(answer.code), answer.after)
-      const [code, value] = carryOut(method, dry, body)
+      const [code, value] = handle(method, dry, body)
       if (answer === 'lost') return request.socket.destroy()
       send(response, code, value)
     })
@@ -120,5 +120,5 @@ export const apiServer = async (
       await new Promise((resolve) => server.close(resolve))
       rmSync(folder, { recursive: true, force: true })
     },
-  } satisfies ApiServer
+  } satisfies FakeApiServer
 }

@@ -1,15 +1,14 @@
 // Arbitrary records, and batches changed the way brokers and transactions change them.
 import fc from 'fast-check'
-import { AT } from '../../src/model/batches/batch.ts'
-import { crc32c } from '../../src/model/batches/crc.ts'
-import type { StoredRecord } from '../../src/model/batches/records.ts'
+import { BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
+import type { DecodedRecord } from '../../src/model/batches/records.ts'
 
-export const resign = (batch: Buffer): Buffer => {
-  batch.writeUInt32BE(crc32c(batch.subarray(AT.attributes)), AT.crc)
+export const updateBatchCrc = (batch: Buffer): Buffer => {
+  batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
   return batch
 }
 
-export interface Change {
+export interface BatchHeaderChange {
   readonly attributes?: number
   readonly producerId?: bigint
   readonly lastOffsetDelta?: number
@@ -17,34 +16,39 @@ export interface Change {
 }
 
 /** As a broker stores it at `offset`. */
-export const stored = (batch: Buffer, offset: bigint, change: Change = {}): Buffer => {
-  batch.writeBigInt64BE(offset, AT.baseOffset)
-  batch.writeInt32BE(7, AT.leaderEpoch)
-  if (change.attributes !== undefined) batch.writeInt16BE(change.attributes, AT.attributes)
-  if (change.producerId !== undefined) batch.writeBigInt64BE(change.producerId, AT.producerId)
-  if (change.lastOffsetDelta !== undefined) batch.writeInt32BE(change.lastOffsetDelta, AT.lastOffsetDelta)
-  if (change.maxTimestamp !== undefined) batch.writeBigInt64BE(change.maxTimestamp, AT.maxTimestamp)
-  return resign(batch)
+export const toStoredBatch = (batch: Buffer, offset: bigint, change: BatchHeaderChange = {}): Buffer => {
+  batch.writeBigInt64BE(offset, BATCH_FIELD_OFFSET.baseOffset)
+  batch.writeInt32BE(7, BATCH_FIELD_OFFSET.leaderEpoch)
+  if (change.attributes !== undefined) batch.writeInt16BE(change.attributes, BATCH_FIELD_OFFSET.attributes)
+  if (change.producerId !== undefined) batch.writeBigInt64BE(change.producerId, BATCH_FIELD_OFFSET.producerId)
+  if (change.lastOffsetDelta !== undefined) batch.writeInt32BE(change.lastOffsetDelta, BATCH_FIELD_OFFSET.lastOffsetDelta)
+  if (change.maxTimestamp !== undefined) batch.writeBigInt64BE(change.maxTimestamp, BATCH_FIELD_OFFSET.maxTimestamp)
+  return updateBatchCrc(batch)
 }
 
-const bytes = fc.uint8Array({ maxLength: 60 }).map((array) => Buffer.from(array))
-const nullable = fc.option(bytes)
+const bytesArbitrary = fc.uint8Array({ maxLength: 60 }).map((array) => Buffer.from(array))
+const nullableBytesArbitrary = fc.option(bytesArbitrary)
 /** None (-1), 1970, now, far in the future; far enough apart for the longest deltas. */
-const timestamp = fc.oneof(fc.constant(-1), fc.integer({ min: 0, max: 2 ** 31 }), fc.integer({ min: 1.7e12, max: 1.8e12 }), fc.integer({ min: 0, max: 9e15 }))
+const timestampArbitrary = fc.oneof(
+  fc.constant(-1),
+  fc.integer({ min: 0, max: 2 ** 31 }),
+  fc.integer({ min: 1.7e12, max: 1.8e12 }),
+  fc.integer({ min: 0, max: 9e15 }),
+)
 
-const fields = fc.record({
-  timestamp,
-  key: nullable,
-  value: nullable,
+const recordFieldsArbitrary = fc.record({
+  timestamp: timestampArbitrary,
+  key: nullableBytesArbitrary,
+  value: nullableBytesArbitrary,
   // Few names, so that they repeat.
-  headers: fc.array(fc.record({ key: fc.constantFrom('', 'a', 'trace-ü').map((name) => Buffer.from(name)), value: nullable }), { maxLength: 4 }),
+  headers: fc.array(fc.record({ key: fc.constantFrom('', 'a', 'trace-ü').map((name) => Buffer.from(name)), value: nullableBytesArbitrary }), { maxLength: 4 }),
 })
 
 /** With the offsets a dense batch at 0 has. */
-export const records = (maxLength = 30): fc.Arbitrary<StoredRecord[]> =>
-  fc.array(fields, { minLength: 1, maxLength }).map((list) => list.map((one, at) => ({ ...one, offset: BigInt(at) })))
+export const recordsArbitrary = (maxLength = 30): fc.Arbitrary<DecodedRecord[]> =>
+  fc.array(recordFieldsArbitrary, { minLength: 1, maxLength }).map((list) => list.map((one, at) => ({ ...one, offset: BigInt(at) })))
 
-export const record = (offset: bigint, value: string | null, when = 1_700_000_000_000): StoredRecord => ({
+export const makeStoredRecord = (offset: bigint, value: string | null, when = 1_700_000_000_000): DecodedRecord => ({
   offset,
   timestamp: when,
   key: null,

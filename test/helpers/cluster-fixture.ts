@@ -2,11 +2,11 @@
 import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { killNode } from '../../src/adapters/process/control.ts'
-import { type ProcessNode, type ProcessState, writeState } from '../../src/adapters/process/state-file.ts'
+import { killNodeProcess } from '../../src/adapters/process/control.ts'
+import { type ProcessNode, type ProcessState, writeProcessState } from '../../src/adapters/process/state-file.ts'
 
 /** Like Kafka, a KRaft node exits if its directory is not formatted. A broker with ZooKeeper formats it itself. */
-const SERVER = `
+const FAKE_SERVER_SCRIPT = `
 const fs = require('node:fs'), path = require('node:path')
 const file = process.argv.at(-1)
 const of = Object.fromEntries(fs.readFileSync(file, 'utf8').split('\\n').map((line) => line.split('=')))
@@ -26,7 +26,7 @@ setInterval(() => {}, 1000)
 `
 
 /** A small kafka-storage: it formats directories without meta.properties, and records its arguments. */
-const TOOL = `#!/bin/sh
+const FAKE_STORAGE_TOOL = `#!/bin/sh
 echo "$@" >> "$(dirname "$0")/called"
 while [ $# -gt 0 ]; do case "$1" in --cluster-id) id=$2;; --config) file=$2;; esac; shift; done
 data=$(sed -n 's/^log.dirs=//p' "$file")
@@ -44,40 +44,40 @@ export interface ClusterFixture {
   readonly remove: () => Promise<void>
 }
 
-type Named = readonly [name: string, role: ProcessNode['roles'][number]]
-const KRAFT: readonly Named[] = [
+type NodeSpec = readonly [name: string, role: ProcessNode['roles'][number]]
+const KRAFT_NODES: readonly NodeSpec[] = [
   ['ctl1', 'controller'],
   ['ctl2', 'controller'],
   ['kafka1', 'broker'],
   ['kafka2', 'broker'],
   ['app1', 'service'],
 ]
-const OLD: readonly Named[] = [
+const ZOOKEEPER_MODE_NODES: readonly NodeSpec[] = [
   ['zk1', 'zookeeper'],
   ['zk2', 'zookeeper'],
   ['kafka1', 'broker'],
   ['app1', 'service'],
 ]
 
-const propertiesOf = (mode: ProcessState['mode'], role: Named[1], at: number, data: string): string => {
+const renderProperties = (mode: ProcessState['mode'], role: NodeSpec[1], at: number, data: string): string => {
   const quorum = role === 'zookeeper' ? `dataDir=${data}\nserver.1=localhost:0:0\nserver.2=localhost:0:0\n` : `log.dirs=${data}\n`
   const kraft = mode === 'kraft' && role !== 'service' ? `node.id=${at}\nprocess.roles=${role}\ncontroller.quorum.voters=0@localhost:0\n` : ''
   return `role=${role}\n${quorum}${kraft}`
 }
 
 /** A cluster whose disks are lost and whose nodes are stopped. They have no listeners. */
-export const clusterFixture = (mode: ProcessState['mode']): ClusterFixture => {
+export const createClusterFixture = (mode: ProcessState['mode']): ClusterFixture => {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "kdr cluster's-")))
   const [java, server, tools, stateFile] = [join(folder, 'java'), join(folder, 'server.cjs'), join(folder, 'bin'), join(folder, 'lab.json')]
   mkdirSync(tools)
   symlinkSync(process.execPath, java)
-  writeFileSync(server, SERVER)
-  writeFileSync(join(tools, 'kafka-storage'), TOOL, { mode: 0o755 })
-  const nodes = (mode === 'kraft' ? KRAFT : OLD).map(([name, role], at): ProcessNode => {
+  writeFileSync(server, FAKE_SERVER_SCRIPT)
+  writeFileSync(join(tools, 'kafka-storage'), FAKE_STORAGE_TOOL, { mode: 0o755 })
+  const nodes = (mode === 'kraft' ? KRAFT_NODES : ZOOKEEPER_MODE_NODES).map(([name, role], at): ProcessNode => {
     const home = join(folder, name)
     const [file, data] = [join(home, 'node.properties'), join(home, 'data')]
     mkdirSync(home)
-    writeFileSync(file, propertiesOf(mode, role, at, data))
+    writeFileSync(file, renderProperties(mode, role, at, data))
     const format = mode === 'kraft' && role === 'broker' ? [join(tools, 'kafka-storage'), 'format', '--cluster-id', 'old', '--config', file] : null
     return { name, roles: [role], file, home, dataDirs: role === 'service' ? [] : [data], listeners: [], argv: [java, server, 'main', file], format }
   })
@@ -93,14 +93,14 @@ export const clusterFixture = (mode: ProcessState['mode']): ClusterFixture => {
     disks: 'folders',
     nodes,
   }
-  writeState(stateFile, state)
+  writeProcessState(stateFile, state)
   const node = (name: string): ProcessNode => {
     const found = nodes.find((each) => each.name === name)
     if (found === undefined) throw new Error(`no node ${name}`)
     return found
   }
   const remove = async () => {
-    await Promise.all(nodes.map((each) => killNode(each, new AbortController().signal)))
+    await Promise.all(nodes.map((each) => killNodeProcess(each, new AbortController().signal)))
     rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
   }
   const formatted = () => {
@@ -116,7 +116,7 @@ export const clusterFixture = (mode: ProcessState['mode']): ClusterFixture => {
     node,
     data: (name) => join(folder, name, 'data'),
     formatted,
-    write: (change) => writeState(stateFile, { ...state, ...change }),
+    write: (change) => writeProcessState(stateFile, { ...state, ...change }),
     remove,
   }
 }

@@ -1,13 +1,12 @@
 // A cluster in memory for the ports of a backup. Tests build the batches themselves, so that they control every byte and every
 // fetch.
-import { AT, BIT } from '../../src/model/batches/batch.ts'
-import { crc32c } from '../../src/model/batches/crc.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { type Known, known } from '../../src/model/known.ts'
-import type { OffsetQuestion, ProducerState, TopicPartition, TransactionState } from '../../src/ports/kafka.ts'
-import type { AbortedTransaction, BackupTopics, GroupOffsets, RawFetch, RawFetchOptions } from '../../src/ports/kafka-backup.ts'
+import type { OffsetQuery, ProducerState, TopicPartition, TransactionState } from '../../src/ports/kafka.ts'
+import type { AbortedTransaction, GroupOffsets, RawFetchOptions, RawFetchResult, TopicListing } from '../../src/ports/kafka-backup.ts'
 
-interface BatchOptions {
+interface FakeBatchOptions {
   readonly codec?: number
   readonly attributes?: number
   readonly producerId?: bigint
@@ -16,13 +15,13 @@ interface BatchOptions {
   readonly timestamp?: number | bigint
 }
 
-export const reseal = (batch: Buffer): Buffer => {
-  batch.writeUInt32BE(crc32c(batch.subarray(AT.attributes)), AT.crc)
+export const resealBatch = (batch: Buffer): Buffer => {
+  batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
   return batch
 }
 
 /** A batch with the offsets from `from` up to, not including, `to`. */
-export const batchOf = (from: number, to: number, options: BatchOptions = {}): Buffer => {
+export const makeBatch = (from: number, to: number, options: FakeBatchOptions = {}): Buffer => {
   const records = Array.from({ length: to - from }, (_, at) => ({
     offset: BigInt(from + at),
     timestamp: options.timestamp ?? 1_000 + from + at,
@@ -30,39 +29,38 @@ export const batchOf = (from: number, to: number, options: BatchOptions = {}): B
     value: options.value ?? Buffer.from(`value ${from + at}`),
     headers: [],
   }))
-  const [made] = encodeBatches(records, { codec: options.codec ?? 0, maxBytes: 1 << 30 })
-  const batch = made?.batch ?? Buffer.alloc(0)
-  batch.writeBigInt64BE(BigInt(from), AT.baseOffset)
-  batch.writeInt32BE(options.epoch ?? 0, AT.leaderEpoch)
-  batch.writeInt16BE(batch.readInt16BE(AT.attributes) | (options.attributes ?? 0), AT.attributes)
-  batch.writeBigInt64BE(options.producerId ?? -1n, AT.producerId)
-  return reseal(batch)
+  const [created] = encodeBatches(records, { codec: options.codec ?? 0, maxBytes: 1 << 30 })
+  const batch = created?.batch ?? Buffer.alloc(0)
+  batch.writeBigInt64BE(BigInt(from), BATCH_FIELD_OFFSET.baseOffset)
+  batch.writeInt32BE(options.epoch ?? 0, BATCH_FIELD_OFFSET.leaderEpoch)
+  batch.writeInt16BE(batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) | (options.attributes ?? 0), BATCH_FIELD_OFFSET.attributes)
+  batch.writeBigInt64BE(options.producerId ?? -1n, BATCH_FIELD_OFFSET.producerId)
+  return resealBatch(batch)
 }
 
 /** A batch after compaction: it had `from` to `to` and still has `offsets`. */
-export const holed = (from: number, to: number, offsets: readonly number[]): Buffer => {
-  const batch = batchOf(from, from + offsets.length)
+export const makeCompactedBatch = (from: number, to: number, offsets: readonly number[]): Buffer => {
+  const batch = makeBatch(from, from + offsets.length)
   // The offset delta is a zigzag varint after length, attributes and timestamp delta. Each has one byte here.
-  for (let at: number = AT.records, index = 0; index < offsets.length; index += 1) {
+  for (let at: number = BATCH_FIELD_OFFSET.records, index = 0; index < offsets.length; index += 1) {
     const length = batch.readUInt8(at) >> 1
     batch.writeUInt8(((offsets[index] as number) - from) << 1, at + 3)
     at += 1 + length
   }
-  batch.writeInt32BE(to - 1 - from, AT.lastOffsetDelta)
-  return reseal(batch)
+  batch.writeInt32BE(to - 1 - from, BATCH_FIELD_OFFSET.lastOffsetDelta)
+  return resealBatch(batch)
 }
 
-export const TRANSACTIONAL = BIT.transactional
+export const TRANSACTIONAL_BIT = BATCH_ATTRIBUTE.transactional
 
-/** The marker that ends a transaction. */
-export const marker = (offset: number, producerId: bigint, commit: boolean): Buffer => {
+export const makeTransactionMarker = (offset: number, producerId: bigint, commit: boolean): Buffer => {
   const key = Buffer.from([0, 0, 0, commit ? 1 : 0])
-  const [made] = encodeBatches([{ offset: BigInt(offset), timestamp: 1, key, value: Buffer.alloc(6), headers: [] }], { codec: 0, maxBytes: 1000 })
-  const batch = made?.batch ?? Buffer.alloc(0)
-  batch.writeBigInt64BE(BigInt(offset), AT.baseOffset)
-  batch.writeInt16BE(BIT.control | BIT.transactional, AT.attributes)
-  batch.writeBigInt64BE(producerId, AT.producerId)
-  return reseal(batch)
+  const [created] = encodeBatches([{ offset: BigInt(offset), timestamp: 1, key, value: Buffer.alloc(6), headers: [] }], { codec: 0, maxBytes: 1000 })
+  const batch = created?.batch ?? Buffer.alloc(0)
+  batch.writeBigInt64BE(BigInt(offset), BATCH_FIELD_OFFSET.baseOffset)
+  batch.writeInt16BE(BATCH_ATTRIBUTE.control | BATCH_ATTRIBUTE.transactional, BATCH_FIELD_OFFSET.attributes)
+  batch.writeBigInt64BE(producerId, BATCH_FIELD_OFFSET.producerId)
+  return resealBatch(batch)
 }
 
 export interface FakePartition {
@@ -79,11 +77,12 @@ export interface FakePartition {
   error: string | null
 }
 
-const endOf = (batch: Buffer): bigint => batch.readBigInt64BE(AT.baseOffset) + BigInt(batch.readInt32BE(AT.lastOffsetDelta)) + 1n
+const getEndOffset = (batch: Buffer): bigint =>
+  batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) + BigInt(batch.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta)) + 1n
 
-export const partitionOf = (...batches: Buffer[]): FakePartition => {
+export const makeFakePartition = (...batches: Buffer[]): FakePartition => {
   const last = batches.at(-1)
-  const end = last === undefined ? 0n : endOf(last)
+  const end = last === undefined ? 0n : getEndOffset(last)
   return {
     batches,
     logStart: 0n,
@@ -122,12 +121,12 @@ export class FakeCluster {
     return topic
   }
 
-  of({ topic, partition }: TopicPartition): FakePartition | undefined {
+  getPartition({ topic, partition }: TopicPartition): FakePartition | undefined {
     return this.topics.get(topic)?.partitions[partition]
   }
 
   readonly backup = {
-    topics: async (names: readonly string[] | null): Promise<BackupTopics> => ({
+    topics: async (names: readonly string[] | null): Promise<TopicListing> => ({
       clusterId: this.clusterId,
       brokers: [{ id: 1, endpoint: 'one:9092', rack: null }],
       topics: [...this.topics]
@@ -149,14 +148,16 @@ export class FakeCluster {
     brokerSettings: async () => known([], 'fake'),
     groupOffsets: async () => this.groups,
     groupNames: async () => this.groups.map(({ group }) => group),
-    fetchRaw: async (at: TopicPartition, offset: bigint, options: RawFetchOptions): Promise<RawFetch> => {
+    fetchRaw: async (at: TopicPartition, offset: bigint, options: RawFetchOptions): Promise<RawFetchResult> => {
       const { maxBytes } = options
       await this.onFetch(at, offset, options)
-      const partition = this.of(at)
+      const partition = this.getPartition(at)
       if (partition === undefined) return this.#answer('UNKNOWN_TOPIC_OR_PARTITION', null, [])
       if (partition.error !== null) return this.#answer(partition.error, partition, [])
       if (offset < partition.logStart || offset > partition.highWatermark) return this.#answer('OFFSET_OUT_OF_RANGE', null, [])
-      const found = partition.batches.filter((batch) => endOf(batch) > offset && batch.readBigInt64BE(AT.baseOffset) < partition.lastStable)
+      const found = partition.batches.filter(
+        (batch) => getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < partition.lastStable,
+      )
       const sent: Buffer[] = []
       for (let bytes = 0; sent.length < found.length; ) {
         const next = found[sent.length] as Buffer
@@ -169,9 +170,9 @@ export class FakeCluster {
   }
 
   readonly kafka = {
-    offsets: async ({ ask }: OffsetQuestion, rows: readonly TopicPartition[]) =>
+    offsets: async ({ ask }: OffsetQuery, rows: readonly TopicPartition[]) =>
       rows.map((row) => {
-        const partition = this.of(row)
+        const partition = this.getPartition(row)
         const value = ask === 'log-start' ? partition?.logStart : ask === 'last-stable' ? partition?.lastStable : partition?.highWatermark
         const offset: Known<bigint> = value === undefined ? { known: false, why: 'no leader', by: 'fake' } : known(value, 'fake')
         return { topic: row.topic, partition: row.partition, offset, leaderEpoch: partition?.epoch ?? null }
@@ -180,17 +181,22 @@ export class FakeCluster {
       rows.map(({ topic, partition, epoch }) => ({
         topic,
         partition,
-        endOffset: known(this.of({ topic, partition })?.epochEnds.get(epoch) ?? -1n, 'fake'),
+        endOffset: known(this.getPartition({ topic, partition })?.epochEnds.get(epoch) ?? -1n, 'fake'),
         epoch,
       })),
     producers: async (rows: readonly TopicPartition[]) =>
-      rows.map(({ topic, partition }) => ({ topic, partition, producers: this.of({ topic, partition })?.producers ?? known([], 'fake') })),
+      rows.map(({ topic, partition }) => ({ topic, partition, producers: this.getPartition({ topic, partition })?.producers ?? known([], 'fake') })),
     transactions: async () => this.transactions,
     configs: async (_: 'topic' | 'broker', names: readonly string[], keys: readonly string[]) =>
-      new Map(names.map((name) => [name, known(new Map(keys.map((key) => [key, this.topics.get(name)?.configs[key] ?? DEFAULTS[key] ?? null])), 'fake')])),
+      new Map(
+        names.map((name) => [
+          name,
+          known(new Map(keys.map((key) => [key, this.topics.get(name)?.configs[key] ?? DEFAULT_TOPIC_CONFIGS[key] ?? null])), 'fake'),
+        ]),
+      ),
   }
 
-  #answer(error: string | null, partition: FakePartition | null, sent: readonly Buffer[]): RawFetch {
+  #answer(error: string | null, partition: FakePartition | null, sent: readonly Buffer[]): RawFetchResult {
     const batches = Buffer.concat(sent)
     this.held += batches.length
     this.largestHeld = Math.max(this.largestHeld, this.held)
@@ -214,4 +220,4 @@ export class FakeCluster {
   }
 }
 
-const DEFAULTS: Readonly<Record<string, string>> = { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' }
+const DEFAULT_TOPIC_CONFIGS: Readonly<Record<string, string>> = { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' }

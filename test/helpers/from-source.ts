@@ -1,15 +1,15 @@
-// How a program beside a test runs kdr's source in a plain Node of its own: `node ...FROM_SOURCE`, and import `sourceOf(file)`.
+// Runs kdr's source in a separate Node process: start `node` with `FROM_SOURCE_FLAGS`, and import the URL from `getSourceUrl`.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 
-export const FROM_SOURCE: readonly string[] = ['--import', new URL('./typescript.mjs', import.meta.url).href]
+export const FROM_SOURCE_FLAGS: readonly string[] = ['--import', new URL('./typescript.mjs', import.meta.url).href]
 
-/** `file` as in `adapters/system/lock.ts`. */
-export const sourceOf = (file: string): string => new URL(`../../src/${file}`, import.meta.url).href
+/** `file` is relative to src. */
+export const getSourceUrl = (file: string): string => new URL(`../../src/${file}`, import.meta.url).href
 
 /** Runs `code` until `die`. Resolves when it has printed something, and rejects if it ends before. */
-export const startSource = async (code: string): Promise<{ die(): Promise<void> }> => {
-  const child = spawn(process.execPath, [...FROM_SOURCE, '--input-type=module', '--eval', code], { stdio: ['ignore', 'pipe', 'inherit'] })
+export const spawnFromSource = async (code: string): Promise<{ die(): Promise<void> }> => {
+  const child = spawn(process.execPath, [...FROM_SOURCE_FLAGS, '--input-type=module', '--eval', code], { stdio: ['ignore', 'pipe', 'inherit'] })
   const gone = once(child, 'exit')
   const ended = gone.then(([status]) => Promise.reject(new Error(`the other process ended with ${status}`)))
   await Promise.race([once(child.stdout, 'data'), ended])

@@ -1,7 +1,7 @@
-// Results of checks for tests of what reads them.
-import type { Grade } from '../../src/judgement/health/graded.ts'
-import { claim, type Evidence, examined, type Plain } from '../../src/model/evidence.ts'
+// Check results, for tests of the code that reads them.
+import type { VerifyGrade } from '../../src/judgement/findings.ts'
+import { claimGoodNews, type Evidence, type PlainWord, toEvidence } from '../../src/model/evidence.ts'
 
-export const SOME = examined(3, 'partition') as Evidence
+export const SAMPLE_EVIDENCE = toEvidence(3, 'partition') as Evidence
 
-export const graded = (word: Plain<Grade>): Grade => (word === 'PASS' ? claim(word, SOME) : word)
+export const toGrade = (word: PlainWord<VerifyGrade>): VerifyGrade => (word === 'PASS' ? claimGoodNews(word, SAMPLE_EVIDENCE) : word)

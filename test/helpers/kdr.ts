@@ -5,32 +5,32 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-const BINARY = fileURLToPath(new URL('../../bin/kdr.js', import.meta.url))
+const KDR_BIN = fileURLToPath(new URL('../../bin/kdr.js', import.meta.url))
 
-interface Said {
+interface CliResult {
   readonly code: number | null
   readonly out: string
   readonly err: string
 }
 
-export interface Kdr {
+export interface KdrRunner {
   readonly home: string
-  (args: readonly string[], env?: Readonly<Record<string, string>>, input?: string): Promise<Said>
+  (args: readonly string[], env?: Readonly<Record<string, string>>, input?: string): Promise<CliResult>
   remove(): void
 }
 
-export const kdrIn = (home = mkdtempSync(join(tmpdir(), 'kdr-cli-'))): Kdr => {
+export const createKdrRunner = (home = mkdtempSync(join(tmpdir(), 'kdr-cli-'))): KdrRunner => {
   if (!existsSync(fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url)))) throw new Error('dist is missing: npm run build')
-  const run = (args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ''): Promise<Said> =>
+  const run = (args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ''): Promise<CliResult> =>
     new Promise((done) => {
-      const child = spawn(process.execPath, [BINARY, ...args], {
+      const child = spawn(process.execPath, [KDR_BIN, ...args], {
         cwd: home,
         env: {
           PATH: process.env['PATH'] ?? '',
           HOME: home,
           XDG_STATE_HOME: join(home, 'state'),
           XDG_CONFIG_HOME: join(home, 'config'),
-          // kdr would look into the engine of this machine.
+          // Otherwise kdr would query this machine's Docker engine.
           DOCKER_HOST: `unix://${join(home, 'no-docker.sock')}`,
           ...env,
         },

@@ -1,13 +1,13 @@
 // Objects as the API server sends them, reduced to the fields that kdr reads.
 import type { V1ContainerStatus, V1Node, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import type { Snapshot } from '../../src/adapters/kubernetes/read/snapshot.ts'
+import type { KubeSnapshot } from '../../src/adapters/kubernetes/read/snapshot.ts'
 import { known } from '../../src/model/known.ts'
 
-export const SINCE = new Date('2026-01-15T03:00:00Z')
+export const STARTED_AT = new Date('2026-01-15T03:00:00Z')
 
 type Labels = Record<string, string>
 
-interface PodParts {
+interface PodOverrides {
   readonly name?: string
   readonly labels?: Labels
   readonly phase?: string
@@ -16,17 +16,17 @@ interface PodParts {
   readonly status?: Partial<V1ContainerStatus>
 }
 
-const RUNNING: Partial<V1ContainerStatus> = { state: { running: { startedAt: SINCE } }, containerID: 'containerd://0123456789abcdef' }
+const RUNNING_STATUS: Partial<V1ContainerStatus> = { state: { running: { startedAt: STARTED_AT } }, containerID: 'containerd://0123456789abcdef' }
 
 /** Pod `kafka-2` of StatefulSet `kafka`, running on node1 by default. */
-export const pod = ({
+export const makePod = ({
   name = 'kafka-2',
   labels = { app: 'kafka' },
   phase = 'Running',
   node = 'node1',
   ready = true,
-  status = RUNNING,
-}: PodParts = {}): V1Pod => ({
+  status = RUNNING_STATUS,
+}: PodOverrides = {}): V1Pod => ({
   metadata: {
     name,
     labels,
@@ -45,7 +45,7 @@ export const pod = ({
   },
 })
 
-export const set = (spec: Partial<NonNullable<V1StatefulSet['spec']>> = {}, labels: Labels = { app: 'kafka' }): V1StatefulSet => ({
+export const makeStatefulSet = (spec: Partial<NonNullable<V1StatefulSet['spec']>> = {}, labels: Labels = { app: 'kafka' }): V1StatefulSet => ({
   metadata: { name: 'kafka', uid: 'uid-of-set', generation: 42 },
   spec: {
     replicas: 3,
@@ -57,7 +57,7 @@ export const set = (spec: Partial<NonNullable<V1StatefulSet['spec']>> = {}, labe
   },
 })
 
-export const claim = (name: string, phase = 'Bound'): V1PersistentVolumeClaim => ({
+export const makeVolumeClaim = (name: string, phase = 'Bound'): V1PersistentVolumeClaim => ({
   metadata: { name, uid: `uid-of-${name}` },
   spec: { volumeName: phase === 'Bound' || phase === 'Lost' ? `pv-of-${name}` : undefined, storageClassName: 'fast' } as NonNullable<
     V1PersistentVolumeClaim['spec']
@@ -65,7 +65,7 @@ export const claim = (name: string, phase = 'Bound'): V1PersistentVolumeClaim =>
   status: { phase },
 })
 
-export const node = (name: string, ready: 'True' | 'False' | 'Unknown' = 'True'): V1Node => ({
+export const makeKubernetesNode = (name: string, ready: 'True' | 'False' | 'Unknown' = 'True'): V1Node => ({
   metadata: { name, labels: { 'kubernetes.io/hostname': name } },
   spec: {},
   status: {
@@ -73,20 +73,20 @@ export const node = (name: string, ready: 'True' | 'False' | 'Unknown' = 'True')
       {
         type: 'Ready',
         status: ready,
-        lastTransitionTime: SINCE,
+        lastTransitionTime: STARTED_AT,
         message: ready === 'Unknown' ? 'Kubelet stopped posting node status.' : 'kubelet is posting ready status',
       },
     ],
   },
 })
 
-export const snapshot = (parts: Partial<{ [K in keyof Snapshot]: Snapshot[K] }> = {}): Snapshot => ({
+export const makeSnapshot = (overrides: Partial<{ [K in keyof KubeSnapshot]: KubeSnapshot[K] }> = {}): KubeSnapshot => ({
   pods: [],
-  sets: known([], 'StatefulSets'),
+  statefulSets: known([], 'StatefulSets'),
   deployments: known([], 'Deployments'),
   claims: known([], 'PersistentVolumeClaims'),
   volumes: known([], 'PersistentVolumes'),
-  nodes: known([node('node1'), node('node2'), node('node3')], 'Nodes'),
+  nodes: known([makeKubernetesNode('node1'), makeKubernetesNode('node2'), makeKubernetesNode('node3')], 'Nodes'),
   budgets: known([], 'PodDisruptionBudgets'),
-  ...parts,
+  ...overrides,
 })

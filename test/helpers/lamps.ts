@@ -1,33 +1,33 @@
-// A toy for the engine's tests: lamps that are on or off, seen through a survey's groups. The engine knows
-// no Kafka, so neither does this.
-
+// A toy domain for the engine's tests: lamps that are on or off, which a survey shows as its groups.
+// The engine knows nothing of Kafka, so these tests need none.
 import { createSimulation, type Simulation } from '../../src/adapters/simulated/open.ts'
-import type { Gate, RunEvent, StoredEntry } from '../../src/engine/events.ts'
-import type { Answer, FailureChoice, RunDeps } from '../../src/engine/interaction.ts'
+import type { Gate, RunEvent, StoredJournalEntry } from '../../src/engine/events.ts'
+import type { FailureChoice, GateAnswer, RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
-import { type Act, act, type Guard, look, type Part, type Runbook, type Step } from '../../src/engine/step.ts'
-import { examined } from '../../src/model/evidence.ts'
+import { act, type Guard, inspect, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../src/engine/step.ts'
+import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 
-export interface Room {
+export interface LampRoom {
   readonly lamps: Map<string, string>
-  /** Every switch that was thrown, in order. */
-  readonly thrown: string[]
-  seen: boolean
-  acts: { before?: (lamp: string) => unknown; instead?: (lamp: string) => void }
+  /** Every lamp that was switched, in order. */
+  readonly switched: string[]
+  visible: boolean
+  hooks: { before?: (lamp: string) => unknown; instead?: (lamp: string) => void }
 }
 
-export const room = (...lamps: string[]): Room => ({ lamps: new Map(lamps.map((name) => [name, 'off'])), thrown: [], seen: true, acts: {} })
+export const createRoom = (...lamps: string[]): LampRoom => ({ lamps: new Map(lamps.map((name) => [name, 'off'])), switched: [], visible: true, hooks: {} })
 
-export interface Lamp {
+export interface LampTarget {
   readonly lamp: string
 }
 
-export const stateOf = (now: Survey, lamp: string): string | null => (now.groups.known ? (now.groups.value.find(({ id }) => id === lamp)?.state ?? null) : null)
+export const getLampState = (now: Survey, lamp: string): string | null =>
+  now.groups.known ? (now.groups.value.find(({ id }) => id === lamp)?.state ?? null) : null
 
-const projectedOn = (now: Survey, lamp: string): Survey =>
+const projectLampOn = (now: Survey, lamp: string): Survey =>
   now.groups.known
     ? {
         ...now,
@@ -38,14 +38,14 @@ const projectedOn = (now: Survey, lamp: string): Survey =>
       }
     : now
 
-export interface SwitchOptions {
-  readonly effect?: Act<Lamp>['effect']
-  readonly guards?: readonly Guard<Lamp>[]
+export interface SwitchOnOptions {
+  readonly effect?: WriteStep<LampTarget>['effect']
+  readonly guards?: readonly Guard<LampTarget>[]
 }
 
-/** Switches a lamp on. `warming` in the room means under way. */
-export const switchOn = (here: Room, lamp: string, { effect = 'restart', guards = [] }: SwitchOptions = {}): Step =>
-  act<Lamp>({
+/** A step that switches a lamp on. A lamp that is `warming` counts as under way. */
+export const switchOn = (room: LampRoom, lamp: string, { effect = 'restart', guards = [] }: SwitchOnOptions = {}): Step =>
+  act<LampTarget>({
     id: `switch-${lamp}`,
     title: `Switch ${lamp} on`,
     why: 'It is dark',
@@ -55,21 +55,21 @@ export const switchOn = (here: Room, lamp: string, { effect = 'restart', guards 
     guards,
     challenge: () => lamp,
     resolve: async (world) => {
-      const state = stateOf(await world.survey(), lamp)
+      const state = getLampState(await world.survey(), lamp)
       if (state === null) return { unknown: `${lamp} was not seen` }
       return state === 'on' ? { nothing: `${lamp} is on` } : { target: { lamp } }
     },
     preview: () => ({ sentence: `switch ${lamp} on`, changes: ['light'], commands: [`switch ${lamp}`] }),
     act: async () => {
-      await here.acts.before?.(lamp)
-      here.thrown.push(lamp)
-      if (here.acts.instead !== undefined) here.acts.instead(lamp)
-      else here.lamps.set(lamp, 'on')
+      await room.hooks.before?.(lamp)
+      room.switched.push(lamp)
+      if (room.hooks.instead !== undefined) room.hooks.instead(lamp)
+      else room.lamps.set(lamp, 'on')
       return undefined
     },
-    expect: (now) => projectedOn(now, lamp),
+    expect: (now) => projectLampOn(now, lamp),
     done: (now) => {
-      const state = stateOf(now, lamp)
+      const state = getLampState(now, lamp)
       if (state === null) return { state: 'unknown', detail: `${lamp} was not seen` }
       return state === 'on'
         ? { state: 'done', detail: `${lamp} is on` }
@@ -78,23 +78,23 @@ export const switchOn = (here: Room, lamp: string, { effect = 'restart', guards 
   })
 
 export const verifyLight = (lamp: string): Step =>
-  look<Lamp>({
+  inspect<LampTarget>({
     id: 'verify',
     title: 'Verify the light',
     why: 'Light is the point',
     effect: 'read',
     aspects: ['groups'],
     proves: 'recovery',
-    examined: (now) => examined(now.groups.known ? now.groups.value.length : 0, 'lamp'),
+    examined: (now) => toEvidence(now.groups.known ? now.groups.value.length : 0, 'lamp'),
     budget: { expected: 1000, deadline: 5000 },
     resolve: async () => ({ target: { lamp } }),
     preview: () => ({ sentence: `look at ${lamp}`, changes: [], commands: [] }),
     expect: (now) => now,
-    done: (now) => ({ state: stateOf(now, lamp) === 'on' ? 'done' : 'under-way', detail: `${lamp} is ${stateOf(now, lamp) ?? 'unseen'}` }),
+    done: (now) => ({ state: getLampState(now, lamp) === 'on' ? 'done' : 'under-way', detail: `${lamp} is ${getLampState(now, lamp) ?? 'unseen'}` }),
     loss: () => known(0, 'lamps lose nothing'),
   })
 
-export const scenarioOf = (...parts: readonly Part[]): Runbook<null> => ({
+export const makeLampRunbook = (...parts: readonly RunbookPart[]): Runbook<null> => ({
   id: 'lights',
   title: 'Lights out',
   verdict: 'healthy',
@@ -103,7 +103,7 @@ export const scenarioOf = (...parts: readonly Part[]): Runbook<null> => ({
   steps: () => parts,
 })
 
-export interface Stage {
+export interface LampRun {
   readonly simulation: Simulation
   readonly events: RunEvent[]
   readonly asked: Gate[]
@@ -111,7 +111,7 @@ export interface Stage {
   readonly interrupt: AbortController
 }
 
-export interface Direction {
+export interface LampRunOptions {
   readonly answer?: (gate: Gate) => boolean | Promise<boolean>
   readonly choices?: FailureChoice[]
   readonly approver?: RunDeps<null>['approver']
@@ -120,33 +120,33 @@ export interface Direction {
 }
 
 /** Dependencies of a run over simulated ports; surveys show the room. */
-export const stage = (here: Room, scenario: Runbook<null>, direction: Direction = {}): Stage => {
-  const simulation = direction.simulation ?? createSimulation({ seed: 7, mode: 'kraft' })
+export const prepareLampRun = (room: LampRoom, scenario: Runbook<null>, runOptions: LampRunOptions = {}): LampRun => {
+  const simulation = runOptions.simulation ?? createSimulation({ seed: 7, mode: 'kraft' })
   const events: RunEvent[] = []
   const asked: Gate[] = []
   const interrupt = new AbortController()
-  const choices = [...(direction.choices ?? [])]
-  const ask = async (gate: Gate): Promise<Answer> => {
+  const choices = [...(runOptions.choices ?? [])]
+  const ask = async (gate: Gate): Promise<GateAnswer> => {
     asked.push(gate)
-    return { approved: (await direction.answer?.(gate)) ?? true, by: 'operator', answer: gate.challenge }
+    return { approved: (await runOptions.answer?.(gate)) ?? true, by: 'operator', answer: gate.challenge }
   }
   const deps: RunDeps<null> = {
     scenario,
     options: null,
-    diagnose,
+    diagnose: diagnoseCluster,
     ports: simulation.ports,
     write: simulation.write,
     store: simulation.store,
     lock: simulation.lock,
     mode: 'interactive',
-    observe: async () => surveyOf(here, simulation),
+    observe: async () => surveyRoom(room, simulation),
     events: (event) => events.push(event),
     interrupt: { signal: interrupt.signal, cause: () => (interrupt.signal.aborted ? 'SIGINT' : null) },
     redact: (text) => text.replaceAll('hunter2', '‹redacted›'),
     actor: { user: 'ada', host: 'laptop', pid: 1 },
-    force: direction.force ?? [],
-    approver: direction.approver ?? { ask },
-    desk: { by: choices.length > 0 ? 'operator' : 'policy', choose: async () => choices.shift() ?? { choice: 'stop' } },
+    force: runOptions.force ?? [],
+    approver: runOptions.approver ?? { ask },
+    failureHandler: { by: choices.length > 0 ? 'operator' : 'policy', choose: async () => choices.shift() ?? { choice: 'stop' } },
     takeOver: null,
     pastRunsSeconds: [],
     pace: { poll: 100, heartbeat: 1000 },
@@ -154,7 +154,7 @@ export const stage = (here: Room, scenario: Runbook<null>, direction: Direction 
   return { simulation, events, asked, deps, interrupt }
 }
 
-const surveyOf = (here: Room, simulation: Simulation): Survey => {
+const surveyRoom = (room: LampRoom, simulation: Simulation): Survey => {
   const none = unknown<never>('not asked', 'toy')
   return {
     takenAt: simulation.clock.now(),
@@ -179,14 +179,14 @@ const surveyOf = (here: Room, simulation: Simulation): Survey => {
     applications: none,
     volumes: none,
     deployment: none,
-    groups: here.seen
+    groups: room.visible
       ? known(
-          [...here.lamps].map(([id, state]) => ({ id, state })),
+          [...room.lamps].map(([id, state]) => ({ id, state })),
           'toy',
         )
       : unknown('it is too dark', 'toy'),
   }
 }
 
-export const journalOf = ({ simulation }: Stage, run: string): readonly StoredEntry[] => readJournal(simulation.store.find(run)).lines
-export const typesOf = (entries: readonly { readonly type: string }[]): readonly string[] => entries.map(({ type }) => type)
+export const readRunJournal = ({ simulation }: LampRun, run: string): readonly StoredJournalEntry[] => readJournal(simulation.store.find(run)).lines
+export const listEntryTypes = (entries: readonly { readonly type: string }[]): readonly string[] => entries.map(({ type }) => type)

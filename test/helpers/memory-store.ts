@@ -6,22 +6,22 @@ export interface MemoryStore extends BackupStore {
   readonly objects: Map<string, Buffer>
 }
 
-export const memoryStore = (options: { readonly partLimit?: number } = {}): MemoryStore => {
+export const createMemoryStore = (options: { readonly partLimit?: number } = {}): MemoryStore => {
   const objects = new Map<string, Buffer>()
-  const found = (name: string): Buffer => {
+  const getObject = (name: string): Buffer => {
     const bytes = objects.get(name)
     if (bytes === undefined) throw new KdrError(`memory has no ${name}`, { code: 'no-such-object', exit: 'noSuchStore' })
     return bytes
   }
   const slice = (name: string, start: number, end: number): Buffer => {
-    const bytes = found(name)
+    const bytes = getObject(name)
     if (end > bytes.length) throw new KdrError(`${name} ends before byte ${end}`, { code: 'store-failed' })
     return Buffer.from(bytes.subarray(start, end))
   }
   return {
     ...options,
     objects,
-    where: 'memory',
+    location: 'memory',
     async *list({ prefix = '' }) {
       for (const [name, { length }] of [...objects].sort(([a], [b]) => (a < b ? -1 : 1)))
         if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1)) yield { name, bytes: length, modified: 0 }
@@ -38,7 +38,7 @@ export const memoryStore = (options: { readonly partLimit?: number } = {}): Memo
       return into.subarray(0, bytes.length)
     },
     async *stream(name, range, signal) {
-      const bytes = range === null ? slice(name, 0, found(name).length) : slice(name, range.start, range.end)
+      const bytes = range === null ? slice(name, 0, getObject(name).length) : slice(name, range.start, range.end)
       // Copies the chunk: the port allows the caller to reuse its memory.
       const chunk = Buffer.alloc(10_007)
       for (let at = 0; at < bytes.length; at += chunk.length) {
@@ -59,7 +59,7 @@ export const memoryStore = (options: { readonly partLimit?: number } = {}): Memo
     remove: async (names) => {
       for (const name of names) objects.delete(name)
     },
-    clear: async () => 0,
+    removeUnfinished: async () => 0,
     lock: async () => ({ release: async () => {} }),
     close: async () => {},
   }

@@ -3,9 +3,9 @@
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type ProcessNode, type ProcessState, writeState } from '../../src/adapters/process/state-file.ts'
+import { type ProcessNode, type ProcessState, writeProcessState } from '../../src/adapters/process/state-file.ts'
 
-const SERVER = `
+const FAKE_SERVER_SCRIPT = `
 const [mode] = process.argv.slice(2)
 console.log('up', mode, process.env.KAFKA_OPTS ?? 'clean')
 process.on('SIGTERM', () => { if (mode !== 'stubborn') { console.log('bye'); process.exit(143) } })
@@ -14,36 +14,34 @@ if (mode === 'oom') { console.log('Terminating due to java.lang.OutOfMemoryError
 setInterval(() => {}, 1000)
 `
 
-const WRITES_META = `printf 'version=1\\nnode.id=7\\ncluster.id=abc\\n' > "$1"`
+const WRITE_META_SCRIPT = `printf 'version=1\\nnode.id=7\\ncluster.id=abc\\n' > "$1"`
 
-export type Mode = 'willing' | 'stubborn' | 'dies' | 'oom'
+export type FakeServerMode = 'willing' | 'stubborn' | 'dies' | 'oom'
 
-export interface Fixture {
+export interface ProcessFixture {
   readonly folder: string
   readonly node: ProcessNode
   readonly state: ProcessState
   readonly stateFile: string
-  letGo(): void
+  releaseFormat(): void
   remove(): void
 }
 
-/**
- * `format` formats a blank node: `ok` writes meta.properties, `held` does so after `letGo` was called, `fails` exits with 9.
- */
-export const fixture = (mode: Mode = 'willing', format: 'none' | 'ok' | 'held' | 'fails' = 'none'): Fixture => {
+/** `format` formats a blank node: `ok` writes meta.properties, `held` does so after `releaseFormat` was called, `fails` exits with 9. */
+export const createProcessFixture = (mode: FakeServerMode = 'willing', format: 'none' | 'ok' | 'held' | 'fails' = 'none'): ProcessFixture => {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "kdr process's-")))
   const home = join(folder, 'kafka1')
   const [java, server, file, data] = [join(folder, 'java'), join(folder, 'server.cjs'), join(home, 'node.properties'), join(home, 'data')]
   mkdirSync(data, { recursive: true })
   symlinkSync(process.execPath, java)
-  writeFileSync(server, SERVER)
+  writeFileSync(server, FAKE_SERVER_SCRIPT)
   writeFileSync(file, 'node.id=7\n')
   const meta = join(data, 'meta.properties')
-  const held = join(folder, 'let-go')
+  const releaseFile = join(folder, 'let-go')
   const formatter = {
     none: null,
-    ok: ['sh', '-c', WRITES_META, 'sh', meta],
-    held: ['sh', '-c', `while ! [ -e "$2" ]; do sleep 0.02; done; ${WRITES_META}`, 'sh', meta, held],
+    ok: ['sh', '-c', WRITE_META_SCRIPT, 'sh', meta],
+    held: ['sh', '-c', `while ! [ -e "$2" ]; do sleep 0.02; done; ${WRITE_META_SCRIPT}`, 'sh', meta, releaseFile],
     fails: ['sh', '-c', 'echo cannot format; exit 9'],
   }
   const node: ProcessNode = {
@@ -69,6 +67,13 @@ export const fixture = (mode: Mode = 'willing', format: 'none' | 'ok' | 'held' |
     settingUp: null,
     nodes: [node],
   }
-  writeState(stateFile, state)
-  return { folder, node, state, stateFile, letGo: () => writeFileSync(held, ''), remove: () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }) }
+  writeProcessState(stateFile, state)
+  return {
+    folder,
+    node,
+    state,
+    stateFile,
+    releaseFormat: () => writeFileSync(releaseFile, ''),
+    remove: () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }),
+  }
 }

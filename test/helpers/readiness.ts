@@ -1,62 +1,65 @@
-// What the readiness checks look at, for a cluster on Kubernetes that is ready in every way. A test changes what it is about.
-
-import { type Facts, LIMITS } from '../../src/judgement/readiness/check.ts'
-import type { Judged } from '../../src/judgement/readiness/readiness.ts'
-import { judgeReadiness } from '../../src/judgement/readiness/readiness.ts'
-import { claim } from '../../src/model/evidence.ts'
-import { fed, type ToolInput } from '../../src/model/kafka-tools.ts'
+// The input of the readiness checks for a cluster on Kubernetes that passes all of them. A test changes the part that it tests.
+import { DEFAULT_READINESS_LIMITS, type ReadinessFacts } from '../../src/judgement/readiness/check.ts'
+import { checkReadiness, type ReadinessResult } from '../../src/judgement/readiness/readiness.ts'
+import { claimGoodNews } from '../../src/model/evidence.ts'
+import { type KafkaToolInput, pipeToolInput } from '../../src/model/kafka-tools.ts'
 import { valueOr } from '../../src/model/known.ts'
-import type { Precautions } from '../../src/model/precautions.ts'
+import type { NodePrecautions } from '../../src/model/node.ts'
 import type { Survey } from '../../src/model/survey.ts'
-import { FOR_PEOPLE } from '../../src/scenarios/index.ts'
-import { SOME } from './grades.ts'
-import { healthy, NOW, seen } from './survey.ts'
+import { SCENARIOS_BY_RTO } from '../../src/scenarios/index.ts'
+import { SAMPLE_EVIDENCE } from './grades.ts'
+import { asKnown, makeHealthySurvey, SURVEY_TIME } from './survey.ts'
 
-const HOUR = 3_600_000
+const HOUR_MS = 3_600_000
 
-const onKubernetes = (survey: Survey): Survey => ({
+const toKubernetesSurvey = (survey: Survey): Survey => ({
   ...survey,
   target: { ...survey.target, platform: 'kubernetes' },
-  members: seen(
-    valueOr(survey.members, []).map((member, at) => ({
-      ...member,
+  members: asKnown(
+    valueOr(survey.members, []).map((node, at) => ({
+      ...node,
       revives: 'always' as const,
-      node: seen(`node-${at}`),
-      volumes: member.volumes.map((volume) => ({ ...volume, backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim: 'Retain', node: null } })),
+      node: asKnown(`node-${at}`),
+      volumes: node.volumes.map((volume) => ({ ...volume, backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim: 'Retain', node: null } })),
     })),
   ),
 })
 
-export const careful = (member: string): Precautions => ({
-  member,
-  grace: seen(120_000),
-  heap: seen(1e9),
-  memory: seen(2e9),
-  start: seen(null),
+export const makePrecautions = (node: string): NodePrecautions => ({
+  member: node,
+  grace: asKnown(120_000),
+  heap: asKnown(1e9),
+  memory: asKnown(2e9),
+  start: asKnown(null),
   apart: 'always',
-  zone: seen(null),
-  evictions: seen({ by: 'PodDisruptionBudget kafka', atOnce: 1 }),
+  zone: asKnown(null),
+  evictions: asKnown({ by: 'PodDisruptionBudget kafka', atOnce: 1 }),
   remedies: { grace: { words: 'set the grace period', commands: ['kubectl patch it'] } },
 })
 
-export const readyFacts = (change: Partial<Facts> = {}): Facts => {
-  const survey = onKubernetes(healthy('zookeeper'))
+export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessFacts => {
+  const survey = toKubernetesSurvey(makeHealthySurvey('zookeeper'))
   return {
     survey,
-    diagnosis: { verdict: claim('healthy', SOME), because: 'all is well', next: [] },
-    commands: { kafka: (tool: string, args: readonly string[], input?: ToolInput) => fed([tool, ...args].join(' '), input) } as unknown as Facts['commands'],
+    diagnosis: { verdict: claimGoodNews('healthy', SAMPLE_EVIDENCE), because: 'all is well', next: [] },
+    commands: {
+      kafka: (tool: string, args: readonly string[], input?: KafkaToolInput) => pipeToolInput([tool, ...args].join(' '), input),
+    } as unknown as ReadinessFacts['commands'],
     kdr: (...words) => `kdr ${words.join(' ')}`,
-    precautions: seen(valueOr(survey.members, []).map(({ name }) => careful(name))),
+    precautions: asKnown(valueOr(survey.members, []).map(({ name }) => makePrecautions(name))),
     settings: new Map(),
-    servers: seen(new Map()),
+    servers: asKnown(new Map()),
     loginUntil: null,
-    backups: seen({ last: { name: 'full', at: NOW - HOUR / 2 }, verified: { name: 'full', at: NOW - HOUR, outcome: 'intact' as const } }),
-    drills: FOR_PEOPLE.map(({ id }) => ({ scenario: id, last: NOW - HOUR })),
-    limits: LIMITS,
+    backups: asKnown({
+      last: { name: 'full', at: SURVEY_TIME - HOUR_MS / 2 },
+      verified: { name: 'full', at: SURVEY_TIME - HOUR_MS, outcome: 'intact' as const },
+    }),
+    drills: SCENARIOS_BY_RTO.map(({ id }) => ({ scenario: id, last: SURVEY_TIME - HOUR_MS })),
+    limits: DEFAULT_READINESS_LIMITS,
     ...change,
   }
 }
 
-/** What is not well, by its id. */
-export const foundIn = (facts: Facts, accepted: readonly string[] = []): ReadonlyMap<string, Judged> =>
-  new Map(judgeReadiness(facts, accepted).flatMap((each) => (each.result === 'PASS' ? [] : [[each.id, each] as const])))
+/** The checks that do not pass, by id. */
+export const findReadinessIssues = (facts: ReadinessFacts, accepted: readonly string[] = []): ReadonlyMap<string, ReadinessResult> =>
+  new Map(checkReadiness(facts, accepted).flatMap((each) => (each.result === 'PASS' ? [] : [[each.id, each] as const])))

@@ -1,11 +1,11 @@
-// What the engine runs of each scenario, without an archive to read.
-import { multiBroker as severalBrokers } from '../../src/scenarios/multi-broker/index.ts'
-import { runbookOf } from '../../src/scenarios/scenario.ts'
-import { schemaRegistry as registry } from '../../src/scenarios/schema-registry/index.ts'
-import { singleBroker as oneBroker } from '../../src/scenarios/single-broker/index.ts'
-import { zookeeper as quorum } from '../../src/scenarios/zookeeper/index.ts'
+// The runbooks of the scenarios that need no archive.
+import { multiBrokerScenario } from '../../src/scenarios/multi-broker/index.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { schemaRegistryScenario } from '../../src/scenarios/schema-registry/index.ts'
+import { singleBrokerScenario } from '../../src/scenarios/single-broker/index.ts'
+import { zookeeperScenario } from '../../src/scenarios/zookeeper/index.ts'
 
-export const singleBroker = await runbookOf(oneBroker)
-export const multiBroker = await runbookOf(severalBrokers)
-export const zookeeper = await runbookOf(quorum)
-export const schemaRegistry = await runbookOf(registry)
+export const singleBrokerRunbook = await loadRunbook(singleBrokerScenario)
+export const multiBrokerRunbook = await loadRunbook(multiBrokerScenario)
+export const quorumRunbook = await loadRunbook(zookeeperScenario)
+export const registryRunbook = await loadRunbook(schemaRegistryScenario)

@@ -1,14 +1,14 @@
 // Journals of earlier runs, written as kdr writes them.
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import type { JournalEntry, Outcome, StoredEntry } from '../../src/engine/events.ts'
+import type { JournalEntry, RunOutcome, StoredJournalEntry } from '../../src/engine/events.ts'
 import { Journal } from '../../src/engine/journal.ts'
-import { claim, examined } from '../../src/model/evidence.ts'
+import { claimGoodNews, toEvidence } from '../../src/model/evidence.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 import type { RunStore } from '../../src/ports/run-store.ts'
 
-type Of<T extends StoredEntry['type']> = Extract<StoredEntry, { readonly type: T }>
+type EntryOfType<T extends StoredJournalEntry['type']> = Extract<StoredJournalEntry, { readonly type: T }>
 
-export const started = (run: string, more: Partial<Of<'run.started'>> = {}): Of<'run.started'> => ({
+export const makeRunStarted = (run: string, more: Partial<EntryOfType<'run.started'>> = {}): EntryOfType<'run.started'> => ({
   type: 'run.started',
   schema: 'kdr/events/1',
   run,
@@ -28,7 +28,7 @@ export const started = (run: string, more: Partial<Of<'run.started'>> = {}): Of<
   ...more,
 })
 
-export const finished = (run: string, more: Partial<Of<'run.finished'>> = {}): Of<'run.finished'> => ({
+export const makeRunFinished = (run: string, more: Partial<EntryOfType<'run.finished'>> = {}): EntryOfType<'run.finished'> => ({
   type: 'run.finished',
   run,
   outcome: 'recovered',
@@ -41,7 +41,7 @@ export const finished = (run: string, more: Partial<Of<'run.finished'>> = {}): O
 })
 
 /** Returns the run's folder. The entries are given as a journal has them, so an outcome needs no evidence. */
-export const keepRun = (store: RunStore, run: string, entries: readonly StoredEntry[], clock: Clock = systemClock()): string => {
+export const writeRunJournal = (store: RunStore, run: string, entries: readonly StoredJournalEntry[], clock: Clock = systemClock): string => {
   const folder = store.create(run)
   const journal = new Journal(folder, { clock, redact: (text) => text, events: () => {}, check: () => {} })
   for (const entry of entries) journal.record(entry as JournalEntry)
@@ -50,7 +50,7 @@ export const keepRun = (store: RunStore, run: string, entries: readonly StoredEn
 }
 
 /** The outcome of a run whose verification has passed these checks. */
-export const recoveredBy = (...checks: readonly string[]): Outcome => {
-  const evidence = examined(checks.length, 'check')
-  return evidence === null ? 'unverified' : claim('recovered', evidence)
+export const makeRecoveredOutcome = (...checks: readonly string[]): RunOutcome => {
+  const evidence = toEvidence(checks.length, 'check')
+  return evidence === null ? 'unverified' : claimGoodNews('recovered', evidence)
 }

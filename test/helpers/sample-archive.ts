@@ -1,21 +1,29 @@
 // Small sample archives of real record batches, the same in every run.
 import { createCipheriv, createHash } from 'node:crypto'
 import { crc32c } from '@node-rs/crc32'
-import { chooseCompression } from '../../src/backup/format/compression.ts'
-import type { Sealer } from '../../src/backup/format/encryption.ts'
-import { metadataEntries, segmentPath } from '../../src/backup/format/layout.ts'
-import type { BackupMetadata, ChainLink, Compression, Manifest, PartitionBackup, Segment, Sidecar } from '../../src/backup/format/manifest.ts'
+import { chooseAutoCompression } from '../../src/backup/format/compression.ts'
+import type { ArchiveEncrypter } from '../../src/backup/format/encryption.ts'
+import { buildMetadataEntries, buildSegmentPath } from '../../src/backup/format/layout.ts'
+import type {
+  ArchiveCompression,
+  ArchiveManifest,
+  ArchiveSegment,
+  BackupChainLink,
+  BackupManifest,
+  BackupMetadata,
+  PartitionBackup,
+} from '../../src/backup/format/manifest.ts'
 import { openArchiveWriter } from '../../src/backup/write/write-archive.ts'
 import type { BackupStoreWriter } from '../../src/ports/backup-store.ts'
 
-export const never = new AbortController().signal
+export const NO_ABORT = new AbortController().signal
 
 /** Incompressible bytes from a seed. */
-export const noise = (seed: string, length: number): Buffer =>
+export const makeNoise = (seed: string, length: number): Buffer =>
   createCipheriv('aes-128-ctr', createHash('md5').update(seed).digest(), Buffer.alloc(16)).update(Buffer.alloc(length))
 
 /** A batch as a broker stores it. `codec` is only a mark in its header: the payload is not really compressed. */
-export const rawBatch = (baseOffset: bigint, count: number, payload: Buffer, codec = 0): Buffer => {
+export const makeRawBatch = (baseOffset: bigint, count: number, payload: Buffer, codec = 0): Buffer => {
   const bytes = Buffer.alloc(61 + payload.length)
   bytes.writeBigInt64BE(baseOffset, 0)
   bytes.writeInt32BE(bytes.length - 12, 8)
@@ -34,7 +42,7 @@ export const rawBatch = (baseOffset: bigint, count: number, payload: Buffer, cod
   return bytes
 }
 
-export const metadata: BackupMetadata = {
+export const SAMPLE_METADATA: BackupMetadata = {
   topics: [{ name: 'orders', id: 'abcdefghijklmnopqrstuw', internal: false, partitions: 2, replicationFactor: 3, configs: { 'retention.ms': '1000' } }],
   acls: [],
   quotas: [],
@@ -51,7 +59,7 @@ export const metadata: BackupMetadata = {
   schemas: null,
 }
 
-export const emptyManifest = (name: string, chain: ChainLink): Manifest => ({
+export const makeEmptyManifest = (name: string, chain: BackupChainLink): ArchiveManifest => ({
   backup_date: '2026-11-23T03:15:00.250Z',
   backup_type: chain.sequence === 0 ? 'full' : 'incremental',
   kafka_brokers: 'localhost:9092',
@@ -77,26 +85,26 @@ export const emptyManifest = (name: string, chain: ChainLink): Manifest => ({
   entries: [],
 })
 
-export interface SampleOptions {
+export interface SampleArchiveOptions {
   readonly store: BackupStoreWriter
   readonly name?: string
   readonly topic?: string
-  readonly compression?: Compression
-  readonly sealer?: Sealer | null
-  readonly chain?: ChainLink
+  readonly compression?: ArchiveCompression
+  readonly sealer?: ArchiveEncrypter | null
+  readonly chain?: BackupChainLink
   readonly start?: bigint
   readonly date?: string
   /** The size of each segment. */
   readonly payload?: number
   /** Adds one entry after the other, so that the size limit of the files is exact. */
   readonly inTurn?: boolean
-  /** Makes each batch. Left out: batches whose payload is no records. */
+  /** Makes each batch. Default: batches whose payload is not valid records. */
   readonly batch?: (baseOffset: bigint, count: number) => Buffer
-  readonly change?: (manifest: Manifest) => Manifest
+  readonly change?: (manifest: ArchiveManifest) => ArchiveManifest
 }
 
 /** Runs `work` for each item, in parallel or in turn. */
-const each = async <T, R>(items: readonly T[], inTurn: boolean, work: (item: T) => Promise<R>): Promise<R[]> => {
+const mapAsync = async <T, R>(items: readonly T[], inTurn: boolean, work: (item: T) => Promise<R>): Promise<R[]> => {
   if (!inTurn) return await Promise.all(items.map(work))
   const results: R[] = []
   for (const item of items) results.push(await work(item))
@@ -104,7 +112,7 @@ const each = async <T, R>(items: readonly T[], inTurn: boolean, work: (item: T) 
 }
 
 /** Writes two partitions with two segments of two batches each. The second partition is compressible. */
-export const writeSample = async (options: SampleOptions): Promise<{ readonly sidecar: Sidecar; readonly manifest: Manifest }> => {
+export const writeSampleArchive = async (options: SampleArchiveOptions): Promise<{ readonly sidecar: BackupManifest; readonly manifest: ArchiveManifest }> => {
   const {
     store,
     name = 'full_backup_20261123_031500',
@@ -115,24 +123,24 @@ export const writeSample = async (options: SampleOptions): Promise<{ readonly si
     inTurn = false,
     change = (manifest) => manifest,
   } = options
-  const empty = emptyManifest(name, options.chain ?? { id: 'chain', sequence: 0, parent: null })
+  const empty = makeEmptyManifest(name, options.chain ?? { id: 'chain', sequence: 0, parent: null })
   const provisional = {
     ...empty,
     backup_date: options.date ?? empty.backup_date,
     topics: [topic],
     encryption: sealer && { scheme: 'age' as const, recipients: sealer.recipients },
   }
-  const writer = openArchiveWriter({ store, name, provisional, encryption: sealer }, never)
-  const added = each(metadataEntries(metadata), inTurn, ({ path, content }) => writer.add(path, content))
+  const writer = openArchiveWriter({ store, name, provisional, encryption: sealer }, NO_ABORT)
+  const added = mapAsync(buildMetadataEntries(SAMPLE_METADATA), inTurn, ({ path, content }) => writer.add(path, content))
   added.catch(() => {})
-  const partitions = await each([0, 1], inTurn, async (partition): Promise<PartitionBackup> => {
-    const segments = await each([0, 1], inTurn, async (index): Promise<Segment> => {
+  const partitions = await mapAsync([0, 1], inTurn, async (partition): Promise<PartitionBackup> => {
+    const segments = await mapAsync([0, 1], inTurn, async (index): Promise<ArchiveSegment> => {
       const base = start + BigInt(index * 10)
-      const content = (seed: number): Buffer => (partition === 0 ? noise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `))
-      const batch = (at: bigint, count: number, seed: number) => options.batch?.(at, count) ?? rawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
+      const content = (seed: number): Buffer => (partition === 0 ? makeNoise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `))
+      const batch = (at: bigint, count: number, seed: number) => options.batch?.(at, count) ?? makeRawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
       const batches = [batch(base, 4, 0), batch(base + 4n, 6, 1)]
-      const compression = options.compression ?? chooseCompression(batches.map((bytes) => ({ codec: partition === 0 ? 3 : 0, bytes })))
-      const entry = await writer.addSegment(segmentPath(topic, partition, base), batches, { compression })
+      const compression = options.compression ?? chooseAutoCompression(batches.map((bytes) => ({ codec: partition === 0 ? 3 : 0, bytes })))
+      const entry = await writer.addSegment(buildSegmentPath(topic, partition, base), batches, { compression })
       return {
         path: entry.path,
         baseOffset: String(base),

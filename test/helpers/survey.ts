@@ -1,80 +1,78 @@
-// Surveys for tests: healthy clusters of three kinds, and the few changes that make them sick. Everything
-// is plain data, so a test says exactly what was seen and what was not.
+// Surveys for tests: healthy clusters of three kinds, and changes that break them. Everything is plain data,
+// so a test says exactly what is known and what is not.
 import { isKnownTrue, type Known, known, unknown } from '../../src/model/known.ts'
-import type { QuorumView } from '../../src/model/kraft.ts'
-import type { LogSignal, Member, Role, Volume } from '../../src/model/member.ts'
-import { type PartitionRow, PartitionTable, type Reassigning, type TopicInfo } from '../../src/model/partitions.ts'
-import type { Broker, LogDir, Survey } from '../../src/model/survey.ts'
-import { memberOfBroker } from '../../src/model/survey.ts'
-import type { ZooKeeperServer, ZooKeeperView } from '../../src/model/zookeeper.ts'
+import type { ClusterNode, LogSignal, NodeRole, NodeVolume } from '../../src/model/node.ts'
+import { type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../src/model/partitions.ts'
+import type { KraftView, ZooKeeperServer, ZooKeeperView } from '../../src/model/quorum.ts'
+import { findBrokerNode, type LogDir, type Survey, type SurveyedBroker } from '../../src/model/survey.ts'
 
-export const BY = 'test'
-export const NOW = 1_768_440_000_000
-const HOUR = 3_600_000
+export const TEST_SOURCE = 'test'
+export const SURVEY_TIME = 1_768_440_000_000
+const HOUR_MS = 3_600_000
 const CLUSTER_ID = 'tc9Wt3pXQ2-simulated'
 
-export const seen = <T>(value: T): Known<T> => known(value, BY)
-export const blind: Known<never> = unknown('the port timed out', BY)
+export const asKnown = <T>(value: T): Known<T> => known(value, TEST_SOURCE)
+export const UNKNOWN_VALUE: Known<never> = unknown('the port timed out', TEST_SOURCE)
 
-const volume = (name: string, change: Partial<Volume> = {}): Volume => ({
+const makeVolume = (name: string, change: Partial<NodeVolume> = {}): NodeVolume => ({
   name: `${name}-data`,
   path: `/var/lib/kafka/${name}`,
-  state: seen('intact'),
-  usableBytes: seen(60e9),
-  totalBytes: seen(100e9),
-  clusterId: seen(CLUSTER_ID),
+  state: asKnown('intact'),
+  usableBytes: asKnown(60e9),
+  totalBytes: asKnown(100e9),
+  clusterId: asKnown(CLUSTER_ID),
   backing: null,
   ...change,
 })
 
-export const member = (name: string, roles: readonly Role[], id: number, change: Partial<Member> = {}): Member => ({
+export const makeNode = (name: string, roles: readonly NodeRole[], id: number, change: Partial<ClusterNode> = {}): ClusterNode => ({
   name,
   roles,
-  id: seen(id),
-  uid: seen(`${name}-uid`),
-  state: seen('running'),
-  startedAt: seen(NOW - HOUR),
-  restarts: seen(0),
-  lastExit: seen(null),
-  waiting: seen(null),
+  id: asKnown(id),
+  uid: asKnown(`${name}-uid`),
+  state: asKnown('running'),
+  startedAt: asKnown(SURVEY_TIME - HOUR_MS),
+  restarts: asKnown(0),
+  lastExit: asKnown(null),
+  waiting: asKnown(null),
   revives: 'never',
-  node: seen('laptop'),
+  node: asKnown('laptop'),
   addresses: [`127.0.0.1:${19_000 + id}`],
-  volumes: [volume(name)],
-  owner: seen(null),
-  nodeTrouble: seen(null),
-  disruption: seen(null),
-  workload: seen(null),
-  signals: seen([]),
+  volumes: [makeVolume(name)],
+  owner: asKnown(null),
+  nodeTrouble: asKnown(null),
+  disruption: asKnown(null),
+  workload: asKnown(null),
+  signals: asKnown([]),
   ...change,
 })
 
-const DIR: LogDir = { path: '/var/lib/kafka', error: null, usableBytes: 60e9, totalBytes: 100e9 }
+const LOG_DIR: LogDir = { path: '/var/lib/kafka', error: null, usableBytes: 60e9, totalBytes: 100e9 }
 
-const broker = (id: number, change: Partial<Broker> = {}): Broker => ({
+const makeBroker = (id: number, change: Partial<SurveyedBroker> = {}): SurveyedBroker => ({
   id,
-  member: seen(`kafka${id}`),
-  registered: seen(true),
-  reachable: seen(true),
-  incarnation: seen(BigInt(4_294_967_296 + id)),
+  member: asKnown(`kafka${id}`),
+  registered: asKnown(true),
+  reachable: asKnown(true),
+  incarnation: asKnown(BigInt(4_294_967_296 + id)),
   rack: null,
   endpoint: `127.0.0.1:${19_000 + id}`,
-  advertised: seen(true),
-  logDirs: seen([DIR]),
+  advertised: asKnown(true),
+  logDirs: asKnown([LOG_DIR]),
   ...change,
 })
 
-export const topic = (name: string, change: Partial<TopicInfo> = {}): TopicInfo => ({
+export const makeTopic = (name: string, change: Partial<TopicInfo> = {}): TopicInfo => ({
   name,
   id: `id-of-${name}`,
   internal: name.startsWith('__'),
-  minIsr: seen(2),
-  uncleanElection: seen(false),
-  cleanupPolicy: seen('delete'),
+  minIsr: asKnown(2),
+  uncleanElection: asKnown(false),
+  cleanupPolicy: asKnown('delete'),
   ...change,
 })
 
-export const row = (name: string, partition: number, replicas: readonly number[], change: Partial<PartitionRow> = {}): PartitionRow => ({
+export const makeRow = (name: string, partition: number, replicas: readonly number[], change: Partial<PartitionRow> = {}): PartitionRow => ({
   topic: name,
   partition,
   leader: replicas[0] ?? -1,
@@ -86,9 +84,9 @@ export const row = (name: string, partition: number, replicas: readonly number[]
   ...change,
 })
 
-/** Partitions on the move, from broker 9 to broker 8. */
-export const onTheMove = (...names: readonly string[]): Known<readonly Reassigning[]> =>
-  seen(
+/** Partitions that are being reassigned from broker 9 to broker 8. */
+export const makeReassignments = (...names: readonly string[]): Known<readonly OngoingReassignment[]> =>
+  asKnown(
     names.map((name) => ({
       topic: name.slice(0, name.lastIndexOf('-')),
       partition: Number(name.slice(name.lastIndexOf('-') + 1)),
@@ -99,151 +97,162 @@ export const onTheMove = (...names: readonly string[]): Known<readonly Reassigni
   )
 
 /** `partitions` of a topic, replicas round robin over `brokers`. */
-export const spread = (name: string, partitions: number, brokers: number, factor = 3): readonly PartitionRow[] =>
+export const makeRoundRobinRows = (name: string, partitions: number, brokers: number, factor = 3): readonly PartitionRow[] =>
   Array.from({ length: partitions }, (_, p) =>
-    row(
+    makeRow(
       name,
       p,
       Array.from({ length: Math.min(factor, brokers) }, (_unused, r) => ((p + r) % brokers) + 1),
     ),
   )
 
-export const table = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): Known<PartitionTable> => seen(PartitionTable.of(topics, rows))
+export const makeTable = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): Known<PartitionTable> => asKnown(PartitionTable.of(topics, rows))
 
-const zooKeeperView = (): ZooKeeperView => ({
+const makeZooKeeperView = (): ZooKeeperView => ({
   kind: 'zookeeper',
   servers: [1, 2, 3].map(
-    (id): ZooKeeperServer => ({ member: `zk${id}`, id: seen(id), mode: seen(id === 3 ? 'leader' : 'follower'), syncedFollowers: seen(id === 3 ? 2 : null) }),
+    (id): ZooKeeperServer => ({
+      member: `zk${id}`,
+      id: asKnown(id),
+      mode: asKnown(id === 3 ? 'leader' : 'follower'),
+      syncedFollowers: asKnown(id === 3 ? 2 : null),
+    }),
   ),
-  quorum: seen(true),
-  clusterId: seen(CLUSTER_ID),
-  brokerIds: seen([1, 2, 3]),
-  controller: seen(1),
-  migrating: seen(false),
+  quorum: asKnown(true),
+  clusterId: asKnown(CLUSTER_ID),
+  brokerIds: asKnown([1, 2, 3]),
+  controller: asKnown(1),
+  migrating: asKnown(false),
 })
 
-const quorumView = (voters: readonly number[], brokers: readonly number[]): QuorumView => ({
+const makeQuorumView = (voters: readonly number[], brokers: readonly number[]): KraftView => ({
   kind: 'kraft',
-  quorum: seen(true),
-  leaderId: seen(voters[0] ?? null),
-  voters: seen(voters.map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 }))),
+  quorum: asKnown(true),
+  leaderId: asKnown(voters[0] ?? null),
+  voters: asKnown(voters.map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 }))),
   observers: brokers.filter((id) => !voters.includes(id)).map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 })),
-  expectedVoters: seen(voters),
+  expectedVoters: asKnown(voters),
 })
 
-export type Kind = 'zookeeper' | 'kraft' | 'combined'
+export type ClusterKind = 'zookeeper' | 'kraft' | 'combined'
 
-const range = (count: number): readonly number[] => Array.from({ length: count }, (_, at) => at + 1)
+const listIds = (count: number): readonly number[] => Array.from({ length: count }, (_, at) => at + 1)
 
-const membersOf = (kind: Kind, brokers: number): readonly Member[] => [
-  ...(kind === 'zookeeper' ? range(3).map((id) => member(`zk${id}`, ['zookeeper'], 10 + id)) : []),
-  ...(kind === 'kraft' ? range(3).map((id) => member(`ctl${id}`, ['controller'], 100 + id)) : []),
-  ...range(brokers).map((id) => member(`kafka${id}`, kind === 'combined' ? ['broker', 'controller'] : ['broker'], id)),
+const makeNodes = (kind: ClusterKind, brokers: number): readonly ClusterNode[] => [
+  ...(kind === 'zookeeper' ? listIds(3).map((id) => makeNode(`zk${id}`, ['zookeeper'], 10 + id)) : []),
+  ...(kind === 'kraft' ? listIds(3).map((id) => makeNode(`ctl${id}`, ['controller'], 100 + id)) : []),
+  ...listIds(brokers).map((id) => makeNode(`kafka${id}`, kind === 'combined' ? ['broker', 'controller'] : ['broker'], id)),
 ]
 
 /** Everything up for an hour; topic `orders` (6 partitions, RF 3, min ISR 2) and `__consumer_offsets`. */
-export const healthy = (kind: Kind = 'zookeeper', brokers = 3): Survey => ({
-  takenAt: NOW,
+export const makeHealthySurvey = (kind: ClusterKind = 'zookeeper', brokers = 3): Survey => ({
+  takenAt: SURVEY_TIME,
   target: { platform: 'process', cluster: 'lab', identity: 'lab:/tmp/lab' },
-  clusterId: seen(CLUSTER_ID),
-  members: seen(membersOf(kind, brokers)),
-  brokers: seen(range(brokers).map((id) => broker(id))),
-  coordination: seen(kind === 'zookeeper' ? zooKeeperView() : quorumView(kind === 'combined' ? range(brokers) : [101, 102, 103], range(brokers))),
-  partitions: table([topic('orders'), topic('__consumer_offsets')], [...spread('orders', 6, brokers), ...spread('__consumer_offsets', 3, brokers)]),
-  reassigning: seen([]),
-  groups: seen([]),
-  progress: blind,
-  connect: seen([]),
-  logs: blind,
-  lagging: seen([]),
-  throttles: blind,
-  transactions: unknown('not asked', BY),
-  contents: blind,
-  rights: blind,
-  applications: unknown('not asked', BY),
-  volumes: unknown('not asked', BY),
-  deployment: unknown('not asked', BY),
-  registry: seen(null),
-  schemas: unknown('no schema was tried', BY),
-  canary: seen({ at: NOW, sent: 30, received: 30, p99: 40, ledBy: range(brokers), lost: 0, problem: null }),
+  clusterId: asKnown(CLUSTER_ID),
+  members: asKnown(makeNodes(kind, brokers)),
+  brokers: asKnown(listIds(brokers).map((id) => makeBroker(id))),
+  coordination: asKnown(
+    kind === 'zookeeper' ? makeZooKeeperView() : makeQuorumView(kind === 'combined' ? listIds(brokers) : [101, 102, 103], listIds(brokers)),
+  ),
+  partitions: makeTable(
+    [makeTopic('orders'), makeTopic('__consumer_offsets')],
+    [...makeRoundRobinRows('orders', 6, brokers), ...makeRoundRobinRows('__consumer_offsets', 3, brokers)],
+  ),
+  reassigning: asKnown([]),
+  groups: asKnown([]),
+  progress: UNKNOWN_VALUE,
+  connect: asKnown([]),
+  logs: UNKNOWN_VALUE,
+  lagging: asKnown([]),
+  throttles: UNKNOWN_VALUE,
+  transactions: unknown('not asked', TEST_SOURCE),
+  contents: UNKNOWN_VALUE,
+  rights: UNKNOWN_VALUE,
+  applications: unknown('not asked', TEST_SOURCE),
+  volumes: unknown('not asked', TEST_SOURCE),
+  deployment: unknown('not asked', TEST_SOURCE),
+  registry: asKnown(null),
+  schemas: unknown('no schema was tried', TEST_SOURCE),
+  canary: asKnown({ at: SURVEY_TIME, sent: 30, received: 30, p99: 40, ledBy: listIds(brokers), lost: 0, problem: null }),
 })
 
-export const changeMember = (survey: Survey, name: string, change: Partial<Member>): Survey => ({
+export const changeNode = (survey: Survey, name: string, change: Partial<ClusterNode>): Survey => ({
   ...survey,
-  members: survey.members.known ? seen(survey.members.value.map((one) => (one.name === name ? { ...one, ...change } : one))) : survey.members,
+  members: survey.members.known ? asKnown(survey.members.value.map((one) => (one.name === name ? { ...one, ...change } : one))) : survey.members,
 })
 
-/** As in a real survey, a broker that does not answer has no word on its advertised address. */
-const changed = (one: Broker, change: Partial<Broker>): Broker => {
+/** As in a real survey, a broker that does not answer has no `advertised` field. */
+const applyBrokerChange = (one: SurveyedBroker, change: Partial<SurveyedBroker>): SurveyedBroker => {
   const { advertised: _, ...silent } = one
   return { ...(change.reachable === undefined || isKnownTrue(change.reachable) ? one : silent), ...change }
 }
 
-export const changeBroker = (survey: Survey, id: number, change: Partial<Broker>): Survey => ({
+export const changeBroker = (survey: Survey, id: number, change: Partial<SurveyedBroker>): Survey => ({
   ...survey,
-  brokers: survey.brokers.known ? seen(survey.brokers.value.map((one) => (one.id === id ? changed(one, change) : one))) : survey.brokers,
+  brokers: survey.brokers.known ? asKnown(survey.brokers.value.map((one) => (one.id === id ? applyBrokerChange(one, change) : one))) : survey.brokers,
 })
 
 export const changeRows = (survey: Survey, change: (one: PartitionRow) => PartitionRow): Survey => ({
   ...survey,
-  partitions: survey.partitions.known ? seen(survey.partitions.value.map(change)) : survey.partitions,
+  partitions: survey.partitions.known ? asKnown(survey.partitions.value.map(change)) : survey.partitions,
 })
 
 export const changeZooKeeper = (survey: Survey, change: Partial<ZooKeeperView>): Survey => {
   if (!survey.coordination.known || survey.coordination.value.kind !== 'zookeeper') throw new Error('not a ZooKeeper cluster')
-  return { ...survey, coordination: seen({ ...survey.coordination.value, ...change }) }
+  return { ...survey, coordination: asKnown({ ...survey.coordination.value, ...change }) }
 }
 
-export const changeQuorum = (survey: Survey, change: Partial<QuorumView>): Survey => {
+export const changeQuorum = (survey: Survey, change: Partial<KraftView>): Survey => {
   if (!survey.coordination.known || survey.coordination.value.kind !== 'kraft') throw new Error('not a KRaft cluster')
-  return { ...survey, coordination: seen({ ...survey.coordination.value, ...change }) }
+  return { ...survey, coordination: asKnown({ ...survey.coordination.value, ...change }) }
 }
 
-export const changeVolume = (survey: Survey, name: string, change: Partial<Volume>): Survey => changeMember(survey, name, { volumes: [volume(name, change)] })
+export const changeVolume = (survey: Survey, name: string, change: Partial<NodeVolume>): Survey =>
+  changeNode(survey, name, { volumes: [makeVolume(name, change)] })
 
-/** Right after SIGKILL: the platform knows, its registration and the ISRs do not yet. */
-export const killed = (survey: Survey, id: number): Survey =>
+/** Right after SIGKILL: the platform shows the broker as stopped, but it is still registered and in the ISRs. */
+export const withKilledBroker = (survey: Survey, id: number): Survey =>
   changeBroker(
-    changeMember(survey, memberOfBroker(survey, id)?.name ?? '', {
-      state: seen('stopped'),
-      uid: seen(null),
-      startedAt: seen(null),
-      lastExit: seen({ code: null, signal: 'SIGKILL', oomKilled: false }),
+    changeNode(survey, findBrokerNode(survey, id)?.name ?? '', {
+      state: asKnown('stopped'),
+      uid: asKnown(null),
+      startedAt: asKnown(null),
+      lastExit: asKnown({ code: null, signal: 'SIGKILL', oomKilled: false }),
     }),
     id,
-    { reachable: seen(false) },
+    { reachable: asKnown(false) },
   )
 
-/** Its registration has expired, and the controller has moved leaders and ISRs; the last ISR member stays on record. */
-export const expired = (survey: Survey, id: number): Survey =>
-  changeRows(changeBroker(survey, id, { registered: seen(false), incarnation: blind }), (one) => {
+/** The broker's registration has expired, and the controller has moved leaders and shrunk ISRs. The last replica of an ISR stays in it. */
+export const withExpiredBroker = (survey: Survey, id: number): Survey =>
+  changeRows(changeBroker(survey, id, { registered: asKnown(false), incarnation: UNKNOWN_VALUE }), (one) => {
     const isr = one.isr.filter((replica) => replica !== id)
     const leader = one.leader === id ? (isr[0] ?? -1) : one.leader
     return { ...one, isr: isr.length === 0 ? one.isr : isr, leader }
   })
 
-export const dead = (survey: Survey, id: number): Survey => expired(killed(survey, id), id)
+export const withDeadBroker = (survey: Survey, id: number): Survey => withExpiredBroker(withKilledBroker(survey, id), id)
 
-/** SIGSTOP, by the platform's word; still registered, silent. */
-export const paused = (survey: Survey, id: number): Survey =>
-  changeBroker(changeMember(survey, `kafka${id}`, { state: seen('paused') }), id, { reachable: unknown('silent', BY) })
+/** After SIGSTOP: the platform shows the broker as paused. It is still registered, and does not answer. */
+export const withPausedBroker = (survey: Survey, id: number): Survey =>
+  changeBroker(changeNode(survey, `kafka${id}`, { state: asKnown('paused') }), id, { reachable: unknown('silent', TEST_SOURCE) })
 
-export const signals = (...kinds: readonly LogSignal['kind'][]): Known<readonly LogSignal[]> =>
-  seen(kinds.map((kind) => ({ kind, line: `a line that says ${kind}` })))
+export const makeLogSignals = (...kinds: readonly LogSignal['kind'][]): Known<readonly LogSignal[]> =>
+  asKnown(kinds.map((kind) => ({ kind, line: `a line that says ${kind}` })))
 
-/** Copies of a survey in which one Known after the other was not seen: what judgement must never take for good news. */
-export const dimmed = (survey: Survey): readonly { readonly path: string; readonly survey: Survey }[] => {
+/** One copy of the survey for each Known in it, with that value unknown. Judgement must not give good news for any of them. */
+export const listUnknownVariants = (survey: Survey): readonly { readonly path: string; readonly survey: Survey }[] => {
   const found: { path: string; survey: Survey }[] = []
   const isKnown = (value: unknown): value is Known<unknown> => typeof value === 'object' && value !== null && 'known' in value && 'by' in value
   const walk = (value: unknown, path: string, rebuild: (replacement: unknown) => unknown): void => {
     if (isKnown(value)) {
       if (!value.known) return
-      found.push({ path, survey: rebuild(blind) as Survey })
+      found.push({ path, survey: rebuild(UNKNOWN_VALUE) as Survey })
       walk(value.value, path, (replacement) => rebuild({ ...value, value: replacement }))
     } else if (value instanceof PartitionTable) {
       value.topics.forEach((info, at) => {
         const topics = (change: Partial<TopicInfo>) => value.topics.map((one, index) => (index === at ? { ...one, ...change } : one))
-        found.push({ path: `${path}.${info.name}.minIsr`, survey: rebuild(PartitionTable.of(topics({ minIsr: blind }), [...value.rows()])) as Survey })
+        found.push({ path: `${path}.${info.name}.minIsr`, survey: rebuild(PartitionTable.of(topics({ minIsr: UNKNOWN_VALUE }), [...value.rows()])) as Survey })
       })
       found.push({ path: `${path}.elr`, survey: rebuild(value.map((one) => ({ ...one, elr: null, lastKnownElr: null }))) as Survey })
     } else if (Array.isArray(value)) {

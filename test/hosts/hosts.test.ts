@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { kdrIn } from '../helpers/kdr.ts'
-import { HOSTS, on, removeKafka, startKafka } from './kafka-hosts.ts'
+import { createKdrRunner } from '../helpers/kdr.ts'
+import { KAFKA_HOSTS, removeKafkaFromHosts, runOnHost, startKafkaOnHosts } from './kafka-hosts.ts'
 
-const kdr = kdrIn()
+const kdr = createKdrRunner()
 const GRANTS = ['--non-interactive', '--confirm', 'prod', '--allow', 'restart,change,stop']
 
 interface Diagnosed {
@@ -23,13 +23,16 @@ const diagnose = async (wanted: (seen: Diagnosed) => boolean = ({ verdict }) => 
 }
 
 beforeAll(async () => {
-  writeFileSync(path.join(kdr.home, 'kdr.yaml'), `clusters: { prod: { platform: { hosts: { ssh: [${HOSTS.join(', ')}] } }, stability: { interval: 5s } } }\n`)
-  await startKafka()
+  writeFileSync(
+    path.join(kdr.home, 'kdr.yaml'),
+    `clusters: { prod: { platform: { hosts: { ssh: [${KAFKA_HOSTS.join(', ')}] } }, stability: { interval: 5s } } }\n`,
+  )
+  await startKafkaOnHosts()
   await diagnose(({ verdict }) => verdict === 'healthy')
 })
 
 afterAll(async () => {
-  await removeKafka()
+  await removeKafkaFromHosts()
   kdr.remove()
 })
 
@@ -40,7 +43,7 @@ describe('a cluster under systemd', () => {
   })
 
   it('gets a killed broker back', async () => {
-    await on('kafka-2', 'systemctl kill -s KILL kafka')
+    await runOnHost('kafka-2', 'systemctl kill -s KILL kafka')
     const { verdict, next } = await diagnose()
     expect(verdict).toBe('single-broker')
     expect(next.join(' ')).toContain('recover single-broker')
@@ -49,17 +52,17 @@ describe('a cluster under systemd', () => {
     expect(code, err).toBe(0)
     const { out } = await kdr(['runs', 'show', '--output', 'json'])
     expect(out).not.toContain('kafka-2/kafka.log (empty)')
-    expect((await on('kafka-2', 'systemctl is-active kafka')).trim()).toBe('active')
+    expect((await runOnHost('kafka-2', 'systemctl is-active kafka')).trim()).toBe('active')
   })
 
   it('gets a frozen broker back, which never wakes up before it is killed', async () => {
-    const before = await on('kafka-3', 'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)')
+    const before = await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)')
     const { code, err, out } = await kdr(['recover', 'single-broker', ...GRANTS])
     expect(code, err + out).toBe(0)
-    expect(await on('kafka-3', 'systemctl show kafka -p InvocationID')).not.toBe(before)
-    expect(await on('kafka-3', 'journalctl -u kafka -o cat --no-pager')).toMatch(/status=9\/KILL/)
+    expect(await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID')).not.toBe(before)
+    expect(await runOnHost('kafka-3', 'journalctl -u kafka -o cat --no-pager')).toMatch(/status=9\/KILL/)
     // The limit that kdr set for its own stop is gone.
-    expect((await on('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe('TimeoutStopUSec=10s')
+    expect((await runOnHost('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe('TimeoutStopUSec=10s')
   })
 
   it('can be backed up through ssh', async () => {

@@ -3,26 +3,25 @@
 import { execFile } from 'node:child_process'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { jarsOf } from '../../src/lab/jars.ts'
-import { needJava } from '../../src/lab/java.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
-import { CACHE } from '../lab/real-lab.ts'
+import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 
-const run = promisify(execFile)
+const execFileAsync = promisify(execFile)
 
-export const HOSTS = ['kafka-1', 'kafka-2', 'kafka-3'] as const
+export const KAFKA_HOSTS = ['kafka-1', 'kafka-2', 'kafka-3'] as const
 const CLUSTER_ID = 'kdrHostsLab0000000000w'
 
-/** The ssh that knows the hosts comes first in PATH, as the tier sets it. */
-export const on = async (host: string, script: string): Promise<string> =>
-  (await run('ssh', ['-o', 'BatchMode=yes', host, script], { maxBuffer: 64 << 20 })).stdout
+/** The test tier puts an ssh that knows these hosts first in PATH. */
+export const runOnHost = async (host: string, script: string): Promise<string> =>
+  (await execFileAsync('ssh', ['-o', 'BatchMode=yes', host, script], { maxBuffer: 64 << 20 })).stdout
 
-const settings = (id: number): string => `process.roles=broker,controller
+const renderServerProperties = (id: number): string => `process.roles=broker,controller
 node.id=${id}
 log.dirs=/var/lib/kafka
 listeners=PLAINTEXT://:9092,CONTROLLER://:9093
 controller.listener.names=CONTROLLER
-controller.quorum.voters=${HOSTS.map((host, at) => `${at + 1}@${host}:9093`).join(',')}
+controller.quorum.voters=${KAFKA_HOSTS.map((host, at) => `${at + 1}@${host}:9093`).join(',')}
 offsets.topic.replication.factor=3
 transaction.state.log.replication.factor=3
 default.replication.factor=3
@@ -30,29 +29,32 @@ min.insync.replicas=2
 num.partitions=3
 `
 
-/** A limit that a controlled shutdown may exceed, as many services have it. */
-const SERVICE = `[Service]
+/** A controlled shutdown may exceed this stop timeout, as with many real services. */
+const SYSTEMD_UNIT = `[Service]
 ExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/kafka/server.properties
 TimeoutStopSec=10
 Restart=no
 `
 
-const file = (name: string, content: string, mode = '644'): string =>
+const renderWriteFileScript = (name: string, content: string, mode = '644'): string =>
   `mkdir -p ${path.dirname(name)} && cat > ${name} <<'KDR' && chmod ${mode} ${name}\n${content}KDR\n`
 
 /** Starts a cluster of three combined nodes, with a topic that has records. */
-export const startKafka = async (): Promise<void> => {
-  const jars = await jarsOf(RELEASES['4'], CACHE, process.env['KAFKA_HOME'] ?? null, { progress: () => {}, signal: new AbortController().signal })
-  const java = await needJava()
+export const startKafkaOnHosts = async (): Promise<void> => {
+  const jars = await ensureKafkaJars(KAFKA_RELEASES['4'], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, {
+    progress: () => {},
+    signal: new AbortController().signal,
+  })
+  const java = await requireJava()
   const start = `#!/bin/sh\nexec ${java} -Xmx320m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=info -cp '${jars}/*' kafka.Kafka "$@"\n`
   await Promise.all(
-    HOSTS.map((host, at) =>
-      on(
+    KAFKA_HOSTS.map((host, at) =>
+      runOnHost(
         host,
         [
-          file('/opt/kafka/bin/kafka-server-start.sh', start, '755'),
-          file('/etc/kafka/server.properties', settings(at + 1)),
-          file('/etc/systemd/system/kafka.service', SERVICE),
+          renderWriteFileScript('/opt/kafka/bin/kafka-server-start.sh', start, '755'),
+          renderWriteFileScript('/etc/kafka/server.properties', renderServerProperties(at + 1)),
+          renderWriteFileScript('/etc/systemd/system/kafka.service', SYSTEMD_UNIT),
           `${java} -cp '${jars}/*' kafka.tools.StorageTool format -t ${CLUSTER_ID} -c /etc/kafka/server.properties > /dev/null`,
           'systemctl daemon-reload && systemctl start kafka',
         ].join('\n'),
@@ -62,9 +64,9 @@ export const startKafka = async (): Promise<void> => {
 }
 
 /** Removes the service and its data, so that another test may begin. */
-export const removeKafka = (): Promise<unknown> =>
+export const removeKafkaFromHosts = (): Promise<unknown> =>
   Promise.all(
-    HOSTS.map((host) =>
-      on(host, 'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/kafka.service; systemctl daemon-reload'),
+    KAFKA_HOSTS.map((host) =>
+      runOnHost(host, 'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/kafka.service; systemctl daemon-reload'),
     ),
   )

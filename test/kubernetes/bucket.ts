@@ -1,17 +1,17 @@
-// A bucket that the lab's pods reach. The lab has no way out: the S3 server listens on this machine's loopback, and a relay gives it an address in the
-// lab's own network. A kdr that shall reach the bucket by that address runs in the network of the control plane.
+// A bucket that the lab's pods can reach. The lab has no outside route: the S3 server listens on this machine's loopback,
+// and a relay gives it an address in the lab's network. To use that address, kdr runs in the network of the control plane.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { S3_ENVIRONMENT, startS3 } from '../lab/s3.ts'
-import { type Ground, KUBECONFIG, kubectl, STATE } from './harness.ts'
-import { until } from './space.ts'
+import { S3_ENVIRONMENT, startS3Server } from '../lab/s3.ts'
+import { type KafkaDeployment, KUBECONFIG, kubectl, LAB_STATE_FOLDER } from './harness.ts'
+import { waitForValue } from './test-namespace.ts'
 
-const MACHINE = 'control-plane'
-const ADDRESS = '10.98.0.10'
+const CONTROL_PLANE = 'control-plane'
+const RELAY_ADDRESS = '10.98.0.10'
 
-export interface Bucket {
-  /** The cluster in this namespace, with the bucket as its store, for every command. */
+export interface LabBucket {
+  /** The flags that select the cluster in this namespace, with the bucket as its store. */
   clusterOf(namespace: string): readonly string[]
   /** How to start kdr, so that it reaches the bucket. */
   readonly run: { readonly through: readonly string[]; readonly env: Readonly<Record<string, string>> }
@@ -19,35 +19,40 @@ export interface Bucket {
 }
 
 /** Also creates the Secret that lets pods of these namespaces into the bucket. */
-export const openBucket = async ({ here, namespace }: Pick<Ground, 'here' | 'namespace'>, more: readonly string[] = []): Promise<Bucket> => {
+export const openLabBucket = async (
+  { sandbox, namespace }: Pick<KafkaDeployment, 'sandbox' | 'namespace'>,
+  more: readonly string[] = [],
+): Promise<LabBucket> => {
   const namespaces = [namespace, ...more]
-  const through = ['nsenter', '-t', readFileSync(path.join(STATE, MACHINE, 'pid'), 'utf8').trim(), '--net', '--']
-  const server = await startS3()
-  const socket = path.join(here.home, 's3.sock')
+  const through = ['nsenter', '-t', readFileSync(path.join(LAB_STATE_FOLDER, CONTROL_PLANE, 'pid'), 'utf8').trim(), '--net', '--']
+  const server = await startS3Server()
+  const socket = path.join(sandbox.home, 's3.sock')
   const relays: readonly ChildProcess[] = [
     spawn('socat', [`UNIX-LISTEN:${socket},fork`, `TCP:127.0.0.1:${server.port}`], { stdio: 'ignore' }),
-    spawn('nsenter', [...through.slice(1), 'socat', `TCP-LISTEN:${server.port},bind=${ADDRESS},reuseaddr,fork`, `UNIX-CONNECT:${socket}`], { stdio: 'ignore' }),
+    spawn('nsenter', [...through.slice(1), 'socat', `TCP-LISTEN:${server.port},bind=${RELAY_ADDRESS},reuseaddr,fork`, `UNIX-CONNECT:${socket}`], {
+      stdio: 'ignore',
+    }),
   ]
-  const endpoint = `http://${ADDRESS}:${server.port}`
-  const ask = `fetch('${endpoint}/healthz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))`
-  await until('the bucket has its address', () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', ask]).status === 0, 60_000)
-  const file = path.join(here.home, 'bucket.yaml')
+  const endpoint = `http://${RELAY_ADDRESS}:${server.port}`
+  const healthCheck = `fetch('${endpoint}/healthz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))`
+  await waitForValue('the bucket has its address', () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', healthCheck]).status === 0, 60_000)
+  const file = path.join(sandbox.home, 'bucket.yaml')
   const backup = { store: `s3://${await server.bucket('backups')}/prod`, s3: { endpoint, region: 'us-east-1' } }
-  const clusterOf = (name: string) => ({ platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } }, stability: { interval: '5s' }, backup })
-  writeFileSync(file, JSON.stringify({ clusters: Object.fromEntries(namespaces.map((name) => [name, clusterOf(name)])) }))
+  const makeClusterConfig = (name: string) => ({ platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } }, stability: { interval: '5s' }, backup })
+  writeFileSync(file, JSON.stringify({ clusters: Object.fromEntries(namespaces.map((name) => [name, makeClusterConfig(name)])) }))
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = S3_ENVIRONMENT
   const secrets = [`--from-literal=AWS_ACCESS_KEY_ID=${AWS_ACCESS_KEY_ID}`, `--from-literal=AWS_SECRET_ACCESS_KEY=${AWS_SECRET_ACCESS_KEY}`]
-  const forget = (): void => {
+  const deleteSecrets = (): void => {
     for (const each of namespaces) kubectl('-n', each, 'delete', 'secret', 'kdr', '--ignore-not-found')
   }
-  forget()
+  deleteSecrets()
   for (const each of namespaces) kubectl('-n', each, 'create', 'secret', 'generic', 'kdr', ...secrets)
   return {
     clusterOf: (name) => ['--config', file, '--cluster', name],
     run: { through, env: { ...S3_ENVIRONMENT, AWS_EC2_METADATA_DISABLED: 'true' } },
     close: async () => {
       for (const relay of relays) relay.kill()
-      forget()
+      deleteSecrets()
       await server.stop()
     },
   }

@@ -1,33 +1,33 @@
-// The platform contract on a real Kubernetes, from outside of it: the runbook's deployment.
+// The platform contract on a real Kubernetes, run from outside against the runbook's deployment.
 import { afterAll, beforeAll, describe } from 'vitest'
-import { openServices } from '../../src/adapters/http/open-services.ts'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openServiceProbe } from '../../src/adapters/http/client.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { type KubernetesSettings, openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import { fileReader } from '../../src/adapters/system/files.ts'
+import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
-import { platformContract } from '../contract/platform.contract.ts'
-import type { Subject } from '../contract/subject.ts'
-import { deploy, KUBECONFIG } from './harness.ts'
+import { describePlatformContract } from '../contract/platform.contract.ts'
+import type { ClusterSubject } from '../contract/subject.ts'
+import { deployKafka, KUBECONFIG } from './harness.ts'
 
-const REQUEST = 5000
+const REQUEST_TIMEOUT_MS = 5000
 
 /** A cluster in this namespace, as kdr's ports see it. */
-export const openSubject = (kind: Subject['mode'], namespace: string) => {
+export const openKubernetesSubject = (kind: ClusterSubject['mode'], namespace: string) => {
   const settings: KubernetesSettings = { cluster: namespace, kubeconfig: KUBECONFIG, context: null, namespace, selectors: {}, env: process.env }
   const platform = openKubernetes(settings)
   const { dial } = platform
   const endpoints = [0, 1, 2].map((pod) => `kafka-${pod}.kafka-headless.${namespace}.svc.cluster.local:9092`)
   const servers = kind === 'zookeeper' ? [0, 1, 2].map((pod) => `zookeeper-${pod}.zookeeper-headless:2181`) : []
-  const kafka = openKafka({ bootstrap: endpoints, clientId: 'kdr-contract', tls: null, sasl: null, dial, requestTimeout: REQUEST })
+  const kafka = openKafka({ bootstrap: endpoints, clientId: 'kdr-contract', tls: null, sasl: null, dial, requestTimeout: REQUEST_TIMEOUT_MS })
   const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
-  const services = openServices({ dial, ca: null, auth: null, timeout: 3000 })
-  const coordination = servers.length === 0 ? null : openZooKeeper({ servers, dial, timeout: REQUEST })
-  const subject: Subject = {
+  const services = openServiceProbe({ dial, ca: null, auth: null, timeout: 3000 })
+  const coordination = servers.length === 0 ? null : openZooKeeper({ servers, dial, timeout: REQUEST_TIMEOUT_MS })
+  const subject: ClusterSubject = {
     mode: kind,
-    ports: { clock: systemClock(), platform, kafka, backup: kafka, coordination, connect: null, registry, files: fileReader() },
+    ports: { clock: systemClock, platform, kafka, backup: kafka, coordination, connect: null, registry, files: createFileReader() },
     write: { platform, kafka, probe: kafka, restore: kafka, registry, services },
     faults: openKubernetesFaults(settings),
     endpoints,
@@ -41,25 +41,25 @@ export const openSubject = (kind: Subject['mode'], namespace: string) => {
   return { subject, close }
 }
 
-/** The one that recoveries are tested on: put back first, whatever they left of it. */
-const deployed = (kind: Subject['mode']) => (): string => {
+/** Uses the deployment of the recovery tests, and first resets whatever they changed. */
+const makeDeployer = (kind: ClusterSubject['mode']) => (): string => {
   const namespace = `kdr-test-${kind}`
-  deploy(kind, namespace)
+  deployKafka(kind, namespace)
   return namespace
 }
 
-/** `ready`: brings up what is named, unless it is there. */
-export const kubernetesContract = (kind: Subject['mode'], ready: () => string = deployed(kind)): void => {
+/** `ensureDeployed` deploys the cluster if necessary, and returns its namespace. */
+export const describeKubernetesContract = (kind: ClusterSubject['mode'], ensureDeployed: () => string = makeDeployer(kind)): void => {
   describe(`Kafka on ${kind} in Kubernetes`, () => {
-    let opened: ReturnType<typeof openSubject> | null = null
+    let opened: ReturnType<typeof openKubernetesSubject> | null = null
     beforeAll(() => {
-      opened = openSubject(kind, ready())
+      opened = openKubernetesSubject(kind, ensureDeployed())
     })
     afterAll(() => opened?.close())
-    const subject = async (): Promise<Subject> => {
+    const subject = async (): Promise<ClusterSubject> => {
       if (opened === null) throw new Error('the deployment is not up')
       return opened.subject
     }
-    platformContract(kind, subject, 'always')
+    describePlatformContract(kind, subject, 'always')
   })
 }

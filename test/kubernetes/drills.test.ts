@@ -1,44 +1,43 @@
 // What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster; and on what it has deployed,
 // registries included, every other scenario and the platform contract. With ZooKeeper: npm run test:long.
-
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { drillsOn } from '../lab/drills.suite.ts'
-import { stand } from '../real/harness.ts'
-import { kubernetesContract } from './contract.suite.ts'
-import { emptiedPodOn } from './emptied-replica.suite.ts'
+import { testDrills } from '../lab/drills.suite.ts'
+import { createSandbox } from '../real/harness.ts'
+import { describeKubernetesContract } from './contract.suite.ts'
+import { describeKubernetesEmptiedReplica } from './emptied-replica.suite.ts'
 import { KUBECONFIG, kubectl } from './harness.ts'
 
 const MINUTES = 15 * 60_000
 
 describe('every scenario on Kubernetes with KRaft', () => {
-  const here = stand()
-  const config = path.join(here.home, 'kdr.yaml')
+  const sandbox = createSandbox()
+  const config = path.join(sandbox.home, 'kdr.yaml')
   const env = { KUBECONFIG }
   let namespace = ''
 
   beforeAll(async () => {
-    const ran = await here.kdr(['drill', 'schema-registry', '--platform', 'kubernetes', '--kafka', '4', '--keep', '--output', 'json'], { env })
-    namespace = /kept namespace (kdr-drill-\w+)/.exec(ran.err)?.[1] ?? ''
-    expect(ran.code, ran.out + ran.err).toBe(0)
+    const result = await sandbox.kdr(['drill', 'schema-registry', '--platform', 'kubernetes', '--kafka', '4', '--keep', '--output', 'json'], { env })
+    namespace = /kept namespace (kdr-drill-\w+)/.exec(result.err)?.[1] ?? ''
+    expect(result.code, result.out + result.err).toBe(0)
     const platform = `kubernetes: { kubeconfig: ${KUBECONFIG}, namespace: ${namespace} }`
     writeFileSync(config, `clusters:\n  ${namespace}:\n    platform: { ${platform} }\n    stability: { interval: 5s }\n`)
   }, MINUTES)
   afterAll(async () => {
     if (namespace !== '') kubectl('delete', 'namespace', namespace, '--wait=false')
-    await here.clear()
+    await sandbox.clear()
   })
 
-  const ground = () => ({ here, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
-  drillsOn(ground, ['single-broker', 'zookeeper', 'multi-broker'])
+  const ground = () => ({ sandbox, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
+  testDrills(ground, ['single-broker', 'zookeeper', 'multi-broker'])
 
-  emptiedPodOn('kraft', () => ({ here, namespace, config }))
+  describeKubernetesEmptiedReplica('kraft', () => ({ sandbox, namespace, config }))
 
-  kubernetesContract('kraft', () => namespace)
+  describeKubernetesContract('kraft', () => namespace)
 
   // Last, because it leaves one broker on a disk in memory.
-  drillsOn(ground, ['disk-full'])
+  testDrills(ground, ['disk-full'])
 
   it('leaves nothing behind unless it is told to', () => {
     const left = kubectl('get', 'namespaces', '-o', 'name').split('\n')

@@ -2,20 +2,20 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe } from 'vitest'
-import type { Subject } from '../contract/subject.ts'
-import { emptiedReplicaOn } from '../lab/emptied-replica.suite.ts'
-import { type Stand, until } from '../real/harness.ts'
-import { openSubject } from './contract.suite.ts'
+import type { ClusterSubject } from '../contract/subject.ts'
+import { testEmptiedReplica } from '../lab/emptied-replica.suite.ts'
+import { type KdrSandbox, waitUntil } from '../real/harness.ts'
+import { openKubernetesSubject } from './contract.suite.ts'
 import { kubectl } from './harness.ts'
 
-interface Deployed {
-  readonly here: Stand
+interface DeployedCluster {
+  readonly sandbox: KdrSandbox
   readonly namespace: string
   readonly config: string
 }
 
-const removeOnClaim = async ({ here, namespace }: Deployed, claim: string, folder: string): Promise<void> => {
-  const file = path.join(here.home, 'remove.json')
+const removeFolderOnClaim = async ({ sandbox, namespace }: DeployedCluster, claim: string, folder: string): Promise<void> => {
+  const file = path.join(sandbox.home, 'remove.json')
   const container = {
     name: 'tools',
     image: 'kdr.local/tools:1',
@@ -25,32 +25,35 @@ const removeOnClaim = async ({ here, namespace }: Deployed, claim: string, folde
   const spec = { restartPolicy: 'Never', containers: [container], volumes: [{ name: 'claim', persistentVolumeClaim: { claimName: claim } }] }
   writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'remove-folder', namespace }, spec }))
   kubectl('apply', '-f', file)
-  await until('the folder is removed', async () => kubectl('-n', namespace, 'get', 'pod', 'remove-folder', '-o', 'jsonpath={.status.phase}') === 'Succeeded')
+  await waitUntil(
+    'the folder is removed',
+    async () => kubectl('-n', namespace, 'get', 'pod', 'remove-folder', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
+  )
   kubectl('-n', namespace, 'delete', 'pod', 'remove-folder')
 }
 
 /** With KRaft 4 and min.insync.replicas 2, broker 2 would stay eligible. With 1, only an election by kdr keeps the records. */
-export const emptiedPodOn = (kind: Subject['mode'], deployed: () => Deployed) =>
+export const describeKubernetesEmptiedReplica = (kind: ClusterSubject['mode'], getDeployment: () => DeployedCluster) =>
   describe(`pods of Kafka on ${kind}`, () => {
-    let opened: ReturnType<typeof openSubject>
+    let opened: ReturnType<typeof openKubernetesSubject>
     beforeAll(() => {
-      opened = openSubject(kind, deployed().namespace)
+      opened = openKubernetesSubject(kind, getDeployment().namespace)
     })
     afterAll(() => opened?.close())
 
-    emptiedReplicaOn(() => {
-      const { here, namespace, config } = deployed()
+    testEmptiedReplica(() => {
+      const { sandbox, namespace, config } = getDeployment()
       return {
-        here,
+        sandbox,
         name: namespace,
         flags: ['--config', config, '--cluster', namespace],
         kafka: { ...opened.subject.ports.kafka, ...opened.subject.write.probe },
         stopBrokers: async () => {
           // The StatefulSet removes the highest ordinal first, and the next one when that is gone.
           kubectl('-n', namespace, 'scale', 'statefulset', 'kafka', '--replicas=0')
-          await until('no broker has a pod', async () => !/pod\/kafka-\d/.test(kubectl('-n', namespace, 'get', 'pods', '-o', 'name')), 400_000)
+          await waitUntil('no broker has a pod', async () => !/pod\/kafka-\d/.test(kubectl('-n', namespace, 'get', 'pods', '-o', 'name')), 400_000)
         },
-        removeFolder: (folder) => removeOnClaim(deployed(), 'data-kafka-0', folder),
+        removeFolder: (folder) => removeFolderOnClaim(getDeployment(), 'data-kafka-0', folder),
       }
     }, 1)
   })

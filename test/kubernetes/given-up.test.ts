@@ -6,16 +6,16 @@ import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
-import { codeOf } from '../contract/subject.ts'
+import { captureErrorCode } from '../contract/subject.ts'
 import { kubectl } from './harness.ts'
-import { openSpace, type Space, setOf, soon, until } from './space.ts'
+import { makeBusyboxStatefulSet, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-test-given-up'
 const SETS = ['zookeeper', 'kafka'] as const
 const MARK = 'kdr.dev/rebuilding'
 const FOREVER = 'trap exit TERM; while :; do sleep 1; done'
 
-let space: Space
+let space: TestNamespace
 let platform: PlatformReader & PlatformWriter
 
 const inSpace = (...args: readonly string[]): string => kubectl('-n', NAMESPACE, ...args)
@@ -24,12 +24,12 @@ const builder = () => {
   if (platform.rebuild === null || platform.builder === null) throw new Error('Kubernetes builds no cluster')
   return { ...platform.rebuild, ...platform.builder }
 }
-const plan = () => builder().plan([], soon())
-const deployed = async () => codeOf(builder().deploy([], await plan(), soon()))
+const plan = () => builder().plan([], newDeadline())
+const deployed = async () => captureErrorCode(builder().deploy([], await plan(), newDeadline()))
 
 const stopped = async (set: string): Promise<void> => {
   inSpace('scale', 'statefulset', set, '--replicas=0')
-  await until(`${set}-0 is gone`, async () => (await space.pod(`${set}-0`)) === null)
+  await waitForValue(`${set}-0 is gone`, async () => (await space.pod(`${set}-0`)) === null)
 }
 
 /** Its object alone, under a claim that still names it: the files stay where they are. */
@@ -42,14 +42,14 @@ const forget = (volume: string): void => {
 const discard = async (set: string): Promise<void> => {
   const volume = volumeOf(set)
   inSpace('delete', 'pvc', `data-${set}-0`)
-  await until(`${volume} is deleted`, () => !kubectl('get', 'pv', '-o', 'name').includes(volume))
+  await waitForValue(`${volume} is deleted`, () => !kubectl('get', 'pv', '-o', 'name').includes(volume))
 }
 
 beforeAll(async () => {
-  space = await openSpace(NAMESPACE, {})
+  space = await openTestNamespace(NAMESPACE, {})
   platform = openKubernetes(space.settings)
   for (const set of SETS) {
-    await space.apply(setOf(NAMESPACE, set, FOREVER, { storageClass: 'standard' }))
+    await space.apply(makeBusyboxStatefulSet(NAMESPACE, set, FOREVER, { storageClass: 'standard' }))
     inSpace('annotate', 'statefulset', set, 'kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}')
   }
   for (const set of SETS) await space.ready(`${set}-0`)
@@ -65,14 +65,14 @@ it('goes on with the disks of a rebuild that was given up, and refuses an old on
     await stopped(set)
     forget(volumeOf(set))
   }
-  await until('both claims are lost', async () => (await plan()).changes.filter(({ what }) => what.startsWith('volume claim')).length === 2)
+  await waitForValue('both claims are lost', async () => (await plan()).changes.filter(({ what }) => what.startsWith('volume claim')).length === 2)
 
   const givenUp = new AbortController()
   const registered = async () => {
     if ((await space.pod('kafka-0'))?.status?.phase === 'Running') givenUp.abort()
     return false
   }
-  await expect(builder().deploy([], { ...(await plan()), registered }, AbortSignal.any([givenUp.signal, soon(240_000)]))).rejects.toThrow('aborted')
+  await expect(builder().deploy([], { ...(await plan()), registered }, AbortSignal.any([givenUp.signal, newDeadline(240_000)]))).rejects.toThrow('aborted')
   expect(await plan()).toMatchObject({ begun: true })
 
   // Three years later.
@@ -86,7 +86,7 @@ it('goes on with the disks of a rebuild that was given up, and refuses an old on
   const { uid: _, resourceVersion: __, ...claimRef } = spec.claimRef
   const annotations = { 'pv.kubernetes.io/provisioned-by': metadata.annotations?.['pv.kubernetes.io/provisioned-by'] }
   await space.apply({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name: metadata.name, annotations }, spec: { ...spec, claimRef } })
-  await until('the old disk is Available', async () => (await builder().looseVolumes(soon())).length === 1)
+  await waitForValue('the old disk is Available', async () => (await builder().looseVolumes(newDeadline())).length === 1)
   expect(await deployed()).toBe('old-data')
 
   await stopped('kafka')
@@ -100,7 +100,7 @@ it('goes on with the disks of a rebuild that was given up, and refuses an old on
 
   // Without it the rebuild goes on, to its end.
   await discard('kafka')
-  await builder().deploy([], await plan(), soon(240_000))
+  await builder().deploy([], await plan(), newDeadline(240_000))
   expect(volumeOf('kafka')).not.toBe(metadata.name)
   expect(await plan()).toEqual(expect.objectContaining({ changes: [] }))
   expect(await plan()).not.toHaveProperty('begun')
@@ -108,11 +108,11 @@ it('goes on with the disks of a rebuild that was given up, and refuses an old on
 
 it('creates no StatefulSet over the claims that an earlier one has left', async () => {
   const manifest = path.join(mkdtempSync(path.join(tmpdir(), 'kdr-manifest-')), 'kafka.json')
-  writeFileSync(manifest, JSON.stringify(setOf(NAMESPACE, 'kafka', FOREVER, { storageClass: 'standard' })))
+  writeFileSync(manifest, JSON.stringify(makeBusyboxStatefulSet(NAMESPACE, 'kafka', FOREVER, { storageClass: 'standard' })))
   inSpace('delete', 'statefulset', 'kafka')
-  await until('kafka-0 is gone', async () => (await space.pod('kafka-0')) === null)
-  expect(await codeOf(builder().plan([manifest], soon()))).toBe('old-data')
+  await waitForValue('kafka-0 is gone', async () => (await space.pod('kafka-0')) === null)
+  expect(await captureErrorCode(builder().plan([manifest], newDeadline()))).toBe('old-data')
 
   await discard('kafka')
-  expect((await builder().plan([manifest], soon())).changes).toEqual([{ what: 'StatefulSet kafka', change: 'create', diff: [] }])
+  expect((await builder().plan([manifest], newDeadline())).changes).toEqual([{ what: 'StatefulSet kafka', change: 'create', diff: [] }])
 })

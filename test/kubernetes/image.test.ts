@@ -1,9 +1,9 @@
 // The image that ships runs as CronJobs run it: without root, on a read-only file system, with the least permissions.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
-import { deploy } from './harness.ts'
-import { admin, applyText, removeText, shipped } from './principals.ts'
-import { until } from './space.ts'
+import { deployKafka } from './harness.ts'
+import { applyYaml, deleteYaml, openAdminClient, readShippedManifest } from './service-accounts.ts'
+import { waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-test-kraft'
 const POD = 'kdr-image'
@@ -31,20 +31,20 @@ const podOf = (args: readonly string[]) => ({
 
 let all: KubeClient
 beforeAll(async () => {
-  deploy('kraft', NAMESPACE)
-  all = admin(NAMESPACE)
-  await applyText(all, shipped('rbac-read-only.yaml', NAMESPACE))
+  deployKafka('kraft', NAMESPACE)
+  all = openAdminClient(NAMESPACE)
+  await applyYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
 })
 afterAll(async () => {
-  await removeText(all, shipped('rbac-read-only.yaml', NAMESPACE))
+  await deleteYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
   all.close()
 })
 
 const runIn = async (...args: readonly string[]): Promise<{ readonly code: number | undefined; readonly log: string }> => {
   const pod = podOf(args)
-  await applyText(all, JSON.stringify(pod))
+  await applyYaml(all, JSON.stringify(pod))
   try {
-    const code = await until('the pod has ended', async () => {
+    const code = await waitForValue('the pod has ended', async () => {
       const { status } = await all.core.readNamespacedPod({ name: POD, namespace: NAMESPACE })
       const [container] = status?.containerStatuses ?? []
       return container?.state?.terminated === undefined ? null : { code: container.state.terminated.exitCode }
@@ -52,7 +52,7 @@ const runIn = async (...args: readonly string[]): Promise<{ readonly code: numbe
     return { ...code, log: await all.core.readNamespacedPodLog({ name: POD, namespace: NAMESPACE }) }
   } finally {
     await all.core.deleteNamespacedPod({ name: POD, namespace: NAMESPACE, gracePeriodSeconds: 0 })
-    await until('the pod is gone', () =>
+    await waitForValue('the pod is gone', () =>
       all.core.readNamespacedPod({ name: POD, namespace: NAMESPACE }).then(
         () => false,
         () => true,

@@ -1,57 +1,57 @@
 // Pods back up the cluster that they run in, and kdr follows them. What keeps them from starting is named, and nothing is left behind.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { producing } from '../real/producing.ts'
-import { openBucket } from './bucket.ts'
-import { sharedClaim } from './claims.ts'
-import { type Ground, kubectl, open } from './harness.ts'
-import { admin, applyText, configOf, kubeconfigOf, removeText, shipped } from './principals.ts'
+import { openTestProducer } from '../real/test-producer.ts'
+import { openLabBucket } from './bucket.ts'
+import { type KafkaDeployment, kubectl, openKafkaDeployment } from './harness.ts'
+import { applyYaml, deleteYaml, openAdminClient, readShippedManifest, writeAccountKubeconfig, writeKdrConfig } from './service-accounts.ts'
+import { createSharedClaim } from './volume-claims.ts'
 
 const IMAGE = 'kdr.local/kdr:1'
 const CLAIM = 'shared-backups'
 const TOPICS = Array.from({ length: 5 }, (_, at) => `in-cluster-${at}`)
 const STORE = ['--store', '/backups', '--claim', CLAIM]
 
-let ground: Ground
+let deployment: KafkaDeployment
 let rights: string
 
 beforeAll(async () => {
-  ground = await open('kraft')
-  const made = await producing(ground.kafka)
+  deployment = await openKafkaDeployment('kraft')
+  const made = await openTestProducer(deployment.kafka)
   for (const topic of TOPICS) {
-    await made.topic(topic)
-    await made.values(topic, ['one', 'two', 'three'])
+    await made.createTopic(topic)
+    await made.writeValues(topic, ['one', 'two', 'three'])
   }
-  const printed = await ground.here.kdr(['readiness', 'install', 'workers', ...ground.cluster])
+  const printed = await deployment.sandbox.kdr(['readiness', 'install', 'workers', ...deployment.cluster])
   expect(printed.code, printed.err).toBe(0)
   rights = printed.out
-  const all = admin(ground.namespace)
-  await applyText(all, rights)
+  const all = openAdminClient(deployment.namespace)
+  await applyYaml(all, rights)
   all.close()
-  await sharedClaim(ground, CLAIM)
+  await createSharedClaim(deployment, CLAIM)
 })
 afterAll(async () => {
-  if (ground === undefined) return
-  const all = admin(ground.namespace)
-  await removeText(all, rights)
+  if (deployment === undefined) return
+  const all = openAdminClient(deployment.namespace)
+  await deleteYaml(all, rights)
   all.close()
-  await ground.kafka.deleteTopics([...TOPICS, ...TOPICS.map((topic) => `again.${topic}`)], AbortSignal.timeout(30_000))
-  ground.kubectl('delete', 'persistentvolumeclaim', CLAIM, '--ignore-not-found', '--wait=false')
-  await ground.close()
+  await deployment.kafka.deleteTopics([...TOPICS, ...TOPICS.map((topic) => `again.${topic}`)], AbortSignal.timeout(30_000))
+  deployment.kubectl('delete', 'persistentvolumeclaim', CLAIM, '--ignore-not-found', '--wait=false')
+  await deployment.close()
 })
 
-const run = (...args: readonly string[]) => ground.here.kdr(['backup', ...args, ...ground.cluster, '--in-cluster', ...STORE])
-const left = (): string => kubectl('-n', ground.namespace, 'get', 'jobs,pods', '-l', 'kdr.dev/job', '-o', 'name')
+const run = (...args: readonly string[]) => deployment.sandbox.kdr(['backup', ...args, ...deployment.cluster, '--in-cluster', ...STORE])
+const left = (): string => kubectl('-n', deployment.namespace, 'get', 'jobs,pods', '-l', 'kdr.dev/job', '-o', 'name')
 
 it('shares a backup out to pods, which go on without kdr, and pods verify it', async () => {
-  const gone = await ground.here.kdr(
-    ['backup', 'create', ...ground.cluster, '--in-cluster', ...STORE, '--topic', 'in-cluster-*', '--workers', '3', '--image', IMAGE],
+  const gone = await deployment.sandbox.kdr(
+    ['backup', 'create', ...deployment.cluster, '--in-cluster', ...STORE, '--topic', 'in-cluster-*', '--workers', '3', '--image', IMAGE],
     {
       started: (child) => child.stderr?.on('data', (text) => / runs kdr /.test(String(text)) && child.kill('SIGINT')),
     },
   )
   expect(gone.code, gone.out + gone.err).toBe(6)
   const [, again = ''] = /follow it: kdr (.*)/.exec(gone.err) ?? []
-  const made = await ground.here.kdr([...again.split(' '), '--output', 'json'])
+  const made = await deployment.sandbox.kdr([...again.split(' '), '--output', 'json'])
   expect(made.code, made.out + made.err).toBe(0)
   const backup = JSON.parse(made.out) as { readonly name: string }
   expect(backup).toMatchObject({ schema: 'kdr/backup/1', status: 'complete', gaps: [], store: '/backups', records: 3 * TOPICS.length })
@@ -62,8 +62,9 @@ it('shares a backup out to pods, which go on without kdr, and pods verify it', a
 })
 
 it('restores a backup from a bucket by pods, and removes them', async () => {
-  const bucket = await openBucket(ground)
-  const kdr = (...args: readonly string[]) => ground.here.kdr(['backup', ...args, ...bucket.clusterOf(ground.namespace), '--output', 'json'], bucket.run)
+  const bucket = await openLabBucket(deployment)
+  const kdr = (...args: readonly string[]) =>
+    deployment.sandbox.kdr(['backup', ...args, ...bucket.clusterOf(deployment.namespace), '--output', 'json'], bucket.run)
   try {
     const made = await kdr('create', '--topic', 'in-cluster-*')
     expect(made.code, made.out + made.err).toBe(0)
@@ -71,8 +72,8 @@ it('restores a backup from a bucket by pods, and removes them', async () => {
     const restored = await kdr('restore', 'latest', 'all', '--topic-prefix', 'again.', ...pods, '--non-interactive', '--allow', 'change')
     expect(restored.code, restored.out + restored.err).toBe(0)
     expect(JSON.parse(restored.out)).toMatchObject({ status: 'complete', topics: TOPICS.length, records: 3 * TOPICS.length })
-    const { valuesOf } = await producing(ground.kafka)
-    for (const topic of TOPICS) expect(await valuesOf(`again.${topic}`)).toEqual(['one', 'two', 'three'])
+    const { readValues } = await openTestProducer(deployment.kafka)
+    for (const topic of TOPICS) expect(await readValues(`again.${topic}`)).toEqual(['one', 'two', 'three'])
     expect(left()).toBe('')
   } finally {
     await bucket.close()
@@ -81,25 +82,25 @@ it('restores a backup from a bucket by pods, and removes them', async () => {
 
 it('names an image that cannot be pulled, within 30 s', async () => {
   const began = performance.now()
-  const ran = await run('create', '--image', 'kdr.local/missing:1')
-  expect(ran.code, ran.out + ran.err).toBe(5)
-  expect(ran.err).toMatch(/image kdr\.local\/missing:1 cannot be pulled/)
+  const result = await run('create', '--image', 'kdr.local/missing:1')
+  expect(result.code, result.out + result.err).toBe(5)
+  expect(result.err).toMatch(/image kdr\.local\/missing:1 cannot be pulled/)
   expect(performance.now() - began).toBeLessThan(30_000)
   expect(left()).toBe('')
 })
 
 it('starts nothing without the permission to, and prints the Role', async () => {
-  const all = admin(ground.namespace)
-  const reader = shipped('rbac-read-only.yaml', ground.namespace)
-  await applyText(all, reader)
+  const all = openAdminClient(deployment.namespace)
+  const reader = readShippedManifest('rbac-read-only.yaml', deployment.namespace)
+  await applyYaml(all, reader)
   try {
-    const cluster = configOf(ground.here.home, ground.namespace, await kubeconfigOf(all, 'kdr-read-only', ground.here.home))
-    const ran = await ground.here.kdr(['backup', 'create', '--in-cluster', ...STORE, ...cluster])
-    expect(ran.code, ran.out + ran.err).toBe(5)
-    expect(ran.err).toMatch(/missing: create\+get\+list\+delete jobs\.batch/)
-    expect(ran.err).toMatch(/kind: Role\n[\s\S]*resources: \["jobs"\]\n\s+verbs: \["create", "get", "list", "delete"\]/)
+    const cluster = writeKdrConfig(deployment.sandbox.home, deployment.namespace, await writeAccountKubeconfig(all, 'kdr-read-only', deployment.sandbox.home))
+    const result = await deployment.sandbox.kdr(['backup', 'create', '--in-cluster', ...STORE, ...cluster])
+    expect(result.code, result.out + result.err).toBe(5)
+    expect(result.err).toMatch(/missing: create\+get\+list\+delete jobs\.batch/)
+    expect(result.err).toMatch(/kind: Role\n[\s\S]*resources: \["jobs"\]\n\s+verbs: \["create", "get", "list", "delete"\]/)
   } finally {
-    await removeText(all, reader)
+    await deleteYaml(all, reader)
     all.close()
   }
 })

@@ -1,13 +1,13 @@
 // Disks of brokers that have no pod, or one that crashes, looked at side by side in pods of kdr's own, beside those that a killed kdr has left.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { openSpace, type Space, setOf, soon, until } from './space.ts'
+import { makeBusyboxStatefulSet, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-looks'
 const NAMES = [0, 1, 2, 3, 4, 5].map((ordinal) => `many-${ordinal}`)
 const LABELS = { 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/purpose': 'look-at-disks' }
 
-let space: Space
+let space: TestNamespace
 let platform: ReturnType<typeof openKubernetes>
 
 /** Service accounts of the pods that looked. */
@@ -32,25 +32,25 @@ const leave = (name: string) =>
   })
 
 /** As charts and operators have it: what the account may do, its pods may. */
-const withAccount = (set: ReturnType<typeof setOf>) => {
+const withAccount = (set: ReturnType<typeof makeBusyboxStatefulSet>) => {
   const { spec } = set as { readonly spec: { readonly template: { readonly spec: object } } }
   const template = { ...spec.template, spec: { ...spec.template.spec, serviceAccountName: 'brokers' } }
   return { ...set, spec: { ...spec, template } }
 }
 
 beforeAll(async () => {
-  space = await openSpace(NAMESPACE, { broker: 'app=many' })
+  space = await openTestNamespace(NAMESPACE, { broker: 'app=many' })
   platform = openKubernetes(space.settings)
   const identify =
     'printf "cluster.id=abc\\nnode.id=%s\\n" $(($(hostname | tail -c 2) + 1)) > /data/meta.properties; touch /data/recovery-point-offset-checkpoint'
   const waits = "trap 'exit 0' TERM; sleep 100000 & wait"
   await space.apply({ apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'brokers', namespace: NAMESPACE } })
-  await space.apply(setOf(NAMESPACE, 'crashing', `${identify}; exit 1`, { storageClass: 'standard' }))
-  const set = setOf(NAMESPACE, 'many', `${identify}; ${waits}`, { replicas: NAMES.length, storageClass: 'standard', policy: 'Parallel' })
+  await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'crashing', `${identify}; exit 1`, { storageClass: 'standard' }))
+  const set = makeBusyboxStatefulSet(NAMESPACE, 'many', `${identify}; ${waits}`, { replicas: NAMES.length, storageClass: 'standard', policy: 'Parallel' })
   await space.apply(withAccount(set))
   await Promise.all(NAMES.map((name) => space.ready(name)))
   await space.client.apps.patchNamespacedStatefulSet({ name: 'many', namespace: NAMESPACE, body: [{ op: 'replace', path: '/spec/replicas', value: 0 }] })
-  await until('every pod is gone', async () => (await Promise.all(NAMES.map((name) => space.pod(name)))).every((pod) => pod === null), 120_000)
+  await waitForValue('every pod is gone', async () => (await Promise.all(NAMES.map((name) => space.pod(name)))).every((pod) => pod === null), 120_000)
 })
 
 afterAll(async () => {
@@ -66,7 +66,7 @@ it('looks at several disks at a time, and removes what a killed kdr has left', a
   accounts.clear()
   let looking = true
   let most = 0
-  const watching = until(
+  const watching = waitForValue(
     'the looks end',
     async () => {
       most = Math.max(most, (await ours()).filter((pod) => !left.includes(pod)).length)
@@ -74,7 +74,7 @@ it('looks at several disks at a time, and removes what a killed kdr has left', a
     },
     240_000,
   )
-  const looks = NAMES.map((name) => platform.inspect({ name, uid: null }, { replicas: false }, soon(200_000)))
+  const looks = NAMES.map((name) => platform.inspect({ name, uid: null }, { replicas: false }, newDeadline(200_000)))
   await Promise.all(looks).finally(() => {
     looking = false
   })
@@ -82,7 +82,7 @@ it('looks at several disks at a time, and removes what a killed kdr has left', a
   expect(most).toBeGreaterThan(2)
   expect(accounts).toContain('brokers')
   expect(await ours()).toEqual([])
-  const seen = (await platform.members(soon())).filter(({ name }) => NAMES.includes(name))
+  const seen = (await platform.members(newDeadline())).filter(({ name }) => NAMES.includes(name))
   expect(seen.map(({ id, volumes }) => [id.known && id.value, volumes.every(({ state }) => state.known && state.value === 'intact')])).toEqual(
     NAMES.map((_, at) => [at + 1, true]),
   )
@@ -90,12 +90,12 @@ it('looks at several disks at a time, and removes what a killed kdr has left', a
 
 it('looks at the disk of a pod that crashes at every start, beside that pod', async () => {
   const crashing = openKubernetes({ ...space.settings, selectors: { broker: 'app=crashing' } })
-  const disk = async () => (await crashing.members(soon())).flatMap(({ volumes }) => volumes.map(({ state }) => state))
+  const disk = async () => (await crashing.members(newDeadline())).flatMap(({ volumes }) => volumes.map(({ state }) => state))
   const state = async () => (await space.pod('crashing-0'))?.status?.containerStatuses?.[0]
   // From the third crash on, the kubelet waits for 20 s and more.
-  await until('it is held back', async () => ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff')
+  await waitForValue('it is held back', async () => ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff')
   expect(await disk()).toMatchObject([{ known: false }])
-  await crashing.inspect({ name: 'crashing-0', uid: null }, { replicas: false }, soon())
+  await crashing.inspect({ name: 'crashing-0', uid: null }, { replicas: false }, newDeadline())
   expect(await disk()).toMatchObject([{ known: true, value: 'intact' }])
   expect(await ours()).toEqual([])
   await crashing.close()

@@ -5,23 +5,23 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { yamlOf } from '../../src/cli/run/pods/yaml.ts'
+import { formatYamlDocuments } from '../../src/cli/jobs/job-spec.ts'
 import { kubectl } from './harness.ts'
-import { applyText, kubeconfigOf, removeText, shipped } from './principals.ts'
-import { openSpace, type Space, setOf, soon, until } from './space.ts'
+import { applyYaml, deleteYaml, readShippedManifest, writeAccountKubeconfig } from './service-accounts.ts'
+import { makeBusyboxStatefulSet, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const BY_KDR = 'kdr-test-by-kdr'
 const BY_KUBECTL = 'kdr-test-by-kubectl'
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-manifests-'))
 
-let spaces: readonly [Space, Space]
+let spaces: readonly [TestNamespace, TestNamespace]
 let platform: ReturnType<typeof openKubernetes>
 
 const clusterWide = (side: string) => [`storageclass/${side}`, `crd/accesslists.${side}.example.com`, `namespace/${side}-shop`]
 
 beforeAll(async () => {
   kubectl('delete', '--ignore-not-found', ...[BY_KDR, BY_KUBECTL].flatMap(clusterWide))
-  spaces = await Promise.all([openSpace(BY_KDR, {}), openSpace(BY_KUBECTL, {})])
+  spaces = await Promise.all([openTestNamespace(BY_KDR, {}), openTestNamespace(BY_KUBECTL, {})])
   platform = openKubernetes(spaces[0].settings)
 })
 afterAll(async () => {
@@ -47,13 +47,13 @@ const filesFor = (name: string, side: string): string => {
 
 const planOf = async (files: readonly string[], by = platform) => {
   if (by.rebuild === null) throw new Error('Kubernetes builds no cluster')
-  return by.rebuild.plan(files, soon())
+  return by.rebuild.plan(files, newDeadline())
 }
 
 /** Returns what kdr announced. Afterwards nothing may be left to do: the step of a run waits for that. */
 const deploy = async (files: readonly string[], by = platform) => {
   const plan = await planOf(files, by)
-  await by.builder?.deploy(files, plan, soon(120_000))
+  await by.builder?.deploy(files, plan, newDeadline(120_000))
   expect((await planOf(files, by)).changes).toEqual([])
   return plan
 }
@@ -83,7 +83,7 @@ const expectSame = (name: string, count: number): void => {
 }
 
 const field = (object: string, jsonPath: string): string => kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
-const BROKERS = JSON.stringify(setOf(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll('"app":"broker"', '"app":"kafka"')
+const BROKERS = JSON.stringify(makeBusyboxStatefulSet(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll('"app":"broker"', '"app":"kafka"')
 const brokers = (): string => write('brokers.json', BROKERS)
 
 it('creates the same objects', async () => {
@@ -131,7 +131,7 @@ it('creates objects again from what kubectl get saved', async () => {
 
 it('reads files from Windows, and kubectl reads what kdr writes', async () => {
   const data = { word: 'no', mode: '0755', size: '1_000', lines: 'größer\nnext\n' }
-  const text = (name: string) => `\ufeff${yamlOf([{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data }]).replaceAll('\n', '\r\n')}`
+  const text = (name: string) => `\ufeff${formatYamlDocuments([{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data }]).replaceAll('\n', '\r\n')}`
   write('windows/utf-8.yaml', `${text('utf-8')}---\r\n${text('joined')}`)
   write('windows/utf-16le.yaml', Buffer.from(text('utf-16le'), 'utf16le'))
   const files = path.dirname(write('windows/utf-16be.yaml', Buffer.from(text('utf-16be'), 'utf16le').swap16()))
@@ -149,7 +149,7 @@ it.each([
 ])('refuses %s before any change, as kubectl does', async (_, text, why) => {
   const file = write('refused.yaml', `apiVersion: v1\n${text}\n`)
   expect(() => applyByKubectl(file)).toThrow()
-  const error = await planOf([file, brokers()]).catch((thrown: unknown) => thrown)
+  const error = await planOf([file, brokers()]).catch((error: unknown) => error)
   expect(error).toMatchObject({ code: 'bad-deployment', exit: 'usage', hint: expect.not.stringContaining('delete') })
   expect((error as Error).message).toContain(why)
   expect((error as Error).message).not.toMatch(new RegExp(`hunter2|${btoa('hunter2')}|${btoa('battery-staple')}`))
@@ -163,17 +163,17 @@ it('applies an object that is too large for the annotation of kubectl', async ()
 
 it("continues without a namespace's manifest under kdr's own Role, and says so", async () => {
   const [{ client, settings }] = spaces
-  const role = shipped('rbac-recovery.yaml', BY_KDR)
-  await applyText(client, role)
-  const limited = openKubernetes({ ...settings, kubeconfig: await kubeconfigOf(client, 'kdr-recovery', folder) })
+  const role = readShippedManifest('rbac-recovery.yaml', BY_KDR)
+  await applyYaml(client, role)
+  const limited = openKubernetes({ ...settings, kubeconfig: await writeAccountKubeconfig(client, 'kdr-recovery', folder) })
   try {
     const namespace = write('namespace.yaml', `apiVersion: v1\nkind: Namespace\nmetadata: { name: ${BY_KDR}, labels: { team: other } }\n`)
     const changed = write('labelled.json', BROKERS.replace('"name":"broker"', '"name":"broker","labels":{"by":"role"}'))
-    await until('the Role applies', () => planOf([changed], limited).catch(() => null))
+    await waitForValue('the Role applies', () => planOf([changed], limited).catch(() => null))
     expect((await deploy([namespace, changed], limited)).skipped).toEqual([`Namespace ${BY_KDR}, which kdr may not change`])
     expect(field('statefulset/broker', '.metadata.labels.by')).toBe('role')
   } finally {
     await limited.close()
-    await removeText(client, role)
+    await deleteYaml(client, role)
   }
 })

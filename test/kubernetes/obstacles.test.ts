@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type Stand, stand } from '../real/harness.ts'
+import { createSandbox, type KdrSandbox } from '../real/harness.ts'
 import { KUBECONFIG, kubectl } from './harness.ts'
 
 const IMAGE = 'kdr.local/kdr:1'
@@ -49,13 +49,13 @@ const CASES = [
 ]
 
 const namespaceOf = (name: string): string => `kdr-test-no-${name}`
-let here: Stand
+let sandbox: KdrSandbox
 
 beforeAll(() => {
-  here = stand()
+  sandbox = createSandbox()
   for (const { name, objects } of CASES) {
     const namespace = namespaceOf(name)
-    const file = path.join(here.home, `${name}.json`)
+    const file = path.join(sandbox.home, `${name}.json`)
     const items = [ACCOUNT, ...objects].map((item) => ({ ...item, metadata: { ...item.metadata, namespace } }))
     writeFileSync(
       file,
@@ -67,18 +67,20 @@ beforeAll(() => {
 afterAll(async () => {
   kubectl('delete', 'namespace', ...CASES.map(({ name }) => namespaceOf(name)), '--ignore-not-found', '--wait=false')
   kubectl('delete', 'persistentvolume', NOWHERE, '--ignore-not-found', '--wait=false')
-  await here?.clear()
+  await sandbox?.clear()
 })
 
 it.concurrent.each(CASES)('names a missing $name', async ({ name, kafka, says }) => {
   const namespace = namespaceOf(name)
-  const file = path.join(here.home, `${name}.yaml`)
+  const file = path.join(sandbox.home, `${name}.yaml`)
   const platform = { kubernetes: { kubeconfig: KUBECONFIG, namespace } }
   writeFileSync(file, JSON.stringify({ clusters: { [namespace]: { platform, kafka } } }))
   const pods = ['--in-cluster', '--store', '/backups', '--claim', 'shared', '--image', IMAGE]
-  const ran = await here.kdr(['backup', 'create', '--config', file, '--cluster', namespace, ...pods], { env: { KAFKA_PASSWORD: 'horse-7', COLUMNS: '500' } })
-  expect(ran.code, ran.out + ran.err).toBe(5)
-  expect(ran.err).toMatch(says)
-  expect(ran.seconds).toBeLessThan(30)
+  const result = await sandbox.kdr(['backup', 'create', '--config', file, '--cluster', namespace, ...pods], {
+    env: { KAFKA_PASSWORD: 'horse-7', COLUMNS: '500' },
+  })
+  expect(result.code, result.out + result.err).toBe(5)
+  expect(result.err).toMatch(says)
+  expect(result.seconds).toBeLessThan(30)
   expect(kubectl('-n', namespace, 'get', 'jobs,pods', '-o', 'name')).toBe('')
 })

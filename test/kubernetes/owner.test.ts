@@ -2,16 +2,16 @@
 import { setHeaderOptions } from '@kubernetes/client-node'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
-import { eventsOf, type Stand, stand } from '../real/harness.ts'
-import { deploy, GRANTS, KUBECONFIG } from './harness.ts'
-import { admin, configOf, podsOf } from './principals.ts'
+import { createSandbox, type KdrSandbox, parseEvents } from '../real/harness.ts'
+import { deployKafka, GRANT_FLAGS, KUBECONFIG } from './harness.ts'
+import { openAdminClient, snapshotPods, writeKdrConfig } from './service-accounts.ts'
 
 const NAMESPACE = 'kdr-test-kraft'
 const LABELS = { 'strimzi.io/cluster': 'streaming', 'strimzi.io/kind': 'Kafka', 'strimzi.io/name': 'streaming-kafka', 'strimzi.io/broker-role': 'true' }
 
 describe('a broker that Strimzi minds', () => {
   let all: KubeClient
-  let here: Stand
+  let sandbox: KdrSandbox
   let cluster: readonly string[] = []
 
   const label = (labels: Readonly<Record<string, string | null>>) =>
@@ -21,37 +21,41 @@ describe('a broker that Strimzi minds', () => {
     )
 
   beforeAll(async () => {
-    deploy('kraft', NAMESPACE)
-    all = admin(NAMESPACE)
-    here = stand()
-    cluster = configOf(here.home, NAMESPACE, KUBECONFIG)
+    deployKafka('kraft', NAMESPACE)
+    all = openAdminClient(NAMESPACE)
+    sandbox = createSandbox()
+    cluster = writeKdrConfig(sandbox.home, NAMESPACE, KUBECONFIG)
     await label(LABELS)
   })
   afterAll(async () => {
     await label(Object.fromEntries(Object.keys(LABELS).map((key) => [key, null])))
     all.close()
-    await here.clear()
+    await sandbox.clear()
   })
 
   const ANNOTATION = `kubectl -n ${NAMESPACE} annotate pod kafka-2 strimzi.io/manual-rolling-update="true"`
 
   it('is still broker 3', async () => {
-    expect(await here.json(['diagnose', ...cluster])).toMatchObject({ verdict: 'healthy' })
+    expect(await sandbox.json(['diagnose', ...cluster])).toMatchObject({ verdict: 'healthy' })
   })
 
   it('is not restarted: the annotation is suggested instead, and what keeps Strimzi off', async () => {
-    const before = await podsOf(all)
-    const ran = await here.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...GRANTS, NAMESPACE])
-    expect(ran.code, ran.out + ran.err).toBe(5)
-    expect(eventsOf(ran).at(-1)).toMatchObject({ type: 'run.finished', outcome: 'refused', why: expect.stringContaining('kafka-2 is managed by Strimzi') })
-    const hint = String(eventsOf(ran).at(-1)?.['hint'])
+    const before = await snapshotPods(all)
+    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...GRANT_FLAGS, NAMESPACE])
+    expect(result.code, result.out + result.err).toBe(5)
+    expect(parseEvents(result).at(-1)).toMatchObject({
+      type: 'run.finished',
+      outcome: 'refused',
+      why: expect.stringContaining('kafka-2 is managed by Strimzi'),
+    })
+    const hint = String(parseEvents(result).at(-1)?.['hint'])
     expect(hint).toContain(ANNOTATION)
     expect(hint).toContain(`kubectl -n ${NAMESPACE} annotate kafka streaming strimzi.io/pause-reconciliation="true"`)
-    expect(await podsOf(all)).toEqual(before)
+    expect(await snapshotPods(all)).toEqual(before)
   })
 
   it('has it in the preview too', async () => {
-    const dry = await here.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, '--dry-run', '--output', 'ndjson'])
-    expect(JSON.stringify(eventsOf(dry))).toContain(JSON.stringify(ANNOTATION).slice(1, -1))
+    const dry = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, '--dry-run', '--output', 'ndjson'])
+    expect(JSON.stringify(parseEvents(dry))).toContain(JSON.stringify(ANNOTATION).slice(1, -1))
   })
 })

@@ -2,12 +2,21 @@
 // what it lacks in a form that whoever may grant it can apply.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
-import { readPermissions } from '../../src/adapters/kubernetes/permissions.ts'
-import { missingOf } from '../../src/judgement/plans/permissions.ts'
-import type { Need } from '../../src/ports/platform.ts'
-import { type Stand, stand } from '../real/harness.ts'
-import { deploy, GRANTS } from './harness.ts'
-import { admin, applyText, configOf, kubeconfigOf, openAs, podsOf, removeText, shipped } from './principals.ts'
+import { checkKubePermissions } from '../../src/adapters/kubernetes/permissions.ts'
+import { listMissingPermissions } from '../../src/judgement/kubernetes.ts'
+import type { PermissionScope } from '../../src/ports/platform.ts'
+import { createSandbox, type KdrSandbox } from '../real/harness.ts'
+import { deployKafka, GRANT_FLAGS } from './harness.ts'
+import {
+  applyYaml,
+  deleteYaml,
+  openAdminClient,
+  openClientAs,
+  readShippedManifest,
+  snapshotPods,
+  writeAccountKubeconfig,
+  writeKdrConfig,
+} from './service-accounts.ts'
 
 const NAMESPACE = 'kdr-test-kraft'
 const RBAC = 'rbac.authorization.k8s.io'
@@ -23,57 +32,57 @@ const GRANT = JSON.stringify({
 
 describe('a service account with only deploy/rbac-read-only.yaml', () => {
   let all: KubeClient
-  let here: Stand
+  let sandbox: KdrSandbox
   let kubeconfig = ''
   let cluster: readonly string[] = []
 
   beforeAll(async () => {
-    deploy('kraft', NAMESPACE)
-    all = admin(NAMESPACE)
-    here = stand()
-    await removeText(all, GRANT)
-    await applyText(all, shipped('rbac-read-only.yaml', NAMESPACE))
-    kubeconfig = await kubeconfigOf(all, 'kdr-read-only', here.home)
-    cluster = configOf(here.home, NAMESPACE, kubeconfig)
+    deployKafka('kraft', NAMESPACE)
+    all = openAdminClient(NAMESPACE)
+    sandbox = createSandbox()
+    await deleteYaml(all, GRANT)
+    await applyYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
+    kubeconfig = await writeAccountKubeconfig(all, 'kdr-read-only', sandbox.home)
+    cluster = writeKdrConfig(sandbox.home, NAMESPACE, kubeconfig)
   })
   afterAll(async () => {
-    await removeText(all, GRANT)
-    await removeText(all, shipped('rbac-read-only.yaml', NAMESPACE))
+    await deleteYaml(all, GRANT)
+    await deleteYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
     all.close()
-    await here.clear()
+    await sandbox.clear()
   })
 
-  const missing = async (account: KubeClient, need: Need) =>
-    missingOf(await readPermissions(account, need, AbortSignal.timeout(20_000))).map(({ verb, resource }) => `${verb} ${resource}`)
+  const missing = async (account: KubeClient, need: PermissionScope) =>
+    listMissingPermissions(await checkKubePermissions(account, need, AbortSignal.timeout(20_000))).map(({ verb, resource }) => `${verb} ${resource}`)
 
   it('diagnoses', async () => {
-    expect(await here.json(['diagnose', ...cluster])).toMatchObject({ verdict: 'healthy' })
+    expect(await sandbox.json(['diagnose', ...cluster])).toMatchObject({ verdict: 'healthy' })
   })
 
   it('prints the page with the commands of this cluster', async () => {
-    const page = await here.kdr(['show', 'single-broker', '--broker', '3', ...cluster])
+    const page = await sandbox.kdr(['show', 'single-broker', '--broker', '3', ...cluster])
     expect(page.code, page.err).toBe(0)
     expect(page.out).toContain(`kubectl -n ${NAMESPACE}`)
   })
 
   it('previews a recovery to its last step', async () => {
-    const dry = await here.kdr(['recover', 'single-broker', '--broker', '3', '--dry-run', ...cluster])
+    const dry = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', '--dry-run', ...cluster])
     expect(dry.code, dry.out + dry.err).toBe(0)
     expect(dry.out).toContain('kafka-2')
   })
 
   it('stops before the first gate, naming what it may not do', async () => {
-    const before = await podsOf(all)
-    const ran = await here.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...GRANTS, NAMESPACE])
-    expect(ran.code, ran.out + ran.err).toBe(5)
+    const before = await snapshotPods(all)
+    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...GRANT_FLAGS, NAMESPACE])
+    expect(result.code, result.out + result.err).toBe(5)
     for (const verb of ['delete pods', 'get+create pods/exec', 'update statefulsets.apps/scale', 'get+create+update leases.coordination.k8s.io'])
-      expect(ran.out + ran.err).toContain(verb)
-    expect(await podsOf(all)).toEqual(before)
-    expect(await here.json(['runs', 'list'])).toMatchObject({ runs: [] })
+      expect(result.out + result.err).toContain(verb)
+    expect(await snapshotPods(all)).toEqual(before)
+    expect(await sandbox.json(['runs', 'list'])).toMatchObject({ runs: [] })
   })
 
   it('may look at everything, and lacks just what a recovery does', async () => {
-    const reader = openAs(kubeconfig, NAMESPACE)
+    const reader = openClientAs(kubeconfig, NAMESPACE)
     expect(await missing(reader, 'look')).toEqual([])
     expect(await missing(reader, 'recover')).toHaveLength(7)
     expect(await missing(reader, 'recreate')).toEqual(expect.arrayContaining(['create statefulsets.apps', 'delete statefulsets.apps', 'create pods']))
@@ -82,11 +91,11 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
   })
 
   it('is told the Role that is missing, which is enough once it is granted', async () => {
-    const { findings } = (await here.json(['doctor', ...cluster])) as { findings: { id: string; fix?: string }[] }
+    const { findings } = (await sandbox.json(['doctor', ...cluster])) as { findings: { id: string; fix?: string }[] }
     const fix = findings.find(({ id }) => id === 'platform-permission')?.fix ?? ''
-    await applyText(all, fix.slice(fix.indexOf('apiVersion:')))
-    await applyText(all, GRANT)
-    const reader = openAs(kubeconfig, NAMESPACE)
+    await applyYaml(all, fix.slice(fix.indexOf('apiVersion:')))
+    await applyYaml(all, GRANT)
+    const reader = openClientAs(kubeconfig, NAMESPACE)
     await expect.poll(() => missing(reader, 'everything'), { timeout: 10_000 }).toEqual([])
     reader.close()
   })
@@ -94,14 +103,16 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
 
 describe('deploy/rbac-recovery.yaml', () => {
   it('grants everything that a recovery needs', async () => {
-    const all = admin(NAMESPACE)
-    const here = stand()
-    await applyText(all, shipped('rbac-recovery.yaml', NAMESPACE))
-    const account = openAs(await kubeconfigOf(all, 'kdr-recovery', here.home), NAMESPACE)
-    await expect.poll(async () => missingOf(await readPermissions(account, 'everything', AbortSignal.timeout(20_000))), { timeout: 10_000 }).toEqual([])
+    const all = openAdminClient(NAMESPACE)
+    const sandbox = createSandbox()
+    await applyYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))
+    const account = openClientAs(await writeAccountKubeconfig(all, 'kdr-recovery', sandbox.home), NAMESPACE)
+    await expect
+      .poll(async () => listMissingPermissions(await checkKubePermissions(account, 'everything', AbortSignal.timeout(20_000))), { timeout: 10_000 })
+      .toEqual([])
     account.close()
-    await removeText(all, shipped('rbac-recovery.yaml', NAMESPACE))
+    await deleteYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))
     all.close()
-    await here.clear()
+    await sandbox.clear()
   })
 })

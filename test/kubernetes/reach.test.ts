@@ -4,10 +4,10 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openClient } from '../../src/adapters/kubernetes/client.ts'
-import { kubernetesDial } from '../../src/adapters/kubernetes/network/dial.ts'
-import { execIn } from '../../src/adapters/kubernetes/network/exec.ts'
-import { openSpace, type Space, serviceOf, setOf, soon, until } from './space.ts'
+import { openKubeClient } from '../../src/adapters/kubernetes/client.ts'
+import { openKubeDialer } from '../../src/adapters/kubernetes/network/dial.ts'
+import { execInPod } from '../../src/adapters/kubernetes/network/exec.ts'
+import { makeBusyboxStatefulSet, makeService, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-reach'
 /** Echo, one that never reads, one that never stops, one that says one thing and leaves. Ends at once when told to. */
@@ -15,16 +15,16 @@ const SERVERS = ["trap 'exit 0' TERM", 'nc -ll -p 7 -e cat & nc -ll -p 9 -e slee
 /** The first process of a container ignores SIGTERM unless it says otherwise: it outlives its pod by some seconds. */
 const STUBBORN = 'nc -ll -p 7 -e cat & sleep 100000; true'
 
-let space: Space
-let dialling: ReturnType<typeof kubernetesDial>
+let space: TestNamespace
+let dialling: ReturnType<typeof openKubeDialer>
 const dial = (host: string, port: number): Duplex => dialling.dial(host, port)
 
 beforeAll(async () => {
-  space = await openSpace(NAMESPACE, {})
-  dialling = kubernetesDial(space.client)
-  await space.apply(serviceOf(NAMESPACE, 'probe-headless', { clusterIP: 'None', selector: { app: 'probe' }, ports: [{ port: 7 }] }))
+  space = await openTestNamespace(NAMESPACE, {})
+  dialling = openKubeDialer(space.client)
+  await space.apply(makeService(NAMESPACE, 'probe-headless', { clusterIP: 'None', selector: { app: 'probe' }, ports: [{ port: 7 }] }))
   await space.apply(
-    serviceOf(NAMESPACE, 'probe-service', {
+    makeService(NAMESPACE, 'probe-service', {
       selector: { app: 'probe' },
       ports: [
         { name: 'a', port: 7007, targetPort: 'echo' },
@@ -32,11 +32,11 @@ beforeAll(async () => {
       ],
     }),
   )
-  await space.apply(serviceOf(NAMESPACE, 'empty', { selector: { app: 'nobody' }, ports: [{ port: 7 }] }))
-  await space.apply(setOf(NAMESPACE, 'probe', SERVERS, { replicas: 2, policy: 'Parallel' }))
-  await space.apply(setOf(NAMESPACE, 'stubborn', STUBBORN))
+  await space.apply(makeService(NAMESPACE, 'empty', { selector: { app: 'nobody' }, ports: [{ port: 7 }] }))
+  await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'probe', SERVERS, { replicas: 2, policy: 'Parallel' }))
+  await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'stubborn', STUBBORN))
   await Promise.all(['probe-0', 'probe-1', 'stubborn-0'].map((name) => space.ready(name)))
-  await until('the servers listen', () => echo(dial('probe-0', 7), 'x').then(Boolean, () => false))
+  await waitForValue('the servers listen', () => echo(dial('probe-0', 7), 'x').then(Boolean, () => false))
 })
 
 afterAll(async () => {
@@ -47,7 +47,7 @@ afterAll(async () => {
 /** What comes back of what was said. */
 const echo = async (socket: Duplex, text: string): Promise<string> => {
   socket.write(text)
-  const [chunk] = await once(socket, 'data', { signal: soon() })
+  const [chunk] = await once(socket, 'data', { signal: newDeadline() })
   socket.destroy()
   return String(chunk)
 }
@@ -57,15 +57,15 @@ const allOf = async (socket: Duplex): Promise<string> => {
   socket.on('data', (chunk) => {
     text += String(chunk)
   })
-  await once(socket, 'close', { signal: soon() })
+  await once(socket, 'close', { signal: newDeadline() })
   return text
 }
 
 const failure = async (socket: Duplex): Promise<{ readonly code: string; readonly message: string }> => {
   socket.resume()
-  const [error] = await once(socket, 'error', { signal: soon() }).then(
+  const [error] = await once(socket, 'error', { signal: newDeadline() }).then(
     (heard) => heard,
-    (thrown: unknown) => [thrown],
+    (error: unknown) => [error],
   )
   return error as { code: string; message: string }
 }
@@ -88,7 +88,7 @@ describe('dial', () => {
   it('connects behind the scenes, and says so as a socket does', async () => {
     const socket = dial('probe-0', 7) as Duplex & { connecting: boolean }
     expect(socket.connecting).toBe(true)
-    await once(socket, 'connect', { signal: soon() })
+    await once(socket, 'connect', { signal: newDeadline() })
     expect(socket.connecting).toBe(false)
     socket.destroy()
   })
@@ -118,14 +118,14 @@ describe('dial', () => {
   it('gives up at once when nobody wants it any more', async () => {
     const socket = dial('probe-0', 7)
     socket.destroy()
-    await once(socket, 'close', { signal: soon(1000) })
+    await once(socket, 'close', { signal: newDeadline(1000) })
   })
 })
 
 describe('backpressure', () => {
   it('holds back a pod whose words nobody reads', async () => {
     const socket = dial('probe-0', 19)
-    await once(socket, 'readable', { signal: soon() })
+    await once(socket, 'readable', { signal: newDeadline() })
     await sleep(1500)
     const { arrayBuffers } = process.memoryUsage()
     const held = socket.readableLength
@@ -138,7 +138,7 @@ describe('backpressure', () => {
     socket.on('data', (chunk: Buffer) => {
       read += chunk.length
     })
-    await until('32 MiB more', () => read > 32 << 20)
+    await waitForValue('32 MiB more', () => read > 32 << 20)
     socket.destroy()
   })
 
@@ -154,10 +154,10 @@ describe('backpressure', () => {
       })
     }
     write()
-    await once(socket, 'connect', { signal: soon() })
+    await once(socket, 'connect', { signal: newDeadline() })
     let before = -1
     // Buffers of the kernel, the API server, the kubelet and containerd fill up first.
-    await until('nothing more is taken', async () => {
+    await waitForValue('nothing more is taken', async () => {
       const same = taken === before
       before = taken
       await sleep(1000)
@@ -178,7 +178,7 @@ describe('backpressure', () => {
       parts.push(part)
       length += part.length
     })
-    await until('all of it is back', () => length >= sent.length)
+    await waitForValue('all of it is back', () => length >= sent.length)
     expect(Buffer.concat(parts).equals(sent)).toBe(true)
     socket.destroy()
   })
@@ -186,7 +186,7 @@ describe('backpressure', () => {
 
 describe('ends', () => {
   const catsIn = async (pod: string): Promise<number> => {
-    const { stdout } = await execIn(space.client, pod, 'tools', ['sh', '-c', 'pidof cat | wc -w'], soon())
+    const { stdout } = await execInPod(space.client, pod, 'tools', ['sh', '-c', 'pidof cat | wc -w'], newDeadline())
     return Number(stdout)
   }
 
@@ -197,30 +197,30 @@ describe('ends', () => {
   })
 
   it('ends the pod’s side when ours is destroyed', async () => {
-    await until('no cat is left', async () => (await catsIn('probe-1')) === 0)
+    await waitForValue('no cat is left', async () => (await catsIn('probe-1')) === 0)
     const socket = dial('probe-1', 7)
     socket.write('x')
-    await once(socket, 'data', { signal: soon() })
+    await once(socket, 'data', { signal: newDeadline() })
     expect(await catsIn('probe-1')).toBe(1)
     socket.destroy()
-    await until('cat has ended', async () => (await catsIn('probe-1')) === 0)
+    await waitForValue('cat has ended', async () => (await catsIn('probe-1')) === 0)
   })
 
   it('hears the answer to what it said last, and then ends', async () => {
     const socket = dial('probe-1', 7)
     socket.end('last words')
     expect(await allOf(socket)).toBe('last words')
-    await until('cat has ended', async () => (await catsIn('probe-1')) === 0)
+    await waitForValue('cat has ended', async () => (await catsIn('probe-1')) === 0)
   })
 
   it('breaks with an error when the pod is replaced, and reaches its successor next', async () => {
     const socket = dial('stubborn-0', 7)
     socket.write('x')
-    await once(socket, 'data', { signal: soon() })
+    await once(socket, 'data', { signal: newDeadline() })
     const broken = failure(socket)
     const uid = (await space.pod('stubborn-0'))?.metadata?.uid
     await space.client.core.deleteNamespacedPod({ name: 'stubborn-0', namespace: NAMESPACE, gracePeriodSeconds: 0 })
-    await until('another pod of that name', async () => {
+    await waitForValue('another pod of that name', async () => {
       const now = await space.pod('stubborn-0')
       return now !== null && now.metadata?.uid !== uid
     })
@@ -229,7 +229,7 @@ describe('ends', () => {
     expect(await broken).toMatchObject({ code: 'ETUNNEL', message: expect.stringContaining('was replaced') })
     early.destroy()
     await space.ready('stubborn-0')
-    await until('it serves', () =>
+    await waitForValue('it serves', () =>
       echo(dial('stubborn-0', 7), 'anew').then(
         (answer) => answer === 'anew',
         () => false,
@@ -254,7 +254,7 @@ describe('a connection to the API server that drops', () => {
       inner.pipe(outer).pipe(inner)
     }).listen(0, '127.0.0.1')
     await once(proxy, 'listening')
-    const client = openClient(space.settings)
+    const client = openKubeClient(space.settings)
     const server = `https://127.0.0.1:${(proxy.address() as AddressInfo).port}`
     const clusters = client.config.clusters.map((cluster) => ({
       ...cluster,
@@ -274,17 +274,17 @@ describe('a connection to the API server that drops', () => {
 
   it('leaves the outcome of a command unknown', async () => {
     const client = await cuttable()
-    const running = execIn(client, 'probe-0', 'tools', ['sleep', '20'], soon())
+    const running = execInPod(client, 'probe-0', 'tools', ['sleep', '20'], newDeadline())
     setTimeout(cut, 1500)
     await expect(running).rejects.toMatchObject({ code: 'outcome-unknown', exit: 'unknown', message: expect.stringContaining('cannot tell how the command') })
     proxy.close()
   })
 
   it('breaks a tunnel with an error that says nothing about the pod', async () => {
-    const { dial: over, close } = kubernetesDial(await cuttable())
+    const { dial: over, close } = openKubeDialer(await cuttable())
     const socket = over('probe-0', 7)
     socket.write('x')
-    await once(socket, 'data', { signal: soon() })
+    await once(socket, 'data', { signal: newDeadline() })
     const broken = failure(socket)
     cut()
     expect(await broken).toMatchObject({ code: 'ETUNNEL' })
@@ -293,7 +293,7 @@ describe('a connection to the API server that drops', () => {
 })
 
 describe('exec', () => {
-  const run = (argv: readonly string[], signal = soon()) => execIn(space.client, 'probe-0', 'tools', argv, signal)
+  const run = (argv: readonly string[], signal = newDeadline()) => execInPod(space.client, 'probe-0', 'tools', argv, signal)
 
   it('returns what was printed, and the exit code', async () => {
     expect(await run(['sh', '-c', 'echo out; echo err >&2; exit 7'])).toEqual({ code: 7, stdout: 'out\n', stderr: 'err\n' })
@@ -310,7 +310,9 @@ describe('exec', () => {
 
   it('ends with the reason of its signal, and names what cannot be run at all', async () => {
     await expect(run(['sleep', '20'], AbortSignal.timeout(500))).rejects.toMatchObject({ name: 'TimeoutError' })
-    await expect(execIn(space.client, 'nobody', 'tools', ['true'], soon())).rejects.toMatchObject({ code: 'not-found' })
-    await expect(execIn(space.client, 'probe-0', 'nothing', ['true'], soon())).rejects.toMatchObject({ message: expect.stringContaining('container nothing') })
+    await expect(execInPod(space.client, 'nobody', 'tools', ['true'], newDeadline())).rejects.toMatchObject({ code: 'not-found' })
+    await expect(execInPod(space.client, 'probe-0', 'nothing', ['true'], newDeadline())).rejects.toMatchObject({
+      message: expect.stringContaining('container nothing'),
+    })
   })
 })

@@ -4,9 +4,9 @@ import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openClaim } from './claims.ts'
-import { type Ground, KUBECONFIG, kubectl, open } from './harness.ts'
-import { until } from './space.ts'
+import { type KafkaDeployment, KUBECONFIG, kubectl, openKafkaDeployment } from './harness.ts'
+import { waitForValue } from './test-namespace.ts'
+import { makeClaimWritable } from './volume-claims.ts'
 
 /** test/lab/image builds it, and the lab gives it to its Kubernetes nodes. */
 const IMAGE = 'kdr.local/kdr:1'
@@ -20,7 +20,7 @@ interface Judged {
   readonly commands: readonly string[]
 }
 
-let ground: Ground
+let deployment: KafkaDeployment
 
 /** As a person would paste it: the lab has a kubectl of its own. */
 const typed = (command: string) => {
@@ -29,7 +29,7 @@ const typed = (command: string) => {
 }
 
 const checks = async (): Promise<readonly Judged[]> => {
-  const { checks: all } = (await ground.here.json(['readiness', ...ground.cluster])) as { readonly checks: readonly Judged[] }
+  const { checks: all } = (await deployment.sandbox.json(['readiness', ...deployment.cluster])) as { readonly checks: readonly Judged[] }
   return all
 }
 /** This is about the deployment: backups come later, and the disks are those of the machine that the lab runs on. */
@@ -38,24 +38,24 @@ const weak = async (): Promise<readonly Judged[]> =>
   (await checks()).filter(({ id, result, severity }) => result !== 'PASS' && severity !== 'low' && !LEFT_OUT.includes(id))
 
 beforeAll(async () => {
-  ground = await open('kraft')
-  await ground.healthy()
+  deployment = await openKafkaDeployment('kraft')
+  await deployment.healthy()
 })
 afterAll(async () => {
-  if (ground === undefined) return
+  if (deployment === undefined) return
   // Other tests use this namespace, and expect that a volume goes with its claim.
   const volumes = kubectl(
     'get',
     'persistentvolumes',
     '-o',
-    `jsonpath={range .items[?(@.spec.claimRef.namespace=="${ground.namespace}")]}{.metadata.name}{"\\n"}{end}`,
+    `jsonpath={range .items[?(@.spec.claimRef.namespace=="${deployment.namespace}")]}{.metadata.name}{"\\n"}{end}`,
   )
   for (const volume of volumes.split('\n').filter(Boolean))
     kubectl('patch', 'persistentvolume', volume, '-p', '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}')
   for (const kinds of ['deployments,cronjobs,configmaps,serviceaccounts,roles,rolebindings', 'clusterroles,clusterrolebindings'])
-    ground.kubectl('delete', kinds, '-l', 'app.kubernetes.io/managed-by=kdr-readiness')
-  ground.kubectl('delete', 'persistentvolumeclaim', 'kdr-backups', '--ignore-not-found', '--wait=false')
-  await ground.close()
+    deployment.kubectl('delete', kinds, '-l', 'app.kubernetes.io/managed-by=kdr-readiness')
+  deployment.kubectl('delete', 'persistentvolumeclaim', 'kdr-backups', '--ignore-not-found', '--wait=false')
+  await deployment.close()
 })
 
 describe('the runbook’s own deployment', () => {
@@ -70,17 +70,17 @@ describe('the runbook’s own deployment', () => {
         expect(status, `${command}: ${stderr}`).toBe(0)
       }
     }
-    await ground.healthy()
+    await deployment.healthy()
     expect(await weak()).toEqual([])
   })
 
   it('is found weak where somebody has weakened it', async () => {
-    ground.kubectl('delete', 'poddisruptionbudget', 'kafka')
+    deployment.kubectl('delete', 'poddisruptionbudget', 'kafka')
     const found = (await weak()).find(({ id }) => id === 'disruption-budget')
     expect(found?.severity).toBe('high')
     const [command = ''] = found?.commands ?? []
     expect(typed(command).status).toBe(0)
-    await until('the new budget counts', async () => (await weak()).length === 0)
+    await waitForValue('the new budget counts', async () => (await weak()).length === 0)
   })
 })
 
@@ -88,27 +88,27 @@ describe('the printed jobs', () => {
   /** Starts the job by hand from its CronJob, and returns its log. */
   const run = async (name: string): Promise<string> => {
     const job = `${name}-now`
-    ground.kubectl('create', 'job', job, `--from=cronjob/${name}`)
-    const status = () => ground.kubectl('get', 'job', job, '-o', 'jsonpath={.status.succeeded} {.status.failed}')
-    await until(`${job} ends`, () => /\d/.test(status()), 240_000)
-    const log = ground.kubectl('logs', `job/${job}`)
+    deployment.kubectl('create', 'job', job, `--from=cronjob/${name}`)
+    const status = () => deployment.kubectl('get', 'job', job, '-o', 'jsonpath={.status.succeeded} {.status.failed}')
+    await waitForValue(`${job} ends`, () => /\d/.test(status()), 240_000)
+    const log = deployment.kubectl('logs', `job/${job}`)
     expect(status().trim(), log).toBe('1')
     return log
   }
 
   beforeAll(async () => {
-    const { here, cluster } = ground
-    const printed = await here.kdr(['readiness', 'install', ...cluster, '--store', '/backups', '--image', IMAGE, '--lab', ground.namespace])
+    const { sandbox, cluster } = deployment
+    const printed = await sandbox.kdr(['readiness', 'install', ...cluster, '--store', '/backups', '--image', IMAGE, '--lab', deployment.namespace])
     expect(printed.code, printed.err).toBe(0)
-    const file = join(here.home, 'jobs.yaml')
+    const file = join(sandbox.home, 'jobs.yaml')
     // Nothing runs by itself while the test looks.
     writeFileSync(file, printed.out.replaceAll(/^( *)concurrencyPolicy: Forbid$/gm, '$1concurrencyPolicy: Forbid\n$1suspend: true'))
     kubectl('apply', '-f', file)
-    await openClaim(ground, 'kdr-backups')
+    await makeClaimWritable(deployment, 'kdr-backups')
     // A backup without a topic is empty, not complete.
-    await ground.kafka.createTopics([{ name: TOPIC, partitions: 1, replicationFactor: 3, configs: {} }], AbortSignal.timeout(60_000))
+    await deployment.kafka.createTopics([{ name: TOPIC, partitions: 1, replicationFactor: 3, configs: {} }], AbortSignal.timeout(60_000))
   })
-  afterAll(() => ground.kafka.deleteTopics([TOPIC], AbortSignal.timeout(30_000)))
+  afterAll(() => deployment.kafka.deleteTopics([TOPIC], AbortSignal.timeout(30_000)))
 
   it('back up, verify and prune', async () => {
     expect(await run('kdr-backup-full')).toMatch(/full_backup_\d{8}_\d{6} complete/)
@@ -118,17 +118,17 @@ describe('the printed jobs', () => {
   })
 
   it('serve what the alert rules read', async () => {
-    const ready = () => ground.kubectl('get', 'deployment', 'kdr-metrics', '-o', 'jsonpath={.status.readyReplicas}') === '1'
-    await until('the pod has looked at the cluster', ready, 120_000)
+    const ready = () => deployment.kubectl('get', 'deployment', 'kdr-metrics', '-o', 'jsonpath={.status.readyReplicas}') === '1'
+    await waitForValue('the pod has looked at the cluster', ready, 120_000)
     const ask = "fetch('http://localhost:9464/metrics').then(async (answer) => console.log(await answer.text()))"
-    const metrics = ground.kubectl('exec', 'deployment/kdr-metrics', '--', 'node', '-e', ask)
+    const metrics = deployment.kubectl('exec', 'deployment/kdr-metrics', '--', 'node', '-e', ask)
     for (const id of [1, 2, 3]) expect(metrics).toMatch(new RegExp(`^kdr_broker_up\\{.*broker="${id}".*\\} 1$`, 'm'))
     // The volume with the backups stays with the jobs.
     expect(metrics.match(/^kdr_unseen.*$/gm)).toEqual([expect.stringContaining('what="backups"')])
   })
 
   it('is what kdr verify finds healthy', async () => {
-    const { checks: all, exitCode } = (await ground.here.json(['verify', ...ground.cluster])) as {
+    const { checks: all, exitCode } = (await deployment.sandbox.json(['verify', ...deployment.cluster])) as {
       readonly checks: readonly Judged[]
       readonly exitCode: number
     }

@@ -3,9 +3,9 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
-import { codeOf } from '../contract/subject.ts'
+import { captureErrorCode } from '../contract/subject.ts'
 import { kubectl } from './harness.ts'
-import { openSpace, type Space, serviceOf, setOf, soon, until } from './space.ts'
+import { makeBusyboxStatefulSet, makeService, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-test-rebuild'
 const FOREVER = 'trap exit TERM; while :; do sleep 1; done'
@@ -24,21 +24,21 @@ const deploymentOf = (name: string, container: object, more: object = {}) => ({
   },
 })
 
-let space: Space
+let space: TestNamespace
 let platform: PlatformReader & PlatformWriter
 
 const builder = () => {
   if (platform.builder === null || platform.rebuild === null) throw new Error('Kubernetes builds no cluster')
   return { ...platform.rebuild, ...platform.builder }
 }
-const applications = async (...named: readonly string[]) => builder().applications(named, soon())
+const applications = async (...named: readonly string[]) => builder().applications(named, newDeadline())
 
 beforeAll(async () => {
-  space = await openSpace(NAMESPACE, {})
+  space = await openTestNamespace(NAMESPACE, {})
   platform = openKubernetes(space.settings)
-  await space.apply(serviceOf(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ name: 'kafka', port: 9092 }] }))
-  await space.apply(serviceOf(NAMESPACE, 'kafka-metrics', { selector: { app: 'kafka' }, ports: [{ name: 'metrics', port: 9404 }] }))
-  await space.apply(setOf(NAMESPACE, 'kafka', FOREVER, { storageClass: 'retain' }))
+  await space.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ name: 'kafka', port: 9092 }] }))
+  await space.apply(makeService(NAMESPACE, 'kafka-metrics', { selector: { app: 'kafka' }, ports: [{ name: 'metrics', port: 9404 }] }))
+  await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'kafka', FOREVER, { storageClass: 'retain' }))
   await space.apply({
     apiVersion: 'v1',
     kind: 'ConfigMap',
@@ -68,53 +68,53 @@ it('finds programs by an address of the cluster in their variables or files, and
 it('scales one to 0 with its count kept on it, and back, and refuses one that has changed', async () => {
   const [before] = await applications('deployment/watcher')
   if (before === undefined) throw new Error('it was not found')
-  await builder().hold(before, soon())
-  const [held] = await until('its pod is gone', async () => {
+  await builder().hold(before, newDeadline())
+  const [held] = await waitForValue('its pod is gone', async () => {
     const now = await applications('deployment/watcher')
     return now[0]?.ready.known === true && now[0].ready.value === 0 ? now : null
   })
   expect(held).toMatchObject({ replicas: 0, held: 1 })
-  expect(await codeOf(builder().hold(before, soon()))).toBe('application-changed')
-  if (held !== undefined) await builder().release(held, held.held ?? 0, soon())
+  expect(await captureErrorCode(builder().hold(before, newDeadline()))).toBe('application-changed')
+  if (held !== undefined) await builder().release(held, held.held ?? 0, newDeadline())
   expect((await applications('deployment/watcher'))[0]).toMatchObject({ replicas: 1, held: null })
 })
 
 it('builds nothing over a claim that has a volume, names a released volume, and gives it back by the command it prints', async () => {
   kubectl('-n', NAMESPACE, 'annotate', 'statefulset', 'kafka', `kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}`)
   kubectl('-n', NAMESPACE, 'scale', 'statefulset', 'kafka', '--replicas=0')
-  await until('its pod is gone', async () => (await space.pod('kafka-0')) === null)
-  const { digest, changes } = await builder().plan([], soon())
+  await waitForValue('its pod is gone', async () => (await space.pod('kafka-0')) === null)
+  const { digest, changes } = await builder().plan([], newDeadline())
   expect(changes.map(({ what }) => what)).toEqual(['StatefulSet kafka'])
-  expect(await codeOf(builder().deploy([], { digest }, soon()))).toBe('old-data')
+  expect(await captureErrorCode(builder().deploy([], { digest }, newDeadline()))).toBe('old-data')
 
   kubectl('-n', NAMESPACE, 'delete', 'pvc', 'data-kafka-0')
-  const loose = await until('the volume is released', async () => {
-    const [first] = await builder().looseVolumes(soon())
+  const loose = await waitForValue('the volume is released', async () => {
+    const [first] = await builder().looseVolumes(newDeadline())
     return first?.what.startsWith('Released') === true ? first : null
   })
   expect(loose).toMatchObject({ what: 'Released, formerly of volume claim data-kafka-0', state: { known: true, value: 'intact' } })
-  expect(await codeOf(builder().deploy([], { digest }, soon()))).toBe('old-data')
+  expect(await captureErrorCode(builder().deploy([], { digest }, newDeadline()))).toBe('old-data')
 
   const [, ...patch] = loose.giveBack.replaceAll("'", '').split(' ')
   kubectl(...patch)
   kubectl('-n', NAMESPACE, 'scale', 'statefulset', 'kafka', '--replicas=1')
   await space.ready('kafka-0')
   expect(kubectl('-n', NAMESPACE, 'get', 'pvc', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')).toBe(loose.name)
-  expect(await builder().looseVolumes(soon())).toEqual([])
+  expect(await builder().looseVolumes(newDeadline())).toEqual([])
 })
 
 it('makes a claim again whose volume is gone', async () => {
   const volume = kubectl('-n', NAMESPACE, 'get', 'pvc', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')
   kubectl('-n', NAMESPACE, 'scale', 'statefulset', 'kafka', '--replicas=0')
-  await until('its pod is gone', async () => (await space.pod('kafka-0')) === null)
+  await waitForValue('its pod is gone', async () => (await space.pod('kafka-0')) === null)
   kubectl('delete', 'pv', volume, '--wait=false')
   kubectl('patch', 'pv', volume, '--type', 'merge', '-p', '{"metadata":{"finalizers":null}}')
-  const plan = await until('the claim is lost', async () => {
-    const now = await builder().plan([], soon())
+  const plan = await waitForValue('the claim is lost', async () => {
+    const now = await builder().plan([], newDeadline())
     return now.changes.some(({ what }) => what.startsWith('volume claim data-kafka-0')) ? now : null
   })
-  await builder().deploy([], plan, soon(120_000))
+  await builder().deploy([], plan, newDeadline(120_000))
   await space.ready('kafka-0')
   expect(kubectl('-n', NAMESPACE, 'get', 'pvc', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')).not.toBe(volume)
-  expect(await builder().plan([], soon())).toMatchObject({ changes: [] })
+  expect(await builder().plan([], newDeadline())).toMatchObject({ changes: [] })
 })

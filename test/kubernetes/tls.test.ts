@@ -6,20 +6,20 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
-import { kubernetesDial } from '../../src/adapters/kubernetes/network/dial.ts'
-import { type Stand, stand } from '../real/harness.ts'
-import { openSpace, type Space, serviceOf, soon, until } from './space.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
+import { openKubeDialer } from '../../src/adapters/kubernetes/network/dial.ts'
+import { createSandbox, type KdrSandbox } from '../real/harness.ts'
+import { makeService, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-tls'
 const DOMAIN = `kafka-headless.${NAMESPACE}.svc.cluster.local`
 const ADVERTISED = [0, 1, 2].map((pod) => `kafka-${pod}.${DOMAIN}:9092`)
 const PASSWORD = randomBytes(12).toString('hex')
 
-let space: Space
-let here: Stand
+let space: TestNamespace
+let sandbox: KdrSandbox
 let pki: string
-let dialling: ReturnType<typeof kubernetesDial>
+let dialling: ReturnType<typeof openKubeDialer>
 
 const pem = (name: string): string => readFileSync(path.join(pki, name), 'utf8')
 const openssl = (...args: readonly string[]): void => void execFileSync('openssl', args, { cwd: pki, stdio: 'pipe' })
@@ -109,11 +109,11 @@ const deployment = {
 }
 
 const configure = (): void => {
-  mkdirSync(path.join(here.home, 'pki'))
-  writeFileSync(path.join(here.home, 'pki', 'ca.pem'), pem('ca.pem'))
-  writeFileSync(path.join(here.home, 'password'), `${PASSWORD}\n`, { mode: 0o600 })
+  mkdirSync(path.join(sandbox.home, 'pki'))
+  writeFileSync(path.join(sandbox.home, 'pki', 'ca.pem'), pem('ca.pem'))
+  writeFileSync(path.join(sandbox.home, 'password'), `${PASSWORD}\n`, { mode: 0o600 })
   writeFileSync(
-    path.join(here.home, 'kdr.yaml'),
+    path.join(sandbox.home, 'kdr.yaml'),
     `clusters:
   secure:
     platform: { kubernetes: { kubeconfig: ${space.settings.kubeconfig}, namespace: ${NAMESPACE} } }
@@ -127,15 +127,15 @@ const configure = (): void => {
 beforeAll(async () => {
   pki = mkdtempSync(path.join(tmpdir(), 'kdr-pki-'))
   certificates()
-  space = await openSpace(NAMESPACE, {})
-  here = stand()
+  space = await openTestNamespace(NAMESPACE, {})
+  sandbox = createSandbox()
   configure()
-  dialling = kubernetesDial(space.client)
+  dialling = openKubeDialer(space.client)
   const stringData = { 'broker.pem': `${pem('broker.key')}${pem('broker.pem')}`, 'ca.pem': pem('ca.pem'), password: PASSWORD }
   await space.apply({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 'kafka', namespace: NAMESPACE }, stringData })
   const ports = [{ port: 9092 }]
-  await space.apply(serviceOf(NAMESPACE, 'kafka-headless', { clusterIP: 'None', publishNotReadyAddresses: true, selector: { app: 'kafka' }, ports }))
-  await space.apply(serviceOf(NAMESPACE, 'kafka-service', { selector: { app: 'kafka' }, ports }))
+  await space.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', publishNotReadyAddresses: true, selector: { app: 'kafka' }, ports }))
+  await space.apply(makeService(NAMESPACE, 'kafka-service', { selector: { app: 'kafka' }, ports }))
   await space.apply(deployment)
   await Promise.all([0, 1, 2].map((pod) => space.ready(`kafka-${pod}`)))
 })
@@ -143,7 +143,7 @@ beforeAll(async () => {
 afterAll(async () => {
   dialling.close()
   await space.remove()
-  await here.clear()
+  await sandbox.clear()
   rmSync(pki, { recursive: true, force: true })
 })
 
@@ -161,7 +161,7 @@ const kafka = (bootstrap: readonly string[], ca: string, password = PASSWORD) =>
 const pinged = async (endpoint: string, ca: string, password = PASSWORD) => {
   const client = kafka([endpoint], ca, password)
   try {
-    const [ping] = await client.ping([endpoint], soon())
+    const [ping] = await client.ping([endpoint], newDeadline())
     return ping
   } finally {
     await client.close()
@@ -171,16 +171,16 @@ const pinged = async (endpoint: string, ca: string, password = PASSWORD) => {
 describe('TLS and SCRAM through the tunnel', () => {
   it('logs in to every broker under the name that it advertises', async () => {
     const client = kafka([`kafka-service.${NAMESPACE}.svc.cluster.local:9092`], 'ca.pem')
-    const view = await until(
+    const view = await waitForValue(
       'three brokers are registered',
       async () => {
-        const now = await client.metadata(soon()).catch(() => null)
+        const now = await client.metadata(newDeadline()).catch(() => null)
         return now?.brokers.length === 3 && now
       },
       120_000,
     )
     expect(view.brokers.map(({ endpoint }) => endpoint).sort()).toEqual(ADVERTISED)
-    const pings = await client.ping(ADVERTISED, soon())
+    const pings = await client.ping(ADVERTISED, newDeadline())
     expect(pings.map(({ answer, id }) => [answer, id])).toEqual([1, 2, 3].map((id) => ['ready', id]))
     await client.close()
   })
@@ -204,8 +204,8 @@ describe('TLS and SCRAM through the tunnel', () => {
   })
 
   it('diagnoses from outside, and lets no secret out', async () => {
-    const diagnose = () => here.kdr(['diagnose', '--config', path.join(here.home, 'kdr.yaml'), '--cluster', 'secure', '--output', 'json'])
-    const ran = await until(
+    const diagnose = () => sandbox.kdr(['diagnose', '--config', path.join(sandbox.home, 'kdr.yaml'), '--cluster', 'secure', '--output', 'json'])
+    const result = await waitForValue(
       'kdr finds it healthy',
       async () => {
         const now = await diagnose()
@@ -213,6 +213,6 @@ describe('TLS and SCRAM through the tunnel', () => {
       },
       120_000,
     )
-    expect(ran.out + ran.err).not.toContain(PASSWORD)
+    expect(result.out + result.err).not.toContain(PASSWORD)
   })
 })

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
-type Fault =
+type ProxyFault =
   | { readonly kind: 'answer'; readonly status: number }
   /** No answer; the connection stays open. */
   | { readonly kind: 'hang' }
@@ -20,18 +20,18 @@ export interface FaultProxy {
   /** All requests so far, for example `PUT /bucket/key?partNumber=1`. */
   readonly seen: readonly string[]
   /** Applies the fault to the next `times` matching requests. */
-  break(matches: (line: string) => boolean, fault: Fault, times?: number): void
+  break(matches: (line: string) => boolean, fault: ProxyFault, times?: number): void
   heal(): void
   stop(): Promise<void>
 }
 
-interface Rule {
+interface FaultRule {
   readonly matches: (line: string) => boolean
-  readonly fault: Fault
+  readonly fault: ProxyFault
   left: number
 }
 
-const forward = (target: URL, incoming: IncomingMessage, answer: ServerResponse, fault: Fault | undefined): void => {
+const forwardRequest = (target: URL, incoming: IncomingMessage, downstream: ServerResponse, fault: ProxyFault | undefined): void => {
   const { method, url, headers } = incoming
   // Keep the original Host header: it is part of the signature.
   const outgoing = request({ host: target.hostname, port: target.port, method, path: url, headers }, (response) => {
@@ -39,16 +39,16 @@ const forward = (target: URL, incoming: IncomingMessage, answer: ServerResponse,
       response.resume().on('end', () => incoming.socket.destroy())
       return
     }
-    answer.writeHead(response.statusCode ?? 502, response.headers)
+    downstream.writeHead(response.statusCode ?? 502, response.headers)
     let left = fault?.kind === 'cut-answer' ? fault.after : Number.POSITIVE_INFINITY
     response.on('data', (chunk: Buffer) => {
       if (left <= 0) return
-      answer.write(chunk.subarray(0, left))
+      downstream.write(chunk.subarray(0, left))
       left -= chunk.length
       if (left <= 0) setTimeout(() => incoming.socket.destroy(), 20)
     })
-    response.on('end', () => left > 0 && answer.end())
-    response.on('error', () => answer.destroy())
+    response.on('end', () => left > 0 && downstream.end())
+    response.on('error', () => downstream.destroy())
   })
   outgoing.on('error', () => incoming.socket.destroy())
   incoming.pipe(outgoing)
@@ -57,8 +57,8 @@ const forward = (target: URL, incoming: IncomingMessage, answer: ServerResponse,
 export const startFaultProxy = async (endpoint: string): Promise<FaultProxy> => {
   const target = new URL(endpoint)
   const seen: string[] = []
-  let rules: Rule[] = []
-  const server = createServer((incoming, answer) => {
+  let rules: FaultRule[] = []
+  const server = createServer((incoming, downstream) => {
     const line = `${incoming.method} ${incoming.url}`
     seen.push(line)
     const rule = rules.find(({ left, matches }) => left > 0 && matches(line))
@@ -66,10 +66,10 @@ export const startFaultProxy = async (endpoint: string): Promise<FaultProxy> => 
     const fault = rule?.fault
     if (fault?.kind === 'hang') return void incoming.resume()
     if (fault?.kind === 'cut') return void incoming.socket.destroy()
-    if (fault?.kind !== 'answer') return forward(target, incoming, answer, fault)
+    if (fault?.kind !== 'answer') return forwardRequest(target, incoming, downstream, fault)
     incoming.resume().on('end', () => {
-      answer.writeHead(fault.status, { 'content-type': 'application/xml' })
-      answer.end(incoming.method === 'HEAD' ? undefined : `<Error><Code>InternalError</Code><Message>We encountered an internal error.</Message></Error>`)
+      downstream.writeHead(fault.status, { 'content-type': 'application/xml' })
+      downstream.end(incoming.method === 'HEAD' ? undefined : `<Error><Code>InternalError</Code><Message>We encountered an internal error.</Message></Error>`)
     })
   })
   server.listen(0, '127.0.0.1')

@@ -3,27 +3,27 @@ import { Duplex } from 'node:stream'
 
 type Dial = (host: string, port: number) => Duplex
 
-const REAL = '__consumer_offsets'
+const REAL_TOPIC = '__consumer_offsets'
 /** Of the same length, so that every frame keeps its size. */
-const ABSENT = '__consumer_offsetz'
+const ABSENT_TOPIC = '__consumer_offsetz'
 
-const renamed = (chunk: Buffer, from: string, to: string): Buffer => Buffer.from(chunk.toString('latin1').replaceAll(from, to), 'latin1')
+const replaceInChunk = (chunk: Buffer, from: string, to: string): Buffer => Buffer.from(chunk.toString('latin1').replaceAll(from, to), 'latin1')
 
 /** The broker is asked about a topic that does not exist, and the client gets this answer under the real name. */
-export const hidingOffsetsTopic =
+export const hideOffsetsTopic =
   (dial: Dial): Dial =>
   (host, port) => {
     const socket = dial(host, port)
     const proxy = new Duplex({
       read: () => {},
-      write: (chunk: Buffer, _, done) => socket.write(renamed(chunk, REAL, ABSENT), done),
+      write: (chunk: Buffer, _, done) => socket.write(replaceInChunk(chunk, REAL_TOPIC, ABSENT_TOPIC), done),
       final: (done) => socket.end(done),
       destroy: (error, done) => {
         socket.destroy()
         done(error)
       },
     })
-    socket.on('data', (chunk: Buffer) => proxy.push(renamed(chunk, ABSENT, REAL)))
+    socket.on('data', (chunk: Buffer) => proxy.push(replaceInChunk(chunk, ABSENT_TOPIC, REAL_TOPIC)))
     socket.on('connect', () => proxy.emit('connect'))
     socket.on('error', (error) => proxy.destroy(error))
     socket.on('close', () => proxy.destroy())

@@ -2,12 +2,11 @@
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { labDown } from '../../src/lab/down.ts'
-import { stateFileOf } from '../../src/lab/labs.ts'
-import { type LabUpOptions, labUp } from '../../src/lab/up.ts'
+import { getLabStateFile } from '../../src/lab/labs.ts'
+import { type LabUpOptions, startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 
-export const CACHE = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'kdr')
+export const KDR_CACHE_FOLDER = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'kdr')
 
 export interface RealLab {
   readonly name: string
@@ -18,8 +17,8 @@ export interface RealLab {
   down(): Promise<void>
 }
 
-/** The place of a lab, without starting it. */
-export const labPlace = (kafka: LabVersion, more: Partial<LabUpOptions> = {}): RealLab => {
+/** Creates the folders and options of a lab, without starting it. */
+export const prepareRealLab = (kafka: LabVersion, more: Partial<LabUpOptions> = {}): RealLab => {
   const home = realpathSync(mkdtempSync(join(tmpdir(), "kdr lab's-")))
   const name = more.name ?? `t${kafka}`
   const options: LabUpOptions = {
@@ -27,7 +26,7 @@ export const labPlace = (kafka: LabVersion, more: Partial<LabUpOptions> = {}): R
     platform: 'process',
     kafka,
     home,
-    cache: CACHE,
+    cache: KDR_CACHE_FOLDER,
     kafkaHome: process.env.KAFKA_HOME ?? null,
     progress: () => {},
     signal: new AbortController().signal,
@@ -35,16 +34,16 @@ export const labPlace = (kafka: LabVersion, more: Partial<LabUpOptions> = {}): R
   }
   const folder = join(home, name)
   const down = async () => {
-    await labDown(name, home).catch((thrown) => {
-      if (thrown.code !== 'lab-not-found') throw thrown
+    await takeLabDown(name, home).catch((error) => {
+      if (error.code !== 'lab-not-found') throw error
     })
     rmSync(home, { recursive: true, force: true })
   }
-  return { name, home, folder, stateFile: stateFileOf(folder), options, down }
+  return { name, home, folder, stateFile: getLabStateFile(folder), options, down }
 }
 
-export const realLab = async (kafka: LabVersion, more: Partial<LabUpOptions> = {}): Promise<RealLab> => {
-  const lab = labPlace(kafka, more)
-  await labUp(lab.options)
+export const startRealLab = async (kafka: LabVersion, more: Partial<LabUpOptions> = {}): Promise<RealLab> => {
+  const lab = prepareRealLab(kafka, more)
+  await startLab(lab.options)
   return lab
 }

@@ -1,17 +1,17 @@
 // Memory of a backup and of a restore does not grow with what is in the topics: below 300 MiB at 1 GB and at 8 GB.
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type Backups, openBackups, RESTORE } from '../real/backups.ts'
+import { type BackupHarness, openBackupHarness, RESTORE_GRANTS } from '../real/backup-harness.ts'
 
 const MOST = 300
 const GB = 1_000_000
 
 describe.runIf(process.platform === 'linux')('memory', () => {
   const name = 'memory'
-  let backups: Backups
+  let backups: BackupHarness
   let bootstrap: readonly string[]
   beforeAll(async () => {
-    backups = await openBackups('4')
+    backups = await openBackupHarness('4')
     bootstrap = await backups.up(name)
   })
   afterAll(() => backups?.clear())
@@ -29,9 +29,9 @@ describe.runIf(process.platform === 'linux')('memory', () => {
         }
       }, 50)
     }
-    const ran = await backups.backup([...args, '--cluster', name, '--store', backups.store, '--output', 'json'], { started })
+    const result = await backups.backup([...args, '--cluster', name, '--store', backups.store, '--output', 'json'], { started })
     clearInterval(timer)
-    expect(ran.code, ran.out + ran.err).toBe(0)
+    expect(result.code, result.out + result.err).toBe(0)
     return most
   }
 
@@ -43,7 +43,7 @@ describe.runIf(process.platform === 'linux')('memory', () => {
     const topic = `load-${codec}-${size}`
     await backups.corpus.run('load', bootstrap, topic, codec, '6', String(size * GB), '1024')
     expect(await peak(['create', '--topic', topic])).toBeLessThan(MOST)
-    expect(await peak(['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE])).toBeLessThan(MOST)
+    expect(await peak(['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(MOST)
     await backups.corpus.run('drop', bootstrap, topic)
     await backups.corpus.run('drop', bootstrap, `again-${topic}`)
   })

@@ -5,12 +5,12 @@ import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
-import { readState } from '../../src/adapters/process/state-file.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { walkBatches } from '../../src/model/batches/batch.ts'
-import { bringUp, type Ready, takeDown, until } from '../real/harness.ts'
-import { type Producing, producing } from '../real/producing.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from '../real/harness.ts'
+import { openTestProducer, type TestProducer } from '../real/test-producer.ts'
 
 const NAME = 'secured'
 const PASSWORD = 'open-s3same'
@@ -27,8 +27,8 @@ const freePort = (): Promise<number> =>
     })
   })
 
-let lab: Ready
-let made: Producing
+let lab: ProcessLab
+let made: TestProducer
 let folder: string
 let config: string
 const soon = (length = 30_000) => AbortSignal.timeout(length)
@@ -72,44 +72,44 @@ const secure = (file: string, id: number, tls: number, open: number): void => {
 
 /** Brokers begin again with it. */
 const secureAll = async (tls: readonly number[], open: readonly number[]): Promise<void> => {
-  const { platform } = lab.truth
-  const uids = await lab.truth.uids()
-  const { nodes } = readState(path.join(lab.here.home, 'kdr', 'labs', NAME, 'lab.json'))
+  const { platform } = lab.clients
+  const uids = await lab.clients.uids()
+  const { nodes } = readProcessState(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
   const names = BROKERS.map((id) => `kafka${id}`)
   await Promise.all(names.map((name) => platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, soon(60_000))))
   for (const [at, id] of BROKERS.entries()) secure(nodes.find(({ name }) => name === names[at])?.file ?? '', id, tls[at] ?? 0, open[at] ?? 0)
   await Promise.all(names.map((name) => platform.start({ name, uid: null }, soon(120_000))))
-  await until('three brokers answer', async () => (await lab.truth.kafka.topics([], soon())).brokers.length === 3)
-  await until('all are in sync', async () => (await lab.truth.rows()).every(({ isr }) => isr.length === 3))
+  await waitUntil('three brokers answer', async () => (await lab.clients.kafka.topics([], soon())).brokers.length === 3)
+  await waitUntil('all are in sync', async () => (await lab.clients.rows()).every(({ isr }) => isr.length === 3))
 }
 
 /** Kafka takes one of a user's secrets at a time. */
 const user = (): void => {
-  const { tools } = readState(path.join(lab.here.home, 'kdr', 'labs', NAME, 'lab.json'))
+  const { tools } = readProcessState(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
   for (const how of ['SCRAM-SHA-256', 'SCRAM-SHA-512']) {
     const secret = `${how}=[iterations=4096,password=${PASSWORD}]`
-    const args = ['--bootstrap-server', lab.truth.endpoints[0] ?? '', '--alter', '--entity-type', 'users', '--entity-name', 'kdr', '--add-config', secret]
+    const args = ['--bootstrap-server', lab.clients.endpoints[0] ?? '', '--alter', '--entity-type', 'users', '--entity-name', 'kdr', '--add-config', secret]
     const { status, stderr } = spawnSync(path.join(tools, 'kafka-configs'), args, { encoding: 'utf8' })
     expect(status, stderr).toBe(0)
   }
 }
 
 beforeAll(async () => {
-  lab = await bringUp(NAME, '4')
-  folder = path.join(lab.here.home, 'secrets')
+  lab = await startProcessLab(NAME, '4')
+  folder = path.join(lab.sandbox.home, 'secrets')
   mkdirSync(folder)
   certificates()
   const [tls, open] = await Promise.all([0, 1].map(() => Promise.all(BROKERS.map(freePort))))
   await secureAll(tls ?? [], open ?? [])
   user()
-  made = await producing(lab.truth.kafka)
-  await made.topic('orders', { 'min.insync.replicas': '2' })
-  await made.bulk('orders', 3_000_000)
-  config = path.join(lab.here.home, 'secured.yaml')
+  made = await openTestProducer(lab.clients.kafka)
+  await made.createTopic('orders', { 'min.insync.replicas': '2' })
+  await made.writeBulk('orders', 3_000_000)
+  config = path.join(lab.sandbox.home, 'secured.yaml')
   for (const [file, secret] of Object.entries({ right: PASSWORD, wrong: 'guessed' })) writeFileSync(path.join(folder, file), secret)
   const cluster = (mechanism: string, ports: readonly number[], more: { ca?: string; password?: string } = {}): string =>
     [
-      `    platform: { process: { state: "${path.join(lab.here.home, 'kdr', 'labs', NAME, 'lab.json')}" } }`,
+      `    platform: { process: { state: "${path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json')}" } }`,
       '    kafka:',
       `      bootstrap: [${ports.map((port) => `'127.0.0.1:${port}'`).join()}]`,
       `      sasl: { mechanism: ${mechanism}, username: kdr, password: { file: "${path.join(folder, more.password ?? 'right')}" } }`,
@@ -128,12 +128,12 @@ beforeAll(async () => {
       .join('')}`,
   )
 })
-afterAll(() => takeDown(lab))
+afterAll(() => stopProcessLab(lab))
 
 const MECHANISMS = [...TLS, 'scram-sha-256']
-const storeOf = (cluster: string): string => path.join(lab.here.home, `store-${cluster}`)
+const storeOf = (cluster: string): string => path.join(lab.sandbox.home, `store-${cluster}`)
 const backup = (cluster: string, ...args: readonly string[]) =>
-  lab.here.kdr(['backup', ...args, '--config', config, '--cluster', cluster, '--store', storeOf(cluster), '--output', 'json'])
+  lab.sandbox.kdr(['backup', ...args, '--config', config, '--cluster', cluster, '--store', storeOf(cluster), '--output', 'json'])
 
 describe('logged in', () => {
   it('in every way, more than once, everything is backed up', async () => {
@@ -148,37 +148,37 @@ describe('logged in', () => {
 
   it.each(MECHANISMS)('by %s, everything is restored', async (mechanism) => {
     const slow = mechanism === 'plain' ? ['--rate', '600KB'] : []
-    const ran = await backup(mechanism, 'restore', 'latest', 'all', '--non-interactive', '--allow', 'change', '--topic-prefix', `${mechanism}.`, ...slow)
-    expect(ran.code, ran.out + ran.err).toBe(0)
-    expect(await made.valuesOf(`${mechanism}.orders`)).toEqual(await made.valuesOf('orders'))
+    const result = await backup(mechanism, 'restore', 'latest', 'all', '--non-interactive', '--allow', 'change', '--topic-prefix', `${mechanism}.`, ...slow)
+    expect(result.code, result.out + result.err).toBe(0)
+    expect(await made.readValues(`${mechanism}.orders`)).toEqual(await made.readValues('orders'))
   })
 
   it.each([
     ['wrong-password', 'kdr'],
     ['wrong-authority', 'certificate'],
   ])('with a %s nobody is let in, and it is said at once', async (cluster, says) => {
-    const ran = await backup(cluster, 'create', '--topic', 'orders')
-    expect(ran.code).not.toBe(0)
-    expect(ran.err).toContain(says)
-    expect(ran.out + ran.err).not.toContain(PASSWORD)
-    expect(ran.seconds).toBeLessThan(10)
+    const result = await backup(cluster, 'create', '--topic', 'orders')
+    expect(result.code).not.toBe(0)
+    expect(result.err).toContain(says)
+    expect(result.out + result.err).not.toContain(PASSWORD)
+    expect(result.seconds).toBeLessThan(10)
   })
 })
 
 describe('in a rack', () => {
   it('records come from the follower that stands in it', async () => {
-    const leader = (await lab.truth.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
+    const leader = (await lab.clients.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
     const nearby = BROKERS.find((id) => id !== leader) ?? 0
     const read = new Map<number, () => number>()
-    const { dial } = openProcess(path.join(lab.here.home, 'kdr', 'labs', NAME, 'lab.json'))
+    const { dial } = openProcess(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
     const counting: typeof dial = (host, port, intake) => {
       const socket = dial(host, port, intake)
       const before = read.get(port) ?? (() => 0)
       read.set(port, () => before() + ((socket as { bytesRead?: number }).bytesRead ?? 0))
       return socket
     }
-    const kafka = openKafka({ bootstrap: lab.truth.endpoints, clientId: 'kdr-test', tls: null, sasl: null, dial: counting, requestTimeout: 5000 })
-    const bytesOf = (id: number) => read.get(Number(lab.truth.endpoints[id - 1]?.split(':')[1]))?.() ?? 0
+    const kafka = openKafka({ bootstrap: lab.clients.endpoints, clientId: 'kdr-test', tls: null, sasl: null, dial: counting, requestTimeout: 5000 })
+    const bytesOf = (id: number) => read.get(Number(lab.clients.endpoints[id - 1]?.split(':')[1]))?.() ?? 0
     for (let offset = 0n; offset < 3000n; ) {
       const options = { maxBytes: 1 << 20, rack: `rack-${nearby}` }
       const { batches, release } = await kafka.fetchRaw({ topic: 'orders', partition: 0 }, offset, options, soon())
@@ -191,14 +191,14 @@ describe('in a rack', () => {
   })
 
   it('a whole backup reads so, and goes on at the leader when that follower is gone', async () => {
-    const leader = (await lab.truth.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
+    const leader = (await lab.clients.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
     const nearby = BROKERS.find((id) => id !== leader) ?? 0
-    const args = ['backup', 'create', '--topic', 'orders', '--cluster', NAME, '--store', path.join(lab.here.home, 'racks'), '--output', 'json']
-    const running = lab.here.kdr([...args, '--rack', `rack-${nearby}`, '--rate', '800KB'])
+    const args = ['backup', 'create', '--topic', 'orders', '--cluster', NAME, '--store', path.join(lab.sandbox.home, 'racks'), '--output', 'json']
+    const running = lab.sandbox.kdr([...args, '--rack', `rack-${nearby}`, '--rate', '800KB'])
     await new Promise((resolve) => setTimeout(resolve, 2500))
-    const broke = await lab.here.kdr(['lab', 'break', 'kill-broker', '--broker', String(nearby), '--name', NAME])
+    const broke = await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', String(nearby), '--name', NAME])
     expect(broke.code, broke.err).toBe(0)
-    const ran = await running
-    expect(JSON.parse(ran.out)).toMatchObject({ records: 3000, gaps: [] })
+    const result = await running
+    expect(JSON.parse(result.out)).toMatchObject({ records: 3000, gaps: [] })
   })
 })

@@ -2,41 +2,41 @@
 // that starts them in order, with a first pod that never starts.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
-import { audited, type Ground, KUBECONFIG, mutations, onMachine, open } from '../kubernetes/harness.ts'
-import { eventsOf, type NdEvent, until } from '../real/harness.ts'
+import { filterMutations, type KafkaDeployment, KUBECONFIG, openKafkaDeployment, recordApiRequests, runOnMachine } from '../kubernetes/harness.ts'
+import { type NdjsonEvent, parseEvents, waitUntil } from '../real/harness.ts'
 
 /** Pods are made and read one after another, on a machine that may be busy. */
 const LONG = 600_000
 
-const detail = (events: readonly NdEvent[], step: string) =>
+const detail = (events: readonly NdjsonEvent[], step: string) =>
   String(events.find((event) => event.type === 'step.settled' && event['step'] === step)?.['detail'] ?? '')
 
 describe('multi-broker on ZooKeeper in Kubernetes', () => {
-  let ground: Ground
+  let deployment: KafkaDeployment
   beforeAll(async () => {
-    ground = await open('zookeeper')
-    await ground.healthy()
+    deployment = await openKafkaDeployment('zookeeper')
+    await deployment.healthy()
   })
-  afterAll(() => ground?.close())
+  afterAll(() => deployment?.close())
 
-  const grants = () => ['--non-interactive', '--allow', 'restart,change,stop,delete', '--confirm', ground.namespace]
-  const recover = (...args: readonly string[]) => ground.here.kdr(['recover', 'multi-broker', ...ground.cluster, '--output', 'ndjson', ...args])
-  const ofSet = (path: string) => ground.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
+  const grants = () => ['--non-interactive', '--allow', 'restart,change,stop,delete', '--confirm', deployment.namespace]
+  const recover = (...args: readonly string[]) => deployment.sandbox.kdr(['recover', 'multi-broker', ...deployment.cluster, '--output', 'ndjson', ...args])
+  const ofSet = (path: string) => deployment.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
   /** A folder on the disk of kafka-0 that no broker starts with. */
   const strangeFolder = (verb: 'mkdir' | 'rmdir') => {
-    const volume = ground.kubectl('get', 'persistentvolumeclaim', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')
-    const folder = ground.kubectl('get', 'persistentvolume', volume, '-o', 'jsonpath={.spec.hostPath.path}')
-    onMachine('node1', verb, `${folder}/data/broken`)
+    const volume = deployment.kubectl('get', 'persistentvolumeclaim', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')
+    const folder = deployment.kubectl('get', 'persistentvolume', volume, '-o', 'jsonpath={.spec.hostPath.path}')
+    runOnMachine('node1', verb, `${folder}/data/broken`)
   }
 
   describe('with a first pod that never starts', () => {
     let run = ''
     beforeAll(async () => {
       const faults = openKubernetesFaults({
-        cluster: ground.namespace,
+        cluster: deployment.namespace,
         kubeconfig: KUBECONFIG,
         context: null,
-        namespace: ground.namespace,
+        namespace: deployment.namespace,
         selectors: {},
         env: process.env,
       })
@@ -45,29 +45,29 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
     })
 
     it('is a lost majority', async () => {
-      expect(await ground.diagnosis()).toMatchObject({ verdict: 'multi-broker', next: expect.arrayContaining(['recover', 'multi-broker']) })
+      expect(await deployment.diagnosis()).toMatchObject({ verdict: 'multi-broker', next: expect.arrayContaining(['recover', 'multi-broker']) })
     })
 
     it('previews itself to the last step, and asks the API server for no change', async () => {
-      const { result: ran, requests } = await audited(ground.namespace, () => recover('--dry-run'))
-      expect(ran.code, ran.out + ran.err).toBe(0)
-      const started = eventsOf(ran).filter(({ type }) => type === 'step.started')
+      const { result, requests } = await recordApiRequests(deployment.namespace, () => recover('--dry-run'))
+      expect(result.code, result.out + result.err).toBe(0)
+      const started = parseEvents(result).filter(({ type }) => type === 'step.started')
       expect(started.at(-1)).toMatchObject({ step: 'check-stability' })
-      expect(mutations(requests)).toEqual([])
+      expect(filterMutations(requests)).toEqual([])
     })
 
     it('touches nothing without a grant', async () => {
-      const { result: ran, requests } = await audited(ground.namespace, () => recover('--non-interactive', '--allow', 'restart,change,stop'))
-      expect(ran.code, ran.out + ran.err).toBe(4)
-      expect(mutations(requests).filter(({ objectRef }) => objectRef?.resource !== 'leases')).toEqual([])
+      const { result, requests } = await recordApiRequests(deployment.namespace, () => recover('--non-interactive', '--allow', 'restart,change,stop'))
+      expect(result.code, result.out + result.err).toBe(4)
+      expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.resource !== 'leases')).toEqual([])
     })
 
     it(
       'explains the ordinal block, works around it without an unclean election, and names who is left',
       async () => {
-        const ran = await recover(...grants())
-        expect(ran.code, ran.out + ran.err).toBe(6)
-        const events = eventsOf(ran)
+        const result = await recover(...grants())
+        expect(result.code, result.out + result.err).toBe(6)
+        const events = parseEvents(result)
         run = String(events.find(({ type }) => type === 'run.finished')?.['run'] ?? '')
         expect(detail(events, 'look-at-disks')).toBe('kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3')
         expect(detail(events, 'check-order')).toMatch(
@@ -76,8 +76,8 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
         expect(detail(events, 'plan-starts')).toMatch(/^1\. broker 3: \d+ partitions wait for this broker: it is the only broker in the last known ISR/)
         expect(events.filter(({ type, step }) => type === 'step.intent' && step === 'elect-unclean')).toEqual([])
         expect(String(events.at(-1)?.['why'])).toMatch(/not back yet: broker 1: /)
-        await until('the others serve', async () => ground.kubectl('get', 'pods', '-l', 'app=kafka', '--no-headers').match(/1\/1/g)?.length === 2)
-        expect(ground.kubectl('get', 'pods', '-l', 'kdr.dev/purpose', '-o', 'name')).toBe('')
+        await waitUntil('the others serve', async () => deployment.kubectl('get', 'pods', '-l', 'app=kafka', '--no-headers').match(/1\/1/g)?.length === 2)
+        expect(deployment.kubectl('get', 'pods', '-l', 'kdr.dev/purpose', '-o', 'name')).toBe('')
       },
       LONG,
     )
@@ -86,19 +86,27 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
       'goes on once that is mended, and gives the set its order back',
       async () => {
         strangeFolder('rmdir')
-        const ran = await ground.here.kdr(['runs', 'resume', ...(run === '' ? [] : [run]), ...ground.cluster.slice(0, 2), ...grants(), '--output', 'ndjson'])
-        expect(ran.code, ran.out + ran.err).toBe(0)
-        expect(eventsOf(ran).at(-1)).toMatchObject({ type: 'run.finished', outcome: 'recovered', rpoRecords: 0 })
+        const result = await deployment.sandbox.kdr([
+          'runs',
+          'resume',
+          ...(run === '' ? [] : [run]),
+          ...deployment.cluster.slice(0, 2),
+          ...grants(),
+          '--output',
+          'ndjson',
+        ])
+        expect(result.code, result.out + result.err).toBe(0)
+        expect(parseEvents(result).at(-1)).toMatchObject({ type: 'run.finished', outcome: 'recovered', rpoRecords: 0 })
         expect([ofSet('replicas'), ofSet('podManagementPolicy'), ofSet('ordinals')]).toEqual(['3', 'OrderedReady', ''])
-        await ground.healthy()
+        await deployment.healthy()
       },
       LONG,
     )
   })
 
   it('has lost nothing that was acknowledged in all of this', async () => {
-    await ground.ledger.stop()
-    const score = await ground.ledger.score(AbortSignal.timeout(120_000))
+    await deployment.ledger.stop()
+    const score = await deployment.ledger.score(AbortSignal.timeout(120_000))
     expect(score).toMatchObject({ lost: 0 })
     expect(score.acknowledged).toBeGreaterThan(100)
   })

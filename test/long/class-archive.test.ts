@@ -3,28 +3,26 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { classArchiveOf } from '../../src/lab/class-archive.ts'
-import { jarsOf } from '../../src/lab/jars.ts'
-import { needJava } from '../../src/lab/java.ts'
-import { labStatus } from '../../src/lab/labs.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
-import { CACHE, realLab } from '../lab/real-lab.ts'
+import { ensureClassArchive, ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
+import { readLabStatus } from '../../src/lab/labs.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { KDR_CACHE_FOLDER, startRealLab } from '../lab/real-lab.ts'
 
 const cache = mkdtempSync(join(tmpdir(), 'kdr-archive-'))
 const lines: string[] = []
 const telling = { progress: (line: string) => lines.push(line), signal: new AbortController().signal }
 const trained = async () => {
-  const release = RELEASES['4']
-  return { release, java: await needJava(), jars: await jarsOf(release, CACHE, null, telling) }
+  const release = KAFKA_RELEASES['4']
+  return { release, java: await requireJava(), jars: await ensureKafkaJars(release, KDR_CACHE_FOLDER, null, telling) }
 }
 afterAll(() => rmSync(cache, { recursive: true, force: true }))
 
 it('is made once for these jars and this Java, and nothing is left beside it', async () => {
-  const first = await classArchiveOf(await trained(), cache, telling)
+  const first = await ensureClassArchive(await trained(), cache, telling)
   expect(lines.filter((line) => line.includes('saving its classes'))).toHaveLength(1)
   expect(readdirSync(join(cache, 'kafka-classes')).map((name) => join(cache, 'kafka-classes', name))).toEqual([first])
   lines.length = 0
-  expect(await classArchiveOf(await trained(), cache, telling)).toBe(first)
+  expect(await ensureClassArchive(await trained(), cache, telling)).toBe(first)
   expect(lines).toEqual([])
 })
 
@@ -32,7 +30,7 @@ it('is done without, and said so, where it cannot be made', async () => {
   lines.length = 0
   const other = mkdtempSync(join(tmpdir(), 'kdr-archive-'))
   try {
-    expect(await classArchiveOf({ ...(await trained()), java: '/bin/false' }, other, telling)).toBeNull()
+    expect(await ensureClassArchive({ ...(await trained()), java: '/bin/false' }, other, telling)).toBeNull()
     expect(lines.at(-1)).toContain('so starts stay slower')
     expect(readdirSync(join(other, 'kafka-classes'))).toEqual([])
   } finally {
@@ -41,13 +39,13 @@ it('is done without, and said so, where it cannot be made', async () => {
 })
 
 it.runIf(process.platform === 'linux')('is what every node of a lab starts from', async () => {
-  const lab = await realLab('4')
+  const lab = await startRealLab('4')
   try {
-    const { members } = await labStatus(lab.name, lab.home)
+    const { members } = await readLabStatus(lab.name, lab.home)
     const maps = members.map(({ pid }) => readFileSync(`/proc/${pid}/maps`, 'utf8'))
     expect(maps).toHaveLength(6)
     for (const each of maps) expect(each).toContain('.jsa')
-    for (const each of maps) expect(each).toContain(join(CACHE, 'kafka-classes'))
+    for (const each of maps) expect(each).toContain(join(KDR_CACHE_FOLDER, 'kafka-classes'))
   } finally {
     await lab.down()
   }

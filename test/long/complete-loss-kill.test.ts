@@ -1,26 +1,26 @@
 // A recovery from complete loss, killed in each of its phases: resumed, and given up for a new one. Resumed while it loads records: complete-loss-resumed.
 import { afterAll, beforeAll, describe, it } from 'vitest'
-import { type Ready, takeDown } from '../real/harness.ts'
-import { bringUpLosing, loseEverything, PHASES } from '../real/lost-cluster.ts'
+import { type ProcessLab, stopProcessLab } from '../real/harness.ts'
+import { KILL_POINTS_BY_PHASE, loseEverything, startLossLab } from '../real/lost-cluster.ts'
 
 describe.each(['3.5', '4'] as const)('kdr killed in a recovery from complete loss, Kafka %s', (kafka) => {
-  let lab: Ready
+  let lab: ProcessLab
   beforeAll(async () => {
-    lab = await bringUpLosing(`lostlong${kafka.replace('.', '')}`, kafka)
+    lab = await startLossLab(`lostlong${kafka.replace('.', '')}`, kafka)
   })
-  afterAll(() => takeDown(lab))
+  afterAll(() => stopProcessLab(lab))
 
   it.each(['infrastructure', 'services'] as const)('in the phase %s: resumed, it ends well', async (phase) => {
     const lost = await loseEverything(lab, `${phase}-resumed`)
-    await lost.killedAt(PHASES[phase])
+    await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
     await lost.resume()
     await lost.expectRecovered()
   })
 
   it.each(['infrastructure', 'data', 'services'] as const)('in the phase %s: given up, a new one ends well', async (phase) => {
     const lost = await loseEverything(lab, `${phase}-anew`)
-    await lost.killedAt(PHASES[phase])
-    await lost.anew()
+    await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
+    await lost.recoverAgain()
     await lost.expectRecovered()
   })
 })

@@ -1,8 +1,7 @@
 // A recovery from complete loss, killed while it loads records, and resumed: what was lost is counted. The other phases: complete-loss-kill.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { Ready } from '../real/harness.ts'
-import { takeDown } from '../real/harness.ts'
-import { bringUpLosing, loseEverything, PHASES } from '../real/lost-cluster.ts'
+import { type ProcessLab, stopProcessLab } from '../real/harness.ts'
+import { KILL_POINTS_BY_PHASE, loseEverything, startLossLab } from '../real/lost-cluster.ts'
 
 const MINUTES = 10 * 60_000
 
@@ -13,15 +12,15 @@ interface Assessed {
 }
 
 describe('kdr killed in a recovery from complete loss, Kafka 4', { timeout: MINUTES }, () => {
-  let lab: Ready
+  let lab: ProcessLab
   beforeAll(async () => {
-    lab = await bringUpLosing('lostkilled', '4')
+    lab = await startLossLab('lostkilled', '4')
   }, MINUTES)
-  afterAll(() => takeDown(lab))
+  afterAll(() => stopProcessLab(lab))
 
   it('resumed, it ends well, and kdr assess counts what no backup had', async () => {
     const lost = await loseEverything(lab, 'resumed')
-    await lost.killedAt(PHASES.data)
+    await lost.killedAt(KILL_POINTS_BY_PHASE.data)
     await lost.resume()
     await lost.expectRecovered()
     const { partitions } = (await lost.assess(24)) as Assessed

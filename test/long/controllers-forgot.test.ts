@@ -3,8 +3,8 @@
 import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { METADATA_LOG } from '../../src/model/quorum-disk.ts'
-import { stand, type Truth, truthOf, until } from '../real/harness.ts'
+import { METADATA_LOG_DIR } from '../../src/model/disks.ts'
+import { createSandbox, type LabClients, openLabClients, waitUntil } from '../real/harness.ts'
 
 const NAME = 'forgot'
 const CLUSTER = ['--cluster', NAME, '--timeout', '30s']
@@ -12,20 +12,20 @@ const GRANTS = ['--non-interactive', '--allow', 'restart,change,stop', '--confir
 const CONTROLLERS = ['ctl1', 'ctl2', 'ctl3']
 const TIMEOUT = 240_000
 
-const here = stand()
-let truth: Truth
+const sandbox = createSandbox()
+let clients: LabClients
 let addresses: readonly string[]
 
 const soon = () => AbortSignal.timeout(60_000)
-const logOf = (node: string): string => path.join(here.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG)
-const diagnose = () => here.json(['diagnose', '--cluster', NAME])
-const epoch = async (): Promise<number> => (await truth.kafka.quorum(addresses, soon()))?.leaderEpoch ?? -1
-const brokers = async () => Object.entries(await truth.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))
-const stopControllers = async () => expect((await here.kdr(['lab', 'break', 'stop-controllers', '--name', NAME])).code).toBe(0)
+const logOf = (node: string): string => path.join(sandbox.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG_DIR)
+const diagnose = () => sandbox.json(['diagnose', '--cluster', NAME])
+const epoch = async (): Promise<number> => (await clients.kafka.quorum(addresses, soon()))?.leaderEpoch ?? -1
+const brokers = async () => Object.entries(await clients.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))
+const stopControllers = async () => expect((await sandbox.kdr(['lab', 'break', 'stop-controllers', '--name', NAME])).code).toBe(0)
 
 const startControllers = async (): Promise<void> => {
-  await Promise.all(CONTROLLERS.map((name) => truth.platform.start({ name, uid: null }, soon())))
-  await until('the controllers have a leader', async () => (await epoch()) > 0, TIMEOUT)
+  await Promise.all(CONTROLLERS.map((name) => clients.platform.start({ name, uid: null }, soon())))
+  await waitUntil('the controllers have a leader', async () => (await epoch()) > 0, TIMEOUT)
 }
 
 /** Writes an epoch into the state of the stopped controllers: that is what so many elections would leave. */
@@ -46,14 +46,14 @@ const setEpoch = (leaderEpoch: number): void => {
 }
 
 beforeAll(async () => {
-  const up = await here.kdr(['lab', 'up', '--name', NAME, '--kafka', '4'])
+  const up = await sandbox.kdr(['lab', 'up', '--name', NAME, '--kafka', '4'])
   expect(up.code, up.err).toBe(0)
-  truth = truthOf(here, NAME)
-  addresses = (await truth.platform.members(soon())).flatMap(({ name, addresses: own }) => (CONTROLLERS.includes(name) ? own.slice(0, 1) : []))
+  clients = openLabClients(sandbox, NAME)
+  addresses = (await clients.platform.members(soon())).flatMap(({ name, addresses: own }) => (CONTROLLERS.includes(name) ? own.slice(0, 1) : []))
 })
 afterAll(async () => {
-  await truth?.close()
-  await here.clear()
+  await clients?.close()
+  await sandbox.clear()
 })
 
 it('raises no alarm right after an election', async () => {
@@ -61,7 +61,7 @@ it('raises no alarm right after an election', async () => {
   await stopControllers()
   setEpoch(100)
   await startControllers()
-  await until(
+  await waitUntil(
     'the cluster is healthy',
     async () => {
       const { verdict, because } = (await diagnose()) as { verdict: string; because: string }
@@ -84,8 +84,8 @@ it('says that the controllers forgot while the brokers serve on, and restarts no
     instead: expect.stringMatching(/^restart no broker/),
   })
   const before = await brokers()
-  const ran = await here.kdr(['recover', 'single-broker', '--broker', '1', ...CLUSTER, ...GRANTS])
-  expect(ran.code, ran.out + ran.err).toBe(5)
+  const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '1', ...CLUSTER, ...GRANTS])
+  expect(result.code, result.out + result.err).toBe(5)
   expect(await brokers()).toEqual(before)
 })
 
@@ -93,14 +93,14 @@ it('says so too after the new epoch has ended every broker, and starts none', as
   await stopControllers()
   setEpoch(200)
   await startControllers()
-  await until('every broker has exited', async () => (await brokers()).every((uid) => uid === null), TIMEOUT)
+  await waitUntil('every broker has exited', async () => (await brokers()).every((uid) => uid === null), TIMEOUT)
   expect(await diagnose()).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringContaining('there is no topic, but the disk of kafka1 has sample-orders'),
     next: [],
   })
-  const ran = await here.kdr(['recover', 'multi-broker', ...CLUSTER, ...GRANTS])
-  expect(ran.code, ran.out + ran.err).toBe(5)
+  const result = await sandbox.kdr(['recover', 'multi-broker', ...CLUSTER, ...GRANTS])
+  expect(result.code, result.out + result.err).toBe(5)
   expect(await brokers()).toEqual([null, null, null])
 })
 
@@ -110,9 +110,9 @@ it('recovers every record after the repair that it advises', async () => {
     rmSync(logOf(name), { recursive: true })
     cpSync(logOf('kafka1'), logOf(name), { recursive: true })
   }
-  const ran = await here.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
-  expect(ran.out + ran.err).toContain('RECOVERED and verified')
-  const ends = await truth.kafka.offsets({ ask: 'high-watermark' }, await truth.rows(), soon())
+  const result = await sandbox.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
+  expect(result.out + result.err).toContain('RECOVERED and verified')
+  const ends = await clients.kafka.offsets({ ask: 'high-watermark' }, await clients.rows(), soon())
   expect(ends.reduce((sum, { topic, offset }) => sum + (topic === 'sample-orders' && offset.known ? Number(offset.value) : 0), 0)).toBe(300)
   expect(await diagnose()).toMatchObject({ verdict: 'healthy' })
 })

@@ -1,14 +1,14 @@
 // A drill on a lab that an earlier drill left up. In CI, drills in Docker and on Kubernetes share a lab.
 import { afterAll, expect, it } from 'vitest'
-import { stand } from '../real/harness.ts'
+import { createSandbox } from '../real/harness.ts'
 
-const here = stand()
-afterAll(() => here.clear())
+const sandbox = createSandbox()
+afterAll(() => sandbox.clear())
 
 it('uses a lab that is up again, and leaves it up', async () => {
-  const first = await here.kdr(['drill', 'single-broker', '--kafka', '4', '--keep', '--fault', 'stop-broker'])
+  const first = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--keep', '--fault', 'stop-broker'])
   expect(first.code, first.err).toBe(0)
-  const again = await here.kdr(['drill', 'single-broker', '--kafka', '4', '--fault', 'hang-broker', '--output', 'json'])
+  const again = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--fault', 'hang-broker', '--output', 'json'])
   expect(again.code, again.err).toBe(0)
   expect(JSON.parse(again.out)).toMatchObject({
     diagnosis: { expected: 'single-broker', got: 'single-broker' },
@@ -17,7 +17,7 @@ it('uses a lab that is up again, and leaves it up', async () => {
     problems: [],
     phases: expect.arrayContaining([{ name: 'lab (it was up)', seconds: expect.any(Number) }]),
   })
-  expect(await here.json(['lab', 'status', '--name', 'drill-process-4'])).toMatchObject({
+  expect(await sandbox.json(['lab', 'status', '--name', 'drill-process-4'])).toMatchObject({
     members: expect.arrayContaining([expect.objectContaining({ name: 'kafka1', state: 'running' })]),
   })
 })

@@ -1,49 +1,49 @@
 // Four pods back up gigabytes into a bucket, and four load them into another cluster. One of them is killed half-way each time; Kubernetes replaces it, and
 // no record is lost or doubled.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { type Bucket, openBucket } from '../kubernetes/bucket.ts'
-import { deploy, type Ground, KUBECONFIG, kubectl, onMachine, open } from '../kubernetes/harness.ts'
-import { admin, applyText } from '../kubernetes/principals.ts'
-import { producing } from '../real/producing.ts'
+import { type LabBucket, openLabBucket } from '../kubernetes/bucket.ts'
+import { deployKafka, type KafkaDeployment, KUBECONFIG, kubectl, openKafkaDeployment, runOnMachine } from '../kubernetes/harness.ts'
+import { applyYaml, openAdminClient } from '../kubernetes/service-accounts.ts'
+import { openTestProducer } from '../real/test-producer.ts'
 
 const GIGABYTES = Number(process.env['KDR_GIGABYTES'] ?? 4)
 const TOPICS = Array.from({ length: 8 }, (_, at) => `bulk-${at}`)
 const NEW = 'kdr-test-new'
 const PODS = ['--in-cluster', '--workers', '4', '--image', 'kdr.local/kdr:1']
 
-let ground: Ground
-let bucket: Bucket
+let deployment: KafkaDeployment
+let bucket: LabBucket
 
 /** With records of 1,000 bytes, by Kafka's own tool beside the broker: through the API server it would take half an hour. */
 const fill = (topic: string, records: number): void => {
   const settings = ['bootstrap.servers=localhost:9092', 'acks=all', 'linger.ms=20', 'batch.size=262144']
   const tool = ['java', '-Xmx128M', '-cp', '/usr/share/java/kafka/*', 'org.apache.kafka.tools.ProducerPerformance']
   const amount = ['--topic', topic, '--num-records', String(records), '--record-size', '1000', '--throughput', '-1']
-  kubectl('-n', ground.namespace, 'exec', 'kafka-0', '--', ...tool, ...amount, '--producer-props', ...settings)
+  kubectl('-n', deployment.namespace, 'exec', 'kafka-0', '--', ...tool, ...amount, '--producer-props', ...settings)
 }
 
 beforeAll(async () => {
-  ground = await open('kraft')
-  deploy('kraft', NEW)
-  const { here, kafka, namespace } = ground
-  bucket = await openBucket(ground, [NEW])
-  const made = await producing(kafka)
+  deployment = await openKafkaDeployment('kraft')
+  deployKafka('kraft', NEW)
+  const { sandbox, kafka, namespace } = deployment
+  bucket = await openLabBucket(deployment, [NEW])
+  const made = await openTestProducer(kafka)
   for (const topic of TOPICS) {
-    await made.topic(topic)
+    await made.createTopic(topic)
     fill(topic, Math.round((GIGABYTES * 1e6) / TOPICS.length))
   }
   for (const each of [namespace, NEW]) {
-    const all = admin(each)
-    await applyText(all, (await here.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(each)], bucket.run)).out)
+    const all = openAdminClient(each)
+    await applyYaml(all, (await sandbox.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(each)], bucket.run)).out)
     all.close()
   }
 }, 7_200_000)
 afterAll(async () => {
   await bucket?.close()
   kubectl('delete', 'namespace', NEW, '--ignore-not-found', '--wait=false')
-  await ground?.close()
+  await deployment?.close()
 })
 
 /** First and next offset of each topic: a lost or doubled record would change them. */
@@ -66,13 +66,13 @@ const killWorker = (namespace: string): void => {
   const worker = 'kdr.dev/job,batch.kubernetes.io/job-completion-index=1'
   const where = 'jsonpath={.items[0].spec.nodeName} {.items[0].status.containerStatuses[0].containerID}'
   const [node = '', container = ''] = kubectl('-n', namespace, 'get', 'pods', '-l', worker, '-o', where).split(' ')
-  onMachine(node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', 'SIGKILL', container.replace('containerd://', ''))
+  runOnMachine(node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', 'SIGKILL', container.replace('containerd://', ''))
 }
 
 /** Runs kdr, and kills a worker at the first output that shows records under way. Returns the result. */
 const withLoss = async (namespace: string, args: readonly string[], underWay: RegExp): Promise<Readonly<Record<string, unknown>>> => {
   let killed = false
-  const ran = await ground.here.kdr([...args, ...bucket.clusterOf(namespace), ...PODS, '--output', 'ndjson'], {
+  const result = await deployment.sandbox.kdr([...args, ...bucket.clusterOf(namespace), ...PODS, '--output', 'ndjson'], {
     ...bucket.run,
     started: (child) =>
       child.stdout?.on('data', (text) => {
@@ -81,18 +81,18 @@ const withLoss = async (namespace: string, args: readonly string[], underWay: Re
         killWorker(namespace)
       }),
   })
-  expect(ran.code, ran.out + ran.err).toBe(0)
-  expect(ran.out + ran.err).toMatch(/worker 2 ended before its work was done \(.*137\); Kubernetes starts it again/)
-  return JSON.parse(ran.out.trim().split('\n').at(-1) ?? '')
+  expect(result.code, result.out + result.err).toBe(0)
+  expect(result.out + result.err).toMatch(/worker 2 ended before its work was done \(.*137\); Kubernetes starts it again/)
+  return JSON.parse(result.out.trim().split('\n').at(-1) ?? '')
 }
 
 it('has every record once, although a worker is killed half-way', async () => {
-  const { here, namespace } = ground
+  const { sandbox, namespace } = deployment
   const backup = await withLoss(namespace, ['backup', 'create', '--topic', 'bulk-*'], /"backup.progress"/)
   expect(backup).toMatchObject({ status: 'complete', gaps: [] })
   console.log(`${backup['bytes']} bytes in ${backup['seconds']} s by four workers, one of them killed`)
   const verify = ['backup', 'verify', 'latest', '--level', 'record', ...bucket.clusterOf(namespace), ...PODS, '--output', 'json']
-  const verified = await here.kdr(verify, bucket.run)
+  const verified = await sandbox.kdr(verify, bucket.run)
   expect(verified.code, verified.out + verified.err).toBe(0)
   expect(JSON.parse(verified.out)).toMatchObject({ outcome: 'intact', records: backup['records'] })
 

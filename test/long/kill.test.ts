@@ -1,20 +1,20 @@
 // kill -9 of kdr around each effect of a real recovery, and at the first journal line of each kind; with KDR_KILLS=all at every line.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { bringUp, type Ready, takeDown } from '../real/harness.ts'
-import { killAndResume, wholeRun } from '../real/killing.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { killAndResume, runWithoutKill } from '../real/kill-and-resume.ts'
 
 const EVERY = process.env['KDR_KILLS'] === 'all'
 const ACTING: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
 
 describe.each(['3.5', '4'])('kdr killed in a recovery, Kafka %s', (kafka) => {
-  let lab: Ready
+  let lab: ProcessLab
   beforeAll(async () => {
-    lab = await bringUp(`long${kafka.replace('.', '')}`, kafka)
+    lab = await startProcessLab(`long${kafka.replace('.', '')}`, kafka)
   })
-  afterAll(() => takeDown(lab))
+  afterAll(() => stopProcessLab(lab))
 
   it('reaches the same end from each line', async () => {
-    const lines = await wholeRun(lab)
+    const lines = await runWithoutKill(lab)
     const types = lines.map(({ type }) => type)
     expect(types.filter((type) => type === 'step.intent').length).toBeGreaterThan(1)
     for (const [at, { type, step }] of lines.entries()) {

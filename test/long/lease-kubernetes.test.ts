@@ -3,16 +3,15 @@
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
-import { kubernetesLock } from '../../src/adapters/kubernetes/lock/lease.ts'
-import type { KubernetesSettings } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { actor, processStartOf } from '../../src/adapters/system/actor.ts'
-import type { TargetIdentity } from '../../src/model/member.ts'
-import { LOCK_TARGET, lockContract } from '../contract/run-store.contract.ts'
-import { sourceOf, startSource } from '../helpers/from-source.ts'
-import { deploy, GRANTS, KUBECONFIG } from '../kubernetes/harness.ts'
-import { admin, applyText, configOf, kubeconfigOf, removeText, shipped } from '../kubernetes/principals.ts'
-import { type Stand, stand } from '../real/harness.ts'
+import { openKubernetesLock } from '../../src/adapters/kubernetes/lease.ts'
+import { type KubernetesSettings, openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import { getLocalActor, readProcessStart } from '../../src/adapters/system/actor.ts'
+import type { TargetIdentity } from '../../src/model/node.ts'
+import { describeLockContract, LOCK_TARGET } from '../contract/run-store.contract.ts'
+import { getSourceUrl, spawnFromSource } from '../helpers/from-source.ts'
+import { deployKafka, GRANT_FLAGS, KUBECONFIG } from '../kubernetes/harness.ts'
+import { applyYaml, deleteYaml, openAdminClient, readShippedManifest, writeAccountKubeconfig, writeKdrConfig } from '../kubernetes/service-accounts.ts'
+import { createSandbox, type KdrSandbox } from '../real/harness.ts'
 
 const KILL_AT = path.join(import.meta.dirname, '..', 'real', 'kill-at.mjs')
 const NAMESPACE = 'kdr-test-kraft'
@@ -26,18 +25,18 @@ const settingsOf = (namespace: string, kubeconfig = KUBECONFIG): KubernetesSetti
   env: process.env,
 })
 
-const me = { ...actor(), processStartOf }
+const me = { ...getLocalActor(), processStartOf: readProcessStart }
 
 describe('a Lease', () => {
   const namespace = 'kdr-lease'
   let turn = 0
   beforeAll(async () => {
-    const all = admin(namespace)
-    await applyText(all, JSON.stringify({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } } }))
+    const all = openAdminClient(namespace)
+    await applyYaml(all, JSON.stringify({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } } }))
     all.close()
   })
   afterAll(async () => {
-    const all = admin(namespace)
+    const all = openAdminClient(namespace)
     await all.core.deleteNamespace({ name: namespace })
     all.close()
   })
@@ -46,39 +45,39 @@ describe('a Lease', () => {
   const apart = (target: TargetIdentity): TargetIdentity => ({ ...target, identity: `${process.pid}-${turn}-${target.identity}` })
 
   const holding = (run: string): string => `
-    const [{ kubernetesLock }, { actor, processStartOf }] = await Promise.all([
-      import(${JSON.stringify(sourceOf('adapters/kubernetes/lock/lease.ts'))}),
-      import(${JSON.stringify(sourceOf('adapters/system/actor.ts'))}),
+    const [{ openKubernetesLock }, { getLocalActor, readProcessStart }] = await Promise.all([
+      import(${JSON.stringify(getSourceUrl('adapters/kubernetes/lease.ts'))}),
+      import(${JSON.stringify(getSourceUrl('adapters/system/actor.ts'))}),
     ])
     const settings = { ...${JSON.stringify({ ...settingsOf(namespace), env: {} })}, env: process.env }
-    await kubernetesLock(settings, { ...actor(), processStartOf }).acquire(${JSON.stringify(apart(LOCK_TARGET))}, ${JSON.stringify(run)}, null)
+    await openKubernetesLock(settings, { ...getLocalActor(), processStartOf: readProcessStart }).acquire(${JSON.stringify(apart(LOCK_TARGET))}, ${JSON.stringify(run)}, null)
     console.log('held')
     setInterval(() => {}, 60_000)
   `
 
-  lockContract('kubernetes', () => {
+  describeLockContract('kubernetes', () => {
     turn += 1
-    const lock = kubernetesLock(settingsOf(namespace), me)
+    const lock = openKubernetesLock(settingsOf(namespace), me)
     return {
       lock: {
         covers: lock.covers,
         acquire: (target, run, takeOver) => lock.acquire(apart(target), run, takeOver),
         inspect: (target) => lock.inspect(apart(target)),
       },
-      elsewhere: (run) => startSource(holding(run)),
+      lockInOtherProcess: (run) => spawnFromSource(holding(run)),
     }
   })
 
   it('that is no longer renewed is given back to its own run only, on whatever machine', async () => {
     const elsewhere = { user: 'ann', host: 'laptop', pid: 7, processStartOf: () => 'another-boot/1' }
     const target = { ...LOCK_TARGET, identity: `${process.pid}-expired` }
-    const dead = await startSource(holding('run-1').replace(JSON.stringify(apart(LOCK_TARGET)), JSON.stringify(target)))
+    const dead = await spawnFromSource(holding('run-1').replace(JSON.stringify(apart(LOCK_TARGET)), JSON.stringify(target)))
     await dead.die()
-    const lock = kubernetesLock(settingsOf(namespace), elsewhere)
+    const lock = openKubernetesLock(settingsOf(namespace), elsewhere)
     const codeOf = (run: string) =>
       lock.acquire(target, run, null).then(
         () => 'acquired',
-        (thrown: { readonly code: string }) => thrown.code,
+        (error: { readonly code: string }) => error.code,
       )
     expect(await lock.inspect(target)).toMatchObject({ holder: { run: 'run-1' }, alive: true })
     expect(await codeOf('run-1')).toBe('locked')
@@ -94,37 +93,38 @@ describe('a Lease', () => {
 
 describe('two kdr on two kubeconfigs', () => {
   let all: KubeClient
-  let here: Stand
+  let sandbox: KdrSandbox
   let first: readonly string[] = []
   let second: readonly string[] = []
   let target: TargetIdentity
 
   beforeAll(async () => {
-    deploy('kraft', NAMESPACE)
-    all = admin(NAMESPACE)
-    here = stand()
-    await applyText(all, shipped('rbac-recovery.yaml', NAMESPACE))
-    first = configOf(here.home, NAMESPACE, KUBECONFIG)
-    second = configOf(here.home, NAMESPACE, await kubeconfigOf(all, 'kdr-recovery', here.home))
+    deployKafka('kraft', NAMESPACE)
+    all = openAdminClient(NAMESPACE)
+    sandbox = createSandbox()
+    await applyYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))
+    first = writeKdrConfig(sandbox.home, NAMESPACE, KUBECONFIG)
+    second = writeKdrConfig(sandbox.home, NAMESPACE, await writeAccountKubeconfig(all, 'kdr-recovery', sandbox.home))
     const platform = openKubernetes(settingsOf(NAMESPACE))
     target = await platform.identity(AbortSignal.timeout(10_000))
     await platform.close()
   })
   afterAll(async () => {
-    await removeText(all, shipped('rbac-recovery.yaml', NAMESPACE))
+    await deleteYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))
     all.close()
-    await here.clear()
+    await sandbox.clear()
   })
 
-  const recover = (cluster: readonly string[], ...args: readonly string[]) => here.kdr(['recover', 'single-broker', ...cluster, ...GRANTS, NAMESPACE, ...args])
+  const recover = (cluster: readonly string[], ...args: readonly string[]) =>
+    sandbox.kdr(['recover', 'single-broker', ...cluster, ...GRANT_FLAGS, NAMESPACE, ...args])
 
   it('keep each other out while the first is at work', async () => {
-    const held = await kubernetesLock(settingsOf(NAMESPACE), me).acquire(target, 'run-at-work', null)
+    const held = await openKubernetesLock(settingsOf(NAMESPACE), me).acquire(target, 'run-at-work', null)
     try {
-      const ran = await recover(second)
-      expect(ran.code, ran.out + ran.err).toBe(8)
-      expect(ran.err + ran.out).toContain('run-at-work')
-      expect(ran.err + ran.out).toContain('it is running')
+      const result = await recover(second)
+      expect(result.code, result.out + result.err).toBe(8)
+      expect(result.err + result.out).toContain('run-at-work')
+      expect(result.err + result.out).toContain('it is running')
     } finally {
       await held.release()
     }
@@ -132,18 +132,18 @@ describe('two kdr on two kubeconfigs', () => {
 
   it('take over from one that died only when it is named', async () => {
     // Killed with its intent on record and nothing done yet.
-    const killed = await here.kdr(['recover', 'single-broker', '--broker', '3', ...first, ...GRANTS, NAMESPACE], {
+    const killed = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...first, ...GRANT_FLAGS, NAMESPACE], {
       env: { KDR_KILL_TYPE: 'run.started' },
       preload: KILL_AT,
     })
     expect(killed.signal, killed.out + killed.err).toBe('SIGKILL')
-    const lock = kubernetesLock(settingsOf(NAMESPACE), me)
+    const lock = openKubernetesLock(settingsOf(NAMESPACE), me)
     const run = (await lock.inspect(target))?.holder.run ?? ''
     expect(run).toContain('single-broker')
     for (const args of [[], ['--take-over', 'another-run']]) {
-      const ran = await recover(second, ...args)
-      expect(ran.code, ran.out + ran.err).toBe(8)
-      expect(ran.err + ran.out).toContain(run)
+      const result = await recover(second, ...args)
+      expect(result.code, result.out + result.err).toBe(8)
+      expect(result.err + result.out).toContain(run)
     }
     // Nothing is down: having the lock, the run ends by saying so, and gives it back.
     const taken = await recover(second, '--take-over', run)

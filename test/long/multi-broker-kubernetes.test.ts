@@ -1,26 +1,26 @@
 // A majority lost in Kubernetes, drilled: scaled to nothing, and nothing is lost.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type Ground, open } from '../kubernetes/harness.ts'
+import { type KafkaDeployment, openKafkaDeployment } from '../kubernetes/harness.ts'
 
 const LONG = 900_000
 
 describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes', (kind) => {
-  let ground: Ground
+  let deployment: KafkaDeployment
   beforeAll(async () => {
-    ground = await open(kind)
+    deployment = await openKafkaDeployment(kind)
   })
-  afterAll(() => ground?.close())
+  afterAll(() => deployment?.close())
 
-  const ofSet = (path: string) => ground.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
+  const ofSet = (path: string) => deployment.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
 
   it(
     'drills: scaled to nothing, told, and recovered in the order that the data asks for, without a lost record',
     async () => {
-      await ground.healthy()
-      const before = ground.uids()
-      const ran = await ground.here.kdr(['drill', 'multi-broker', '--platform', 'kubernetes', ...ground.cluster, '--output', 'json'])
-      expect(ran.code, ran.out + ran.err).toBe(0)
-      expect(JSON.parse(ran.out)).toMatchObject({
+      await deployment.healthy()
+      const before = deployment.uids()
+      const result = await deployment.sandbox.kdr(['drill', 'multi-broker', '--platform', 'kubernetes', ...deployment.cluster, '--output', 'json'])
+      expect(result.code, result.out + result.err).toBe(0)
+      expect(JSON.parse(result.out)).toMatchObject({
         fault: 'scale-to-zero',
         diagnosis: { expected: 'multi-broker', got: 'multi-broker' },
         ledger: { lost: 0 },
@@ -29,8 +29,8 @@ describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes
       })
       expect([ofSet('replicas'), ofSet('podManagementPolicy')]).toEqual(['3', 'OrderedReady'])
       const claims = (uids: Readonly<Record<string, string>>) => Object.entries(uids).filter(([name]) => name.startsWith('PersistentVolumeClaim'))
-      expect(claims(ground.uids())).toEqual(claims(before))
-      await ground.healthy()
+      expect(claims(deployment.uids())).toEqual(claims(before))
+      await deployment.healthy()
     },
     LONG,
   )

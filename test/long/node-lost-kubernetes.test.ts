@@ -1,49 +1,49 @@
 // The machine under pod kafka-2 loses its power: its successor fits nowhere else, and nothing that kdr could
 // delete would help. It says so, with the machine's name.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { cutPower, GRANTS, type Ground, open, powerUp } from '../kubernetes/harness.ts'
-import { until } from '../real/harness.ts'
+import { cutPower, GRANT_FLAGS, type KafkaDeployment, openKafkaDeployment, powerUp } from '../kubernetes/harness.ts'
+import { waitUntil } from '../real/harness.ts'
 
-let ground: Ground
+let deployment: KafkaDeployment
 beforeAll(async () => {
-  ground = await open('zookeeper')
-  await ground.healthy()
+  deployment = await openKafkaDeployment('zookeeper')
+  await deployment.healthy()
 })
 afterAll(async () => {
   powerUp()
-  await ground?.close()
+  await deployment?.close()
 })
 
-const statusOf = (...what: readonly string[]) => ground.kubectl('get', ...what)
+const statusOf = (...what: readonly string[]) => deployment.kubectl('get', ...what)
 
 it('names the node that is gone, and deletes nothing', async () => {
   const node = statusOf('pod', 'kafka-2', '-o', 'jsonpath={.spec.nodeName}')
   cutPower(node)
-  await until('the node is NotReady', async () => statusOf('node', node, '-o', 'jsonpath={.status.conditions[?(@.type=="Ready")].status}') === 'Unknown')
+  await waitUntil('the node is NotReady', async () => statusOf('node', node, '-o', 'jsonpath={.status.conditions[?(@.type=="Ready")].status}') === 'Unknown')
 
-  const old = await ground.recover('--broker', '3', ...GRANTS, ground.namespace)
+  const old = await deployment.recover('--broker', '3', ...GRANT_FLAGS, deployment.namespace)
   expect([5, 7], old.out + old.err).toContain(old.code)
   expect(old.out + old.err).toContain(node)
 
-  await ground.deletePod('kafka-2', '--force', '--grace-period=0')
-  await until('its successor is Pending', async () => statusOf('pod', 'kafka-2', '-o', 'jsonpath={.status.conditions[0].reason}') === 'Unschedulable')
-  const before = ground.uids()
-  const diagnosis = (await ground.diagnosis()) as { readonly brokers: readonly number[] }
+  await deployment.deletePod('kafka-2', '--force', '--grace-period=0')
+  await waitUntil('its successor is Pending', async () => statusOf('pod', 'kafka-2', '-o', 'jsonpath={.status.conditions[0].reason}') === 'Unschedulable')
+  const before = deployment.uids()
+  const diagnosis = (await deployment.diagnosis()) as { readonly brokers: readonly number[] }
   expect(diagnosis.brokers).toEqual([3])
-  const dry = await ground.recover('--dry-run')
+  const dry = await deployment.recover('--dry-run')
   expect(dry.code, dry.out + dry.err).toBe(5)
   const said = dry.out.replace(/\s+/g, ' ')
   expect(said).toMatch(/scheduling: .*didn't match pod anti-affinity rules/)
   expect(said).toMatch(new RegExp(`${node}: unreachable`))
   expect(said).toContain('bring the Kubernetes node back or make room on it')
-  const ran = await ground.recover(...GRANTS, ground.namespace)
-  expect(ran.code, ran.out + ran.err).toBe(5)
-  expect(ground.uids()).toEqual(before)
+  const result = await deployment.recover(...GRANT_FLAGS, deployment.namespace)
+  expect(result.code, result.out + result.err).toBe(5)
+  expect(deployment.uids()).toEqual(before)
 })
 
 it('needs nothing more than the node, and has lost nothing', async () => {
   powerUp()
-  await ground.healthy()
-  await ground.ledger.stop()
-  expect(await ground.ledger.score(AbortSignal.timeout(120_000))).toMatchObject({ lost: 0 })
+  await deployment.healthy()
+  await deployment.ledger.stop()
+  expect(await deployment.ledger.score(AbortSignal.timeout(120_000))).toMatchObject({ lost: 0 })
 })

@@ -1,28 +1,28 @@
 // Several kdr load one restore into real brokers. One of them is killed half-way and started again: each record is there once, in order.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { bringUp, type Ready, takeDown } from '../real/harness.ts'
-import { producing } from '../real/producing.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { openTestProducer } from '../real/test-producer.ts'
 
 const NAME = 'loaded'
 const OF = 3
 const TOPICS = Array.from({ length: 9 }, (_, at) => `orders-${at}`)
-let lab: Ready
+let lab: ProcessLab
 let flags: readonly string[]
 
 beforeAll(async () => {
-  lab = await bringUp(NAME, '4')
-  flags = ['--cluster', NAME, '--store', path.join(lab.here.home, 'backups')]
-  const made = await producing(lab.truth.kafka)
+  lab = await startProcessLab(NAME, '4')
+  flags = ['--cluster', NAME, '--store', path.join(lab.sandbox.home, 'backups')]
+  const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) {
-    await made.topic(topic)
-    await made.bulk(topic, 3_000_000)
+    await made.createTopic(topic)
+    await made.writeBulk(topic, 3_000_000)
   }
 })
-afterAll(() => takeDown(lab))
+afterAll(() => stopProcessLab(lab))
 
-const kdr = (args: readonly string[], options: Parameters<Ready['here']['kdr']>[1] = {}) => lab.here.kdr([...args, ...flags], options)
-const restore = (shard: number, options: Parameters<Ready['here']['kdr']>[1] = {}) =>
+const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) => lab.sandbox.kdr([...args, ...flags], options)
+const restore = (shard: number, options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) =>
   kdr(
     [
       ...['backup', 'restore', 'latest', 'all', '--topic', 'orders-*', '--topic-prefix', 'again.', '--shard', `${shard}/${OF}`],
@@ -44,6 +44,6 @@ it('loads every record once, in order', async () => {
   expect(again.code, again.out + again.err).toBe(0)
   expect(JSON.parse(again.out.trim().split('\n').at(-1) ?? '')).toMatchObject({ schema: 'kdr/restore-shard/1', shard: 2, of: OF, partitions: 3 })
   for (const { code, out, err } of await others) expect(code, out + err).toBe(0)
-  const made = await producing(lab.truth.kafka)
-  for (const topic of TOPICS) expect(await made.valuesOf(`again.${topic}`)).toEqual(await made.valuesOf(topic))
+  const made = await openTestProducer(lab.clients.kafka)
+  for (const topic of TOPICS) expect(await made.readValues(`again.${topic}`)).toEqual(await made.readValues(topic))
 })

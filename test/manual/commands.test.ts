@@ -1,15 +1,15 @@
 // Every kdr command that the manual prints is one that kdr knows, with these arguments and flags.
 import { CommanderError } from 'commander'
 import { expect, it } from 'vitest'
-import { buildTree } from '../../src/cli/tree.ts'
-import { codesIn, PAGES, textOf } from './pages.ts'
+import { buildCommandTree } from '../../src/cli/tree.ts'
+import { listCodeSpans, MANUAL_PAGES, readPage } from './pages.ts'
 
 /** Lines of shell blocks, whole, and what the text shows as code. */
 const commandsOf = (page: string): readonly string[] => {
-  const text = textOf(page)
+  const text = readPage(page)
   const blocks = Array.from(text.matchAll(/^```sh.*\n([\s\S]*?)^```$/gm), ([, block = '']) => block.replaceAll(/\\\n\s*/g, ''))
   const lines = blocks.flatMap((block) => block.split('\n')).map((line) => line.replace(/\s+#.*$/, ''))
-  const inText = codesIn(text.replaceAll(/^```[\s\S]*?^```$/gm, ''))
+  const inText = listCodeSpans(text.replaceAll(/^```[\s\S]*?^```$/gm, ''))
   // An ellipsis or a bar stands for several commands, a shell's brackets for what only a shell can run.
   return [...lines, ...inText].map((line) => line.replace(/^npx /, '')).filter((line) => /^kdr [a-z-]/.test(line) && !/[…|(]/.test(line))
 }
@@ -19,7 +19,7 @@ const NAMED: ReadonlySet<string> = new Set(['commander.missingArgument', 'comman
 
 /** Why kdr would not take it; null: it would. */
 const refusal = async (line: string): Promise<string | null> => {
-  const program = buildTree('0', async () => {})
+  const program = buildCommandTree('0', async () => {})
   const all = [program]
   for (const command of all) {
     command.exitOverride().configureOutput({ writeErr: () => {}, writeOut: () => {} })
@@ -29,9 +29,9 @@ const refusal = async (line: string): Promise<string | null> => {
   try {
     await program.parseAsync(words.slice(1), { from: 'user' })
     return null
-  } catch (thrown) {
-    if (!(thrown instanceof CommanderError)) throw thrown
-    return NAMED.has(thrown.code) ? null : `${line}: ${thrown.message}`
+  } catch (error) {
+    if (!(error instanceof CommanderError)) throw error
+    return NAMED.has(error.code) ? null : `${line}: ${error.message}`
   }
 }
 
@@ -39,7 +39,7 @@ it('refuses what kdr does not know', async () => {
   expect(await refusal('kdr diagnose --no-such-flag')).toContain('--no-such-flag')
 })
 
-it.each(PAGES.filter((page) => commandsOf(page).length > 0))('%s', async (page) => {
+it.each(MANUAL_PAGES.filter((page) => commandsOf(page).length > 0))('%s', async (page) => {
   const refusals = await Promise.all(commandsOf(page).map(refusal))
   expect(refusals.filter((why) => why !== null)).toEqual([])
 })

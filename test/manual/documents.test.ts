@@ -1,19 +1,19 @@
 // docs/json.md names every field of the documents that kdr prints: here those that need no brokers.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { openDirectory } from '../../src/adapters/directory/open-directory.ts'
-import { fileRunStore } from '../../src/adapters/system/run-store.ts'
-import { type Kdr, kdrIn } from '../helpers/kdr.ts'
-import { finished, keepRun, started } from '../helpers/runs.ts'
-import { writeSample } from '../helpers/sample-archive.ts'
-import { textOf } from './pages.ts'
+import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
+import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { createKdrRunner, type KdrRunner } from '../helpers/kdr.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../helpers/runs.ts'
+import { writeSampleArchive } from '../helpers/sample-archive.ts'
+import { readPage } from './pages.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(async () => {
-  kdr = kdrIn()
-  const store = openDirectory({ path: path.join(kdr.home, 'backups'), create: true })
-  keepRun(fileRunStore(path.join(kdr.home, 'state', 'kdr')), 'one', [started('one'), finished('one')])
-  await writeSample({ store, name: 'full_backup_20261123_031500' })
+  kdr = createKdrRunner()
+  const store = openDirectoryStore({ path: path.join(kdr.home, 'backups'), create: true })
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'one', [makeRunStarted('one'), makeRunFinished('one')])
+  await writeSampleArchive({ store, name: 'full_backup_20261123_031500' })
 })
 afterAll(() => kdr.remove())
 
@@ -27,7 +27,7 @@ const fieldsOf = (value: unknown): readonly string[] => {
 }
 
 const sectionWith = (schema: string): string =>
-  textOf('docs/json.md')
+  readPage('docs/json.md')
     .split(/^## /m)
     .find((section) => section.includes(`"${schema}"`)) ?? ''
 

@@ -2,31 +2,32 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 
-export const ROOT = path.join(import.meta.dirname, '..', '..')
+export const PROJECT_ROOT = path.join(import.meta.dirname, '..', '..')
 
-export const PAGES: readonly string[] = [
+export const MANUAL_PAGES: readonly string[] = [
   'README.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
-  ...readdirSync(path.join(ROOT, 'docs')).map((name) => `docs/${name}`),
+  ...readdirSync(path.join(PROJECT_ROOT, 'docs')).map((name) => `docs/${name}`),
 ].filter((page) => page.endsWith('.md'))
 
-export const textOf = (page: string): string => readFileSync(path.join(ROOT, page), 'utf8')
+export const readPage = (page: string): string => readFileSync(path.join(PROJECT_ROOT, page), 'utf8')
 
 /** Shell blocks that say ` ```sh run `, in order. */
-export const blocksOf = (page: string): readonly string[] => Array.from(textOf(page).matchAll(/^```sh run\n([\s\S]*?)^```$/gm), ([, block = '']) => block)
+export const listRunnableBlocks = (page: string): readonly string[] =>
+  Array.from(readPage(page).matchAll(/^```sh run\n([\s\S]*?)^```$/gm), ([, block = '']) => block)
 
 /** A page without its code blocks. */
-const proseOf = (page: string): string => textOf(page).replaceAll(/^```[\s\S]*?^```$/gm, '')
+const readProse = (page: string): string => readPage(page).replaceAll(/^```[\s\S]*?^```$/gm, '')
 
 /** From this heading to the next one of its level or above. */
-export const sectionOf = (page: string, heading: string): string => {
-  const [, hashes = '', after = ''] = textOf(page).match(new RegExp(`^(#+) ${heading}\\n([\\s\\S]*)`, 'm')) ?? []
+export const readSection = (page: string, heading: string): string => {
+  const [, hashes = '', after = ''] = readPage(page).match(new RegExp(`^(#+) ${heading}\\n([\\s\\S]*)`, 'm')) ?? []
   return after.split(new RegExp(`^#{1,${hashes.length}} `, 'm'))[0] ?? ''
 }
 
-/** Cells of every row of the tables in a text, heads left out. */
-export const rowsOf = (text: string): readonly (readonly string[])[] =>
+/** The cells of every table row in a text, without the header rows. */
+export const parseTableRows = (text: string): readonly (readonly string[])[] =>
   text
     .split('\n')
     .filter((line, at, lines) => line.startsWith('| ') && !/^\| -/.test(line) && !/^\| -/.test(lines[at + 1] ?? ''))
@@ -37,12 +38,11 @@ export const rowsOf = (text: string): readonly (readonly string[])[] =>
         .map((cell) => cell.trim()),
     )
 
-/** What a text shows as code. */
-export const codesIn = (text: string): readonly string[] => Array.from(text.matchAll(/`([^`]+)`/g), ([, code = '']) => code)
+export const listCodeSpans = (text: string): readonly string[] => Array.from(text.matchAll(/`([^`]+)`/g), ([, code = '']) => code)
 
-/** Paragraphs and items of lists, with links as their words. */
-export const paragraphsOf = (page: string): readonly string[] =>
-  proseOf(page)
+/** Paragraphs and list items, with each link replaced by its text. */
+export const listParagraphs = (page: string): readonly string[] =>
+  readProse(page)
     .replaceAll(/^(?:#|\|).*$/gm, '')
     .split(/\n\s*\n|\n(?=\s*(?:[-*]|\d+\.) )/)
     .map((text) =>
@@ -53,8 +53,8 @@ export const paragraphsOf = (page: string): readonly string[] =>
     )
     .filter((text) => text !== '')
 
-/** As GitHub makes them. */
-const anchorOf = (heading: string): string =>
+/** By GitHub's rules. */
+const toAnchor = (heading: string): string =>
   heading
     .replaceAll('`', '')
     .toLowerCase()
@@ -62,16 +62,16 @@ const anchorOf = (heading: string): string =>
     .trim()
     .replaceAll(' ', '-')
 
-const headingsOf = (page: string): readonly string[] => Array.from(proseOf(page).matchAll(/^#+ (.+)$/gm), ([, heading = '']) => anchorOf(heading))
+const listAnchors = (page: string): readonly string[] => Array.from(readProse(page).matchAll(/^#+ (.+)$/gm), ([, heading = '']) => toAnchor(heading))
 
-/** Links of a page that lead nowhere; those to other hosts are not followed. */
-export const deadLinks = (page: string): readonly string[] => {
-  const links = Array.from(proseOf(page).matchAll(/\]\(([^)\s]+)\)/g), ([, link = '']) => link)
+/** Links to other hosts are not checked. */
+export const findDeadLinks = (page: string): readonly string[] => {
+  const links = Array.from(readProse(page).matchAll(/\]\(([^)\s]+)\)/g), ([, link = '']) => link)
   return links.filter((link) => {
     if (/^https?:/.test(link)) return false
     const [file = '', anchor] = link.split('#')
     const target = file === '' ? page : path.join(path.dirname(page), file)
-    if (!existsSync(path.join(ROOT, target))) return true
-    return anchor !== undefined && !headingsOf(target).includes(anchor)
+    if (!existsSync(path.join(PROJECT_ROOT, target))) return true
+    return anchor !== undefined && !listAnchors(target).includes(anchor)
   })
 }

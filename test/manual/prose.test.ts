@@ -1,6 +1,6 @@
 // The manual can be read at three in the morning: short sentences, short paragraphs. Tables are for looking up, and are not measured.
 import { expect, it } from 'vitest'
-import { PAGES, paragraphsOf } from './pages.ts'
+import { listParagraphs, MANUAL_PAGES } from './pages.ts'
 
 const WORDS = 25
 /** Five lines of 120 columns. */
@@ -10,14 +10,14 @@ const CHARACTERS = 600
 const sentencesOf = (paragraph: string): readonly string[] => paragraph.replaceAll(/`[^`]*`/g, 'Code').split(/(?<=[.!?]\**) +(?=\**(?:\p{Lu}|kdr|age))/u)
 const wordsIn = (sentence: string): number => sentence.split(' ').filter((word) => /[\p{L}\d]/u.test(word)).length
 
-it.each(PAGES)(`%s has no sentence over ${WORDS} words`, (page) => {
+it.each(MANUAL_PAGES)(`%s has no sentence over ${WORDS} words`, (page) => {
   expect(
-    paragraphsOf(page)
+    listParagraphs(page)
       .flatMap(sentencesOf)
       .filter((sentence) => wordsIn(sentence) > WORDS),
   ).toEqual([])
 })
 
-it.each(PAGES)('%s has no paragraph over five lines', (page) => {
-  expect(paragraphsOf(page).filter((paragraph) => paragraph.length > CHARACTERS)).toEqual([])
+it.each(MANUAL_PAGES)('%s has no paragraph over five lines', (page) => {
+  expect(listParagraphs(page).filter((paragraph) => paragraph.length > CHARACTERS)).toEqual([])
 })

@@ -2,22 +2,22 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { KNOWN_KEYS } from '../../src/config/schema.ts'
+import { KNOWN_CONFIG_KEYS } from '../../src/config/schema.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { GUARDS } from '../../src/model/guards.ts'
-import { codesIn, ROOT, rowsOf, sectionOf, textOf } from './pages.ts'
+import { listCodeSpans, PROJECT_ROOT, parseTableRows, readPage, readSection } from './pages.ts'
 
-const SOURCES = readdirSync(path.join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
+const SOURCES = readdirSync(path.join(PROJECT_ROOT, 'src'), { recursive: true, encoding: 'utf8' })
   .filter((file) => file.endsWith('.ts'))
-  .map((file) => readFileSync(path.join(ROOT, 'src', file), 'utf8'))
+  .map((file) => readFileSync(path.join(PROJECT_ROOT, 'src', file), 'utf8'))
 const found = (pattern: RegExp): readonly string[] =>
   [...new Set(SOURCES.flatMap((text) => Array.from(text.matchAll(pattern), ([, name = '']) => name)))].sort()
 
 describe('docs/configuration.md', () => {
   /** Keys of a row, `.context` after `platform.docker.host` written out, and its text. */
   const documented = (heading: string) =>
-    rowsOf(sectionOf('docs/configuration.md', heading)).map(([keys = '', ...text]) => {
-      const [first = '', ...more] = codesIn(keys)
+    parseTableRows(readSection('docs/configuration.md', heading)).map(([keys = '', ...text]) => {
+      const [first = '', ...more] = listCodeSpans(keys)
       const parent = first.slice(0, first.lastIndexOf('.'))
       return { keys: [first, ...more.map((key) => (key.startsWith('.') ? `${parent}${key}` : key))], text: text.join() }
     })
@@ -29,7 +29,7 @@ describe('docs/configuration.md', () => {
       keys.some((own) => own === key || own.startsWith(`${key}.`) || (key.startsWith(`${own}.`) && new RegExp(`\\b${key.split('.').at(-1)}\\b`).test(text))),
     )
 
-  const all = Object.entries(KNOWN_KEYS).flatMap(([at, keys]) => keys.map((key) => (at === '' ? key : `${at}.${key}`)))
+  const all = Object.entries(KNOWN_CONFIG_KEYS).flatMap(([at, keys]) => keys.map((key) => (at === '' ? key : `${at}.${key}`)))
   /** `env` and `file` are how any secret is named. */
   const listed = all.filter((key) => !/\.(?:env|file)$/.test(key) && !/^clusters\.\*\.(?:backup|escalation)\./.test(key))
 
@@ -37,17 +37,17 @@ describe('docs/configuration.md', () => {
     const inCluster = key.replace(/^clusters\.\*\./, '').replaceAll('.*', '')
     if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)
     else if (key.startsWith('escalation.')) expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
-    else if (inCluster.startsWith('kafka.sasl.')) expect(sectionOf('docs/configuration.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
+    else if (inCluster.startsWith('kafka.sasl.')) expect(readSection('docs/configuration.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)
     else expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own.split('.')[0] === key))).toBe(true)
   })
 })
 
 describe('docs/safety.md', () => {
-  const first = (heading: string): readonly string[] => rowsOf(sectionOf('docs/safety.md', heading)).map(([cell = '']) => cell)
+  const first = (heading: string): readonly string[] => parseTableRows(readSection('docs/safety.md', heading)).map(([cell = '']) => cell)
 
   it('has every guard', () => {
-    const rows = rowsOf(sectionOf('docs/safety.md', 'Guards')).map(([name = '', id = '']) => [...codesIn(name), ...codesIn(id)])
+    const rows = parseTableRows(readSection('docs/safety.md', 'Guards')).map(([name = '', id = '']) => [...listCodeSpans(name), ...listCodeSpans(id)])
     expect(rows).toEqual(Object.entries(GUARDS).map(([id, { name }]) => [name, id]))
   })
 
@@ -58,7 +58,7 @@ describe('docs/safety.md', () => {
 })
 
 describe('docs/json.md', () => {
-  const page = textOf('docs/json.md')
+  const page = readPage('docs/json.md')
 
   it('has every document', () => {
     // Labs, and backups and restores of several kdr: kdr alone reads these.
@@ -68,15 +68,15 @@ describe('docs/json.md', () => {
     expect(schemas.filter((schema) => !page.includes(`"${schema}"`))).toEqual([])
   })
 
-  const events = readFileSync(path.join(ROOT, 'src', 'engine', 'events.ts'), 'utf8')
+  const events = readFileSync(path.join(PROJECT_ROOT, 'src', 'engine', 'events.ts'), 'utf8')
     .split(/readonly type: '/)
     .slice(1)
   it.each(events.map((text) => [text.slice(0, text.indexOf("'")), text] as const))('has every field of %s', (type, text) => {
     const row =
-      rowsOf(page)
+      parseTableRows(page)
         .find(([name]) => name === `\`${type}\``)
         ?.join() ?? ''
-    const described = type === 'run.finished' ? sectionOf('docs/json.md', '`--output ndjson`') : row
+    const described = type === 'run.finished' ? readSection('docs/json.md', '`--output ndjson`') : row
     const fields = Array.from((text.split(/^ {2}(?:\||\/\*\*)/m)[0] ?? '').matchAll(/readonly (\w+)\??:/g), ([, field = '']) => field)
     expect(row).not.toBe('')
     expect(fields.filter((field) => field !== 'at' && !new RegExp(`\\b${field}\\b`).test(described))).toEqual([])

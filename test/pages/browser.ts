@@ -1,11 +1,11 @@
-// A headless Chromium with a new profile that asks nobody for updates. Requests of a page are listed, and none leaves this machine.
+// A headless Chromium with a new profile and no update checks. Requests of a page are listed, and none leaves this machine.
 import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { type BrowserContext, chromium, type Page } from 'playwright-core'
 
-const isProgram = (file: string): boolean => {
+const isExecutable = (file: string): boolean => {
   try {
     accessSync(file, constants.X_OK)
     return true
@@ -14,37 +14,37 @@ const isProgram = (file: string): boolean => {
   }
 }
 
-const onPath = (name: string): string => {
+const findOnPath = (name: string): string => {
   const found = (process.env['PATH'] ?? '')
     .split(path.delimiter)
     .map((folder) => path.join(folder, name))
-    .find(isProgram)
+    .find(isExecutable)
   if (found === undefined) throw new Error(`${name} is not on the PATH: apt-get install ${name}`)
   return found
 }
 
-const QUIET = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run']
+const OFFLINE_FLAGS = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run']
 
-interface Opened {
+interface OpenedPage {
   readonly page: Page
-  /** Everything that the page asked for, except itself. */
+  /** Every request of the page, except for the page itself. */
   readonly requests: readonly string[]
-  /** Scripts that ran into an error or printed something, and what the policy of the page refused. */
+  /** Script errors, console output, and violations of the page's content security policy. */
   readonly messages: readonly string[]
 }
 
-export interface Browser {
-  open(file: string, look: { readonly width: number; readonly scheme: 'light' | 'dark' }): Promise<Opened>
+export interface TestBrowser {
+  open(file: string, viewport: { readonly width: number; readonly scheme: 'light' | 'dark' }): Promise<OpenedPage>
   close(): Promise<void>
 }
 
-export const openBrowser = async (): Promise<Browser> => {
+export const openBrowser = async (): Promise<TestBrowser> => {
   const profile = mkdtempSync(path.join(tmpdir(), 'kdr-chromium-'))
   const context: BrowserContext = await chromium.launchPersistentContext(profile, {
-    executablePath: onPath('chromium'),
+    executablePath: findOnPath('chromium'),
     // As root, Chromium refuses to start with its sandbox.
     chromiumSandbox: process.getuid?.() !== 0,
-    args: QUIET,
+    args: OFFLINE_FLAGS,
     offline: true,
   })
   return {

@@ -3,10 +3,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type Browser, openBrowser } from './browser.ts'
-import { drilled, HOSTILE, hostile, pageOf } from './journal.ts'
+import { openBrowser, type TestBrowser } from './browser.ts'
+import { HOSTILE_MARKUP, makeHostileJournal, renderReportPage, runDrillJournal } from './journal.ts'
 
-let browser: Browser
+let browser: TestBrowser
 let folder: string
 const file = (name: string): string => path.join(folder, `${name}.html`)
 // Code for the page is text: the types of this project know no browser.
@@ -15,9 +15,9 @@ const KINDS = `[...new Set(Array.from(document.querySelectorAll('*'), (each) => 
 
 beforeAll(async () => {
   folder = mkdtempSync(path.join(tmpdir(), 'kdr-pages-'))
-  const lines = await drilled()
-  writeFileSync(file('drill'), pageOf(lines))
-  writeFileSync(file('hostile journal'), pageOf(hostile(lines)))
+  const lines = await runDrillJournal()
+  writeFileSync(file('drill'), renderReportPage(lines))
+  writeFileSync(file('hostile journal'), renderReportPage(makeHostileJournal(lines)))
   browser = await openBrowser()
 })
 afterAll(async () => {
@@ -42,7 +42,7 @@ it('has the same kinds of elements whatever the journal says', async () => {
   const kindsOf = async (name: string): Promise<unknown> => {
     const { page } = await browser.open(file(name), { width: 1280, scheme: 'light' })
     const kinds = await page.evaluate(KINDS)
-    if (name !== 'drill') expect(await page.locator('body').textContent()).toContain(HOSTILE)
+    if (name !== 'drill') expect(await page.locator('body').textContent()).toContain(HOSTILE_MARKUP)
     await page.close()
     return kinds
   }

@@ -7,8 +7,8 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { closedAddress } from '../helpers/closed.ts'
-import { bringUp, type Ready, takeDown, until } from './harness.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 const noPrometheus = spawnSync('prometheus', ['--version']).status !== 0
 const NAME = 'alerts'
@@ -21,7 +21,7 @@ interface Judged {
 }
 
 describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
-  let lab: Ready
+  let lab: ProcessLab
   let node: Server
   let prometheus: ChildProcess
   let watched: Promise<void>
@@ -37,25 +37,25 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
   }
 
   beforeAll(async () => {
-    lab = await bringUp(NAME, '4')
-    const { here } = lab
-    const textfile = join(here.home, 'kdr.prom')
-    const measure = () => here.kdr(['readiness', '--cluster', NAME, '--format', 'prometheus', '--file', textfile])
+    lab = await startProcessLab(NAME, '4')
+    const { sandbox } = lab
+    const textfile = join(sandbox.home, 'kdr.prom')
+    const measure = () => sandbox.kdr(['readiness', '--cluster', NAME, '--format', 'prometheus', '--file', textfile])
     const first = await measure()
     expect(first.code, first.err).toBe(0)
     // The node exporter runs as another user.
     expect(statSync(textfile).mode & 0o777).toBe(0o644)
     node = createServer((_, response) => void response.setHeader('content-type', 'text/plain; version=0.0.4').end(readFileSync(textfile)))
     await new Promise<void>((listening) => node.listen(0, '127.0.0.1', listening))
-    const alerts = await here.kdr(['readiness', 'install', 'alerts', '--cluster', NAME])
-    writeFileSync(join(here.home, 'kdr.rules.yml'), alerts.out)
+    const alerts = await sandbox.kdr(['readiness', 'install', 'alerts', '--cluster', NAME])
+    writeFileSync(join(sandbox.home, 'kdr.rules.yml'), alerts.out)
     const scrape = { job_name: 'node', static_configs: [{ targets: [`127.0.0.1:${(node.address() as AddressInfo).port}`] }] }
     const config = { global: { scrape_interval: '2s', evaluation_interval: '2s' }, rule_files: ['kdr.rules.yml'], scrape_configs: [scrape] }
-    writeFileSync(join(here.home, 'prometheus.yml'), JSON.stringify(config))
-    web = await closedAddress()
-    const flags = [`--config.file=${join(here.home, 'prometheus.yml')}`, `--storage.tsdb.path=${join(here.home, 'tsdb')}`, `--web.listen-address=${web}`]
+    writeFileSync(join(sandbox.home, 'prometheus.yml'), JSON.stringify(config))
+    web = await findClosedAddress()
+    const flags = [`--config.file=${join(sandbox.home, 'prometheus.yml')}`, `--storage.tsdb.path=${join(sandbox.home, 'tsdb')}`, `--web.listen-address=${web}`]
     prometheus = spawn('prometheus', flags, { stdio: 'ignore' })
-    await until('Prometheus answers', async () => (await fetch(`http://${web}/-/ready`)).ok)
+    await waitUntil('Prometheus answers', async () => (await fetch(`http://${web}/-/ready`)).ok)
     // As the timer of `kdr readiness install` does, only more often.
     watched = (async () => {
       while (!ended.signal.aborted) {
@@ -70,15 +70,15 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
     await watched
     prometheus?.kill('SIGKILL')
     node?.close()
-    await takeDown(lab)
+    await stopProcessLab(lab)
   })
 
   it('comes after fixes that work as they are printed', async () => {
     const weak = { 'min.insync.replicas': '1', 'unclean.leader.election.enable': 'true' }
-    await lab.truth.kafka.createTopics([{ name: 'weak', partitions: 2, replicationFactor: 1, configs: weak }], AbortSignal.timeout(30_000))
+    await lab.clients.kafka.createTopics([{ name: 'weak', partitions: 2, replicationFactor: 1, configs: weak }], AbortSignal.timeout(30_000))
     const seen = new Set<string>()
     const repaired = async () => {
-      const { checks } = (await lab.here.json(['readiness', '--cluster', NAME])) as { readonly checks: readonly Judged[] }
+      const { checks } = (await lab.sandbox.json(['readiness', '--cluster', NAME])) as { readonly checks: readonly Judged[] }
       const found = checks.filter(({ id, result }) => result === 'FAIL' && OF_TOPICS.includes(id))
       for (const { id, commands } of found) {
         seen.add(id)
@@ -86,17 +86,17 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
       }
       return found.length === 0
     }
-    await until('nothing is found any more', repaired, 180_000)
+    await waitUntil('nothing is found any more', repaired, 180_000)
     // A min ISR of 1 counts only once there are replicas to lose.
     expect([...seen]).toEqual(expect.arrayContaining(['replication-factor', 'unclean-election', 'min-isr']))
   })
 
   it('fires when the broker is killed, and is quiet after its recovery', async () => {
     expect(await firing()).not.toContain('KafkaBrokerDown 2')
-    await lab.here.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', NAME])
-    await until('the alert fires', async () => (await firing()).includes('KafkaBrokerDown 2'), 180_000)
-    const recovered = await lab.here.kdr(['recover', 'single-broker', '--cluster', NAME, '--non-interactive', '--allow', 'restart,change'])
+    await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', NAME])
+    await waitUntil('the alert fires', async () => (await firing()).includes('KafkaBrokerDown 2'), 180_000)
+    const recovered = await lab.sandbox.kdr(['recover', 'single-broker', '--cluster', NAME, '--non-interactive', '--allow', 'restart,change'])
     expect(recovered.code, recovered.err).toBe(0)
-    await until('the alert is quiet', async () => !(await firing()).includes('KafkaBrokerDown 2'), 120_000)
+    await waitUntil('the alert is quiet', async () => !(await firing()).includes('KafkaBrokerDown 2'), 120_000)
   })
 })

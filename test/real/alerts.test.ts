@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { type Kdr, kdrIn } from '../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../helpers/kdr.ts'
 
 interface Rule {
   readonly alert: string
@@ -16,9 +16,9 @@ interface Rule {
 
 const noTool = spawnSync('promtool', ['--version']).status !== 0
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(() => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   const clusters = {
     inside: { platform: { kubernetes: { namespace: 'kafka' } } },
     outside: { platform: { hosts: { ssh: ['kafka-1'] } } },

@@ -3,7 +3,7 @@
 import { mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { bringUp, createTopics, type Ran, type Ready, takeDown, until } from './harness.ts'
+import { createTestTopics, type KdrResult, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 interface Assessed {
   readonly against: { readonly kind: string; readonly name: string }
@@ -16,42 +16,42 @@ interface Assessed {
 
 const ORDERS = 'orders'
 const soon = () => AbortSignal.timeout(120_000)
-let lab: Ready
+let lab: ProcessLab
 let store: string
 let backup: string
 let survey: string
 
-const kdr = (...args: readonly string[]): Promise<Ran> => lab.here.kdr([...args, '--cluster', lab.name, '--store', store])
+const kdr = (...args: readonly string[]): Promise<KdrResult> => lab.sandbox.kdr([...args, '--cluster', lab.name, '--store', store])
 const done = async (...args: readonly string[]): Promise<string> => {
-  const ran = await kdr(...args)
-  expect(ran.code, `${args.join(' ')}: ${ran.out}${ran.err}`).toBe(0)
-  return ran.out.trim()
+  const result = await kdr(...args)
+  expect(result.code, `${args.join(' ')}: ${result.out}${result.err}`).toBe(0)
+  return result.out.trim()
 }
 const assess = async (code: number, ...args: readonly string[]): Promise<Assessed> => {
-  const ran = await kdr('assess', '--output', 'json', ...args)
-  expect(ran.code, ran.out + ran.err).toBe(code)
-  return JSON.parse(ran.out) as Assessed
+  const result = await kdr('assess', '--output', 'json', ...args)
+  expect(result.code, result.out + result.err).toBe(code)
+  return JSON.parse(result.out) as Assessed
 }
 const write = async (topic: string, partition: number, count: number): Promise<void> => {
   const records = Array.from({ length: count }, (_, at) => ({ key: Buffer.from(`${at}`), value: Buffer.from('x'.repeat(50)) }))
-  await lab.truth.kafka.append({ topic, partition }, records, soon())
+  await lab.clients.kafka.append({ topic, partition }, records, soon())
 }
 const lostIn = ({ partitions }: Assessed) =>
   Object.fromEntries(partitions.filter(({ lost }) => lost !== 0).map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]))
 
 beforeAll(async () => {
-  lab = await bringUp('assess', '4')
-  store = path.join(lab.here.home, 'store')
+  lab = await startProcessLab('assess', '4')
+  store = path.join(lab.sandbox.home, 'store')
   mkdirSync(store)
-  await lab.truth.kafka.createTopics([{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }], soon())
+  await lab.clients.kafka.createTopics([{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }], soon())
   for (const partition of [0, 1, 2]) await write(ORDERS, partition, 100)
-  await lab.truth.kafka.commitOffsets('billing', [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }], soon())
+  await lab.clients.kafka.commitOffsets('billing', [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }], soon())
   backup = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
   await write(ORDERS, 0, 30)
   await write(ORDERS, 2, 7)
   survey = await done('assess', '--save')
 }, 400_000)
-afterAll(() => takeDown(lab), 120_000)
+afterAll(() => stopProcessLab(lab), 120_000)
 
 describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
   it('finds nothing lost, whatever was written since', async () => {
@@ -68,7 +68,7 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
   })
 
   it('saves to a file, which it never replaces by itself', async () => {
-    const file = path.join(lab.here.home, 'survey.json')
+    const file = path.join(lab.sandbox.home, 'survey.json')
     await done('assess', '--save', file)
     expect((await kdr('assess', '--save', file)).code).toBe(2)
     expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ schema: 'kdr/survey/1', cluster: 'assess', complete: true, missing: [] })
@@ -76,7 +76,7 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
   })
 
   it('counts a deleted topic, and after its restore exactly what came after the backup', async () => {
-    await lab.truth.kafka.deleteTopics([ORDERS], soon())
+    await lab.clients.kafka.deleteTopics([ORDERS], soon())
     const gone = await assess(24, '--against', survey)
     expect(lostIn(gone)).toEqual({ 'orders-0': 'missing 130', 'orders-1': 'missing 100', 'orders-2': 'missing 107' })
     // A schedule goes on after the loss.
@@ -99,8 +99,8 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const second = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
     await write(ORDERS, 1, 3)
     const latest = await done('assess', '--save')
-    await lab.truth.kafka.deleteTopics([ORDERS], soon())
-    await until('the topic is gone', async () => !(await lab.truth.rows()).some(({ topic }) => topic === ORDERS))
+    await lab.clients.kafka.deleteTopics([ORDERS], soon())
+    await waitUntil('the topic is gone', async () => !(await lab.clients.rows()).some(({ topic }) => topic === ORDERS))
     const restored = await kdr('backup', 'restore', second, 'all', '--non-interactive', '--allow', 'change')
     expect([0, 20], restored.out + restored.err).toContain(restored.code)
     const found = await assess(24)
@@ -110,23 +110,23 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
 
   it('sees what an unclean election cut off, although the log is longer again', async () => {
     const torn = '__kdr_torn'
-    await createTopics(lab.truth, { [torn]: { assignments: [[1, 2]], minIsr: 1 } })
+    await createTestTopics(lab.clients, { [torn]: { assignments: [[1, 2]], minIsr: 1 } })
     const led = (broker: number, isr: number) => async () =>
-      (await lab.truth.rows()).some(({ topic, leader, isr: members }) => topic === torn && leader === broker && members.length === isr)
+      (await lab.clients.rows()).some(({ topic, leader, isr: members }) => topic === torn && leader === broker && members.length === isr)
     await write(torn, 0, 50)
-    await lab.here.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '2'])
-    await until('broker 1 is alone in sync', led(1, 1))
+    await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '2'])
+    await waitUntil('broker 1 is alone in sync', led(1, 1))
     await write(torn, 0, 12)
     const before = await kdr('assess', '--save')
-    await lab.here.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '1'])
-    await lab.truth.platform.start({ name: 'kafka2', uid: null }, soon())
-    await until('broker 2 is elected', async () => {
-      await lab.truth.kafka.electLeaders('unclean', [{ topic: torn, partition: 0 }], soon())
+    await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '1'])
+    await lab.clients.platform.start({ name: 'kafka2', uid: null }, soon())
+    await waitUntil('broker 2 is elected', async () => {
+      await lab.clients.kafka.electLeaders('unclean', [{ topic: torn, partition: 0 }], soon())
       return led(2, 1)()
     })
     await write(torn, 0, 90)
-    await lab.truth.platform.start({ name: 'kafka1', uid: null }, soon())
-    await until('broker 1 has followed', led(2, 2))
+    await lab.clients.platform.start({ name: 'kafka1', uid: null }, soon())
+    await waitUntil('broker 1 has followed', led(2, 2))
     const found = await assess(24, '--against', before.out.trim())
     expect(lostIn(found)).toEqual({ '__kdr_torn-0': 'truncated 12' })
     expect(found.records).toEqual({ lost: 12, sure: true })

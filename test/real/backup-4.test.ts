@@ -1,4 +1,4 @@
 // Backups on the newest Kafka.
-import { backupSuite } from './backup.suite.ts'
+import { describeBackups } from './backup.suite.ts'
 
-backupSuite('4')
+describeBackups('4')

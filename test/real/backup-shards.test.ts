@@ -1,27 +1,27 @@
 // Several kdr back up one cluster, and restore it. One of them is killed half-way, and its shard is read again: nothing is lost or doubled.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { bringUp, type Ready, takeDown } from './harness.ts'
-import { producing } from './producing.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { openTestProducer } from './test-producer.ts'
 
 const NAME = 'sharded'
 const OF = 3
 const TOPICS = Array.from({ length: 8 }, (_, at) => `orders-${at}`)
-let lab: Ready
+let lab: ProcessLab
 let flags: readonly string[]
 
 beforeAll(async () => {
-  lab = await bringUp(NAME, '4')
-  flags = ['--store', path.join(lab.here.home, 'backups')]
-  const made = await producing(lab.truth.kafka)
+  lab = await startProcessLab(NAME, '4')
+  flags = ['--store', path.join(lab.sandbox.home, 'backups')]
+  const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) {
-    await made.topic(topic)
-    await made.bulk(topic, 8_000_000)
+    await made.createTopic(topic)
+    await made.writeBulk(topic, 8_000_000)
   }
 })
-afterAll(() => takeDown(lab))
+afterAll(() => stopProcessLab(lab))
 
-const kdr = (args: readonly string[], options: Parameters<Ready['here']['kdr']>[1] = {}) => lab.here.kdr([...args, ...flags], options)
+const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) => lab.sandbox.kdr([...args, ...flags], options)
 const shard = (number: number, ...more: readonly string[]) => kdr(['backup', 'create', '--cluster', NAME, '--shard', `${number}/${OF}`, ...more])
 
 it('makes one backup, with the records of every topic once', async () => {
@@ -32,7 +32,7 @@ it('makes one backup, with the records of every topic once', async () => {
   })
   expect(killed.signal, killed.out + killed.err).toBe('SIGKILL')
   const [first, third] = await others
-  for (const ran of [first, third]) expect(ran.code, ran.err).toBe(0)
+  for (const result of [first, third]) expect(result.code, result.err).toBe(0)
   const { name } = JSON.parse(first.out) as { readonly name: string }
 
   const early = await kdr(['backup', 'seal', name])
@@ -52,6 +52,6 @@ it('makes one backup, with the records of every topic once', async () => {
       ...['--non-interactive', '--allow', 'change'],
     ])
   for (const { code, out, err } of await Promise.all([restore(1), restore(2)])) expect(code, out + err).toBe(0)
-  const made = await producing(lab.truth.kafka)
+  const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) expect(await made.count(`again.${topic}`)).toBe(await made.count(topic))
 })

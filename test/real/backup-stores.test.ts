@@ -6,21 +6,21 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { GetObjectRetentionCommand, HeadObjectCommand, ListMultipartUploadsCommand, ListObjectVersionsCommand, PutObjectCommand } from '@aws-sdk/client-s3'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../src/adapters/directory/open-directory.ts'
-import type { S3Options } from '../../src/adapters/s3/bucket.ts'
-import { openS3 } from '../../src/adapters/s3/open-s3.ts'
-import { holdingsOf } from '../../src/backup/prune/holdings.ts'
+import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
+import type { S3StoreOptions } from '../../src/adapters/s3/bucket.ts'
+import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
+import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../src/backup/prune/plan.ts'
-import { removalsOf, remove } from '../../src/backup/prune/remove.ts'
-import { scanStore } from '../../src/backup/read/list-backups.ts'
-import { lostSidecar, relist } from '../../src/backup/read/relist.ts'
-import { verifyFile } from '../../src/backup/verify/verify-file.ts'
+import { listBackupRemovals, removeBackups } from '../../src/backup/prune/remove.ts'
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { rebuildManifestFile, relistBackup } from '../../src/backup/read/unlisted-archives.ts'
+import { verifyArchiveFiles } from '../../src/backup/verify/verify-file.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
-import { contentOf, namesOf, of, recycled } from '../contract/backup-store.contract.ts'
-import { FROM_SOURCE, sourceOf } from '../helpers/from-source.ts'
-import { writeSample } from '../helpers/sample-archive.ts'
+import { listObjectNames, makeRecycledSource, readObject, toSource } from '../contract/backup-store.contract.ts'
+import { FROM_SOURCE_FLAGS, getSourceUrl } from '../helpers/from-source.ts'
+import { writeSampleArchive } from '../helpers/sample-archive.ts'
 import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
-import { S3_ENVIRONMENT, type S3Server, startS3 } from '../lab/s3.ts'
+import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
 
 const MIB = 1024 * 1024
 const signal = new AbortController().signal
@@ -42,26 +42,26 @@ describe('a directory', () => {
   it('that is full keeps nothing of what did not fit', async (context) => {
     const folder = mounted(['-t', 'tmpfs', '-o', 'size=8m', 'tmpfs'])
     if (folder === null) return context.skip('nothing can be mounted here')
-    const store = openDirectory({ path: folder })
-    await expect(store.put('large.tar.gz', recycled(20 * MIB, MIB), signal)).rejects.toMatchObject({
+    const store = openDirectoryStore({ path: folder })
+    await expect(store.put('large.tar.gz', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({
       code: 'store-full',
       message: expect.stringContaining('large.tar.gz'),
       hint: expect.stringContaining('prune'),
     })
     expect(readdirSync(folder)).toEqual([])
-    await store.put('small', of('fits'), signal)
+    await store.put('small', toSource('fits'), signal)
   })
 
   it('that takes no file of that size says so', () => {
     const folder = mkdtempSync(path.join(scratch, 'limited-'))
     const script = `
-      import { openDirectory } from ${JSON.stringify(sourceOf('adapters/directory/open-directory.ts'))}
+      import { openDirectoryStore } from ${JSON.stringify(getSourceUrl('adapters/directory/open-directory.ts'))}
       const source = async function* () { for (let at = 0; at < 20; at += 1) yield Buffer.alloc(${MIB}) }
-      openDirectory({ path: process.argv[2] }).put('large', source(), new AbortController().signal).then(() => console.log('put'), (thrown) => console.log(thrown.code, thrown.hint))`
+      openDirectoryStore({ path: process.argv[2] }).put('large', source(), new AbortController().signal).then(() => console.log('put'), (thrown) => console.log(thrown.code, thrown.hint))`
     const file = path.join(scratch, 'limited.mjs')
     writeFileSync(file, script)
     const limited = `trap '' XFSZ; ulimit -f 8192; exec "$@"`
-    const { stdout } = spawnSync('bash', ['-c', limited, 'bash', process.execPath, ...FROM_SOURCE, file, folder], {
+    const { stdout } = spawnSync('bash', ['-c', limited, 'bash', process.execPath, ...FROM_SOURCE_FLAGS, file, folder], {
       encoding: 'utf8',
     })
     expect(stdout).toMatch(/^store-full files cannot become that large/)
@@ -71,14 +71,14 @@ describe('a directory', () => {
   it('that is read-only says so before anything is read', async (context) => {
     const folder = mounted(['-t', 'tmpfs', '-o', 'ro', 'tmpfs'])
     if (folder === null) return context.skip('nothing can be mounted here')
-    const store = openDirectory({ path: folder })
-    for (const attempt of [() => store.put('a', of('x'), signal), () => store.lock('chain', 'ann', signal)])
+    const store = openDirectoryStore({ path: folder })
+    for (const attempt of [() => store.put('a', toSource('x'), signal), () => store.lock('chain', 'ann', signal)])
       await expect(attempt()).rejects.toMatchObject({
         code: 'store-denied',
         message: expect.stringContaining(folder),
         hint: expect.stringContaining('read-only'),
       })
-    expect(await namesOf(store)).toEqual([])
+    expect(await listObjectNames(store)).toEqual([])
   })
 })
 
@@ -87,13 +87,13 @@ describe('S3', () => {
   let proxy: FaultProxy
   let store: BackupStore
   const opened: BackupStore[] = []
-  const open = (change: Partial<S3Options> = {}): BackupStore => {
-    const made = openS3({ bucket: 'backups', endpoint: proxy.endpoint, ...change })
+  const open = (change: Partial<S3StoreOptions> = {}): BackupStore => {
+    const made = openS3Store({ bucket: 'backups', endpoint: proxy.endpoint, ...change })
     opened.push(made)
     return made
   }
   beforeAll(async () => {
-    server = await startS3()
+    server = await startS3Server()
     await server.bucket('backups')
     await server.bucket('locked', { objectLock: true })
     proxy = await startFaultProxy(server.endpoint)
@@ -114,7 +114,7 @@ describe('S3', () => {
   const isComplete = (line: string) => line.startsWith('POST') && line.includes('uploadId')
   const nothingThere = async () => {
     proxy.heal()
-    expect(await namesOf(store)).toEqual([])
+    expect(await listObjectNames(store)).toEqual([])
     expect(await uploads()).toEqual([])
   }
 
@@ -124,16 +124,16 @@ describe('S3', () => {
   ])('with %s is denied, and says what to look at', async (_, wrong, hint) => {
     Object.assign(process.env, wrong)
     try {
-      for (const attempt of [() => namesOf(store), () => store.put('a', of('x'), signal), () => store.lock('chain', 'ann', signal)])
+      for (const attempt of [() => listObjectNames(store), () => store.put('a', toSource('x'), signal), () => store.lock('chain', 'ann', signal)])
         await expect(attempt()).rejects.toMatchObject({ code: 'store-denied', message: expect.stringContaining(`s3://backups/test-${count}`) })
-      await expect(namesOf(store)).rejects.toMatchObject({ hint: expect.stringContaining(hint) })
+      await expect(listObjectNames(store)).rejects.toMatchObject({ hint: expect.stringContaining(hint) })
     } finally {
       Object.assign(process.env, S3_ENVIRONMENT)
     }
   })
 
   it('without a bucket is no store', async () => {
-    await expect(namesOf(open({ bucket: 'nobody-made-this' }))).rejects.toMatchObject({
+    await expect(listObjectNames(open({ bucket: 'nobody-made-this' }))).rejects.toMatchObject({
       code: 'no-such-store',
       exit: 'noSuchStore',
       message: expect.stringContaining('nobody-made-this'),
@@ -142,28 +142,28 @@ describe('S3', () => {
 
   it('answers by the name localhost too, where a bucket in the host name would not be found', async () => {
     const named = open({ prefix: `test-${count}`, endpoint: proxy.endpoint.replace('127.0.0.1', 'localhost') })
-    await named.put('a', of('x'), signal)
-    expect(await namesOf(named)).toEqual(['a'])
+    await named.put('a', toSource('x'), signal)
+    expect(await listObjectNames(named)).toEqual(['a'])
   })
 
   it('is tried again after a few errors, cuts and lost answers', async () => {
     proxy.break(isPart, { kind: 'answer', status: 503 }, 2)
     proxy.break(isPart, { kind: 'cut' }, 2)
     proxy.break(isPart, { kind: 'lose-answer' }, 1)
-    await store.put('a', recycled(20 * MIB, MIB), signal)
+    await store.put('a', makeRecycledSource(20 * MIB, MIB), signal)
     proxy.break((line) => line.startsWith('GET'), { kind: 'cut-answer', after: 100_000 }, 3)
     proxy.break((line) => line.startsWith('GET'), { kind: 'answer', status: 500 }, 1)
     const chunks: Buffer[] = []
-    for await (const chunk of recycled(20 * MIB, MIB)) chunks.push(Buffer.from(chunk))
-    expect((await contentOf(store, 'a')).equals(Buffer.concat(chunks))).toBe(true)
+    for await (const chunk of makeRecycledSource(20 * MIB, MIB)) chunks.push(Buffer.from(chunk))
+    expect((await readObject(store, 'a')).equals(Buffer.concat(chunks))).toBe(true)
   })
 
   it.each([1, 20])('finds its own object where only the answer to the last request was lost (%i MiB)', async (size) => {
     proxy.break((line) => (size === 1 ? line.startsWith('PUT') : isComplete(line)), { kind: 'lose-answer' }, 1)
-    expect(await store.put('a', recycled(size * MIB, MIB), signal)).toEqual({ bytes: size * MIB })
+    expect(await store.put('a', makeRecycledSource(size * MIB, MIB), signal)).toEqual({ bytes: size * MIB })
     proxy.heal()
     expect(await store.head('a', signal)).toMatchObject({ bytes: size * MIB })
-    await expect(store.put('a', of('x'), signal)).rejects.toMatchObject({ code: 'object-exists' })
+    await expect(store.put('a', toSource('x'), signal)).rejects.toMatchObject({ code: 'object-exists' })
   })
 
   it.each([
@@ -172,7 +172,7 @@ describe('S3', () => {
     ['the beginning', (line: string) => line.includes('uploads')],
   ])('that keeps failing at %s of an upload leaves nothing', async (_, matches) => {
     proxy.break(matches, { kind: 'answer', status: 500 })
-    await expect(store.put('a', recycled(20 * MIB, MIB), signal)).rejects.toMatchObject({
+    await expect(store.put('a', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({
       code: 'store-failed',
       message: expect.stringContaining(proxy.endpoint),
     })
@@ -181,13 +181,13 @@ describe('S3', () => {
 
   it('that keeps cutting the line is unreachable', async () => {
     proxy.break(() => true, { kind: 'cut' })
-    await expect(namesOf(store)).rejects.toMatchObject({ code: 'store-unreachable', message: expect.stringContaining(proxy.endpoint) })
+    await expect(listObjectNames(store)).rejects.toMatchObject({ code: 'store-unreachable', message: expect.stringContaining(proxy.endpoint) })
   })
 
   it('that hangs is given up, and leaves nothing', async () => {
     proxy.break(isPart, { kind: 'hang' })
     const impatient = open({ prefix: `test-${count}`, silence: 1000 })
-    await expect(impatient.put('a', recycled(20 * MIB, MIB), signal)).rejects.toMatchObject({ code: 'store-unreachable' })
+    await expect(impatient.put('a', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({ code: 'store-unreachable' })
     await nothingThere()
   })
 
@@ -195,7 +195,7 @@ describe('S3', () => {
     proxy.break(isPart, { kind: 'hang' })
     const stop = new AbortController()
     const reason = new Error('Ctrl-C')
-    const put = store.put('a', recycled(80 * MIB, MIB), stop.signal)
+    const put = store.put('a', makeRecycledSource(80 * MIB, MIB), stop.signal)
     await expect.poll(() => proxy.seen.some(isPart), { timeout: 30_000 }).toBe(true)
     stop.abort(reason)
     await expect(put).rejects.toBe(reason)
@@ -205,16 +205,16 @@ describe('S3', () => {
   it('keeps what is under Object Lock, and says until when', async () => {
     const locked = open({ bucket: 'locked', objectLock: { mode: 'COMPLIANCE', days: 1 } })
     for (const size of [1, 20]) {
-      await locked.put(`of-${size}`, recycled(size * MIB, MIB), signal)
+      await locked.put(`of-${size}`, makeRecycledSource(size * MIB, MIB), signal)
       const { Retention } = await server.client.send(new GetObjectRetentionCommand({ Bucket: 'locked', Key: `of-${size}` }))
       expect(Retention).toMatchObject({ Mode: 'COMPLIANCE' })
       await expect(locked.remove([`of-${size}`], signal)).rejects.toMatchObject({ code: 'object-locked', message: expect.stringMatching(/kept until \d{4}-/) })
     }
-    expect(await namesOf(locked)).toEqual(['of-1', 'of-20'])
+    expect(await listObjectNames(locked)).toEqual(['of-1', 'of-20'])
     // A worker that begins anew writes over its own part. The locked version stays below.
     await locked.remove(['of-1'], signal, { hide: true })
-    expect(await namesOf(locked)).toEqual(['of-20'])
-    await locked.put('of-1', recycled(2 * MIB, MIB), signal)
+    expect(await listObjectNames(locked)).toEqual(['of-20'])
+    await locked.put('of-1', makeRecycledSource(2 * MIB, MIB), signal)
     expect((await server.client.send(new HeadObjectCommand({ Bucket: 'locked', Key: 'of-1' }))).ContentLength).toBe(2 * MIB)
     const { Versions = [] } = await server.client.send(new ListObjectVersionsCommand({ Bucket: 'locked', Prefix: 'of-1' }))
     expect(Versions.map(({ Size }) => Size).sort()).toEqual([MIB, 2 * MIB])
@@ -226,27 +226,27 @@ describe('S3', () => {
   it('holds an archive in several files, which are read, told apart and pruned as one', async () => {
     const small: BackupStore = { ...store, partLimit: MIB }
     const [older, newer] = ['full_backup_20261123_031500', 'full_backup_20261123_211500']
-    await writeSample({ store: small, name: older, payload: 600_000, inTurn: true })
-    await writeSample({ store, name: newer, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
-    const parts = (await scanStore(store, signal)).backups[0]?.parts ?? []
+    await writeSampleArchive({ store: small, name: older, payload: 600_000, inTurn: true })
+    await writeSampleArchive({ store, name: newer, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
+    const parts = (await scanBackupStore(store, signal)).backups[0]?.parts ?? []
     expect(parts.length).toBeGreaterThan(2)
-    expect(await verifyFile(store, older, null, () => {}, signal)).toEqual([])
+    expect(await verifyArchiveFiles(store, older, null, () => {}, signal)).toEqual([])
     await store.remove([`${older}.manifest.json`], signal)
-    expect((await holdingsOf(store, signal)).loose).toMatchObject([{ name: older, kind: 'whole', parts: parts.map(({ name }) => ({ name })) }])
-    const lost = await lostSidecar(store, older, signal)
-    if (lost !== null) await relist(store, lost, signal)
-    expect(await verifyFile(store, older, null, () => {}, signal)).toEqual([])
-    const plan = planPrune(await holdingsOf(store, signal), { keepFull: 1 }, Date.now())
+    expect((await readStoreInventory(store, signal)).loose).toMatchObject([{ name: older, kind: 'whole', parts: parts.map(({ name }) => ({ name })) }])
+    const lost = await rebuildManifestFile(store, older, signal)
+    if (lost !== null) await relistBackup(store, lost, signal)
+    expect(await verifyArchiveFiles(store, older, null, () => {}, signal)).toEqual([])
+    const plan = planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, Date.now())
     const record = { announce: () => {}, gone: () => {}, stays: () => {} }
-    expect(await remove(store, removalsOf(plan), record, signal)).toMatchObject({ removed: [{ name: older, parts: parts.length }], locked: [] })
-    expect((await namesOf(store)).filter((name) => name.startsWith(older))).toEqual([])
-    expect((await scanStore(store, signal)).backups.map(({ name }) => name)).toEqual([newer])
+    expect(await removeBackups(store, listBackupRemovals(plan), record, signal)).toMatchObject({ removed: [{ name: older, parts: parts.length }], locked: [] })
+    expect((await listObjectNames(store)).filter((name) => name.startsWith(older))).toEqual([])
+    expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([newer])
   })
 
   it('stores with the class and the encryption that were asked for', async () => {
     const cold = open({ prefix: `test-${count}`, storageClass: 'STANDARD_IA', sse: { kind: 'AES256' } })
     for (const size of [1, 20]) {
-      await cold.put(`of-${size}`, recycled(size * MIB, MIB), signal)
+      await cold.put(`of-${size}`, makeRecycledSource(size * MIB, MIB), signal)
       const head = await server.client.send(new HeadObjectCommand({ Bucket: 'backups', Key: `test-${count}/of-${size}` }))
       expect(head).toMatchObject({ StorageClass: 'STANDARD_IA', ServerSideEncryption: 'AES256' })
     }
@@ -262,13 +262,13 @@ describe('S3', () => {
   })
 
   it('that is gone midway is unreachable', async () => {
-    const own = await startS3()
+    const own = await startS3Server()
     await own.bucket('backups')
-    const there = openS3({ bucket: 'backups', endpoint: own.endpoint })
+    const there = openS3Store({ bucket: 'backups', endpoint: own.endpoint })
     const source = async function* () {
-      yield* recycled(20 * MIB, MIB)
+      yield* makeRecycledSource(20 * MIB, MIB)
       await own.stop()
-      yield* recycled(20 * MIB, MIB)
+      yield* makeRecycledSource(20 * MIB, MIB)
     }
     await expect(there.put('a', source(), signal)).rejects.toMatchObject({ code: 'store-unreachable', message: expect.stringContaining(own.endpoint) })
     await there.close()

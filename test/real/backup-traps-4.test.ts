@@ -1,4 +1,4 @@
 // What goes wrong around backups, on the newest Kafka.
-import { trapsSuite } from './backup-traps.suite.ts'
+import { describeBackupEdgeCases } from './backup-edge-cases.suite.ts'
 
-trapsSuite('4')
+describeBackupEdgeCases('4')

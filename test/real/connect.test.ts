@@ -5,12 +5,12 @@ import { createServer } from 'node:net'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openConnect } from '../../src/adapters/connect/open-connect.ts'
-import { readState } from '../../src/adapters/process/state-file.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { bringUp, type Ready, takeDown, until } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 const NAME = 'connect4'
-let lab: Ready
+let lab: ProcessLab
 let worker: ChildProcess | undefined
 let url = ''
 let config = ''
@@ -45,7 +45,7 @@ const properties = (bootstrap: string, port: number): string =>
 
 /** The lab's own Java and jars, with Connect's main class. */
 const start = (stateFile: string, file: string, log: string): ChildProcess => {
-  const [argv = []] = readState(stateFile)
+  const [argv = []] = readProcessState(stateFile)
     .nodes.filter(({ roles }) => roles.includes('broker'))
     .map((node) => node.argv)
   const classPath = argv[argv.findIndex((word) => word === '-cp' || word === '-classpath') + 1] ?? ''
@@ -66,42 +66,42 @@ const put = async (name: string, settings: Readonly<Record<string, string>>): Pr
 }
 
 beforeAll(async () => {
-  lab = await bringUp(NAME, '4')
-  const found = findLab(NAME, path.join(lab.here.home, 'kdr', 'labs'))
+  lab = await startProcessLab(NAME, '4')
+  const found = findLab(NAME, path.join(lab.sandbox.home, 'kdr', 'labs'))
   if (found === null) throw new Error('no lab')
   const port = await freePort()
   url = `http://127.0.0.1:${port}`
-  const file = path.join(lab.here.home, 'connect.properties')
+  const file = path.join(lab.sandbox.home, 'connect.properties')
   writeFileSync(file, properties(found.bootstrap.join(','), port))
-  worker = start(found.stateFile, file, path.join(lab.here.home, 'connect.log'))
-  config = path.join(lab.here.home, 'kdr.yaml')
+  worker = start(found.stateFile, file, path.join(lab.sandbox.home, 'connect.log'))
+  config = path.join(lab.sandbox.home, 'kdr.yaml')
   const platform = `platform: { process: { state: ${found.stateFile} } }`
   writeFileSync(
     config,
     `default: prod\nclusters:\n  prod:\n    ${platform}\n    kafka: { bootstrap: [${found.bootstrap.join(', ')}] }\n    connect: { urls: ['${url}'] }\n    stability: { interval: 5s }\n`,
   )
-  await until('Connect answers', async () => (await fetch(`${url}/connectors`)).ok, 180_000)
+  await waitUntil('Connect answers', async () => (await fetch(`${url}/connectors`)).ok, 180_000)
 })
 afterAll(async () => {
   worker?.kill('SIGKILL')
-  await takeDown(lab)
+  await stopProcessLab(lab)
 })
 
-const diagnosis = () => lab.here.json(['diagnose', '--config', config])
-const reader = () => openConnect({ dial: lab.truth.platform.dial, ca: null, auth: null, timeout: 5000 })
+const diagnosis = () => lab.sandbox.json(['diagnose', '--config', config])
+const reader = () => openConnect({ dial: lab.clients.platform.dial, ca: null, auth: null, timeout: 5000 })
 const connectors = () => reader().connectors(url, AbortSignal.timeout(10_000))
 
 it('tells connectors and tasks that run', async () => {
-  writeFileSync(path.join(lab.here.home, 'lines.txt'), 'one\ntwo\n')
+  writeFileSync(path.join(lab.sandbox.home, 'lines.txt'), 'one\ntwo\n')
   await put('lines', {
     'connector.class': 'org.apache.kafka.connect.file.FileStreamSourceConnector',
-    file: path.join(lab.here.home, 'lines.txt'),
+    file: path.join(lab.sandbox.home, 'lines.txt'),
     topic: '__kdr_orders',
     'tasks.max': '1',
   })
-  await until('its task runs', async () => (await connectors())[0]?.tasks[0]?.state === 'RUNNING')
+  await waitUntil('its task runs', async () => (await connectors())[0]?.tasks[0]?.state === 'RUNNING')
   expect(await connectors()).toMatchObject([{ name: 'lines', state: 'RUNNING', tasks: [{ id: 0, state: 'RUNNING' }] }])
-  await until('healthy', async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy')
+  await waitUntil('healthy', async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy')
 })
 
 it('tells a failed task of a connector that runs: the verdict is connect', async () => {
@@ -111,28 +111,28 @@ it('tells a failed task of a connector that runs: the verdict is connect', async
     topics: '__kdr_orders',
     'tasks.max': '1',
   })
-  await until('its task has failed', async () => (await connectors()).find(({ name }) => name === 'sink')?.tasks[0]?.state === 'FAILED')
+  await waitUntil('its task has failed', async () => (await connectors()).find(({ name }) => name === 'sink')?.tasks[0]?.state === 'FAILED')
   expect(await diagnosis()).toMatchObject({
     verdict: 'connect',
     because: expect.stringContaining('sink task 0 is FAILED'),
     next: [],
     incidents: [{ layer: 'connect', instead: expect.stringContaining('onlyFailed=true') }],
   })
-  const { checks } = (await lab.here.json(['verify', 'system', '--config', config])) as { checks: { id: string; result: string; detail: string }[] }
+  const { checks } = (await lab.sandbox.json(['verify', 'system', '--config', config])) as { checks: { id: string; result: string; detail: string }[] }
   expect(checks.filter(({ result }) => result === 'FAIL')).toEqual([
     expect.objectContaining({ id: 'connect', detail: expect.stringContaining('sink task 0 is FAILED') }),
   ])
 })
 
 it('comes after the broker it depends on', async () => {
-  await lab.here.kdr(['lab', 'break', 'kill-broker', '--broker', '3', '--name', NAME])
-  await until('both', async () => ((await diagnosis()) as { compound: string[] }).compound.join() === 'single-broker,connect')
+  await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '3', '--name', NAME])
+  await waitUntil('both', async () => ((await diagnosis()) as { compound: string[] }).compound.join() === 'single-broker,connect')
   expect(await diagnosis()).toMatchObject({ verdict: 'single-broker', brokers: [3], next: expect.arrayContaining(['recover', 'single-broker']) })
 })
 
 it('is unknown, not healthy and not down, where it does not answer', async () => {
-  await lab.here.kdr(['recover', 'single-broker', '--config', config, '--non-interactive', '--allow', 'restart,change,stop', '--confirm', 'prod'])
+  await lab.sandbox.kdr(['recover', 'single-broker', '--config', config, '--non-interactive', '--allow', 'restart,change,stop', '--confirm', 'prod'])
   worker?.kill('SIGKILL')
-  await until('unknown', async () => ((await diagnosis()) as { verdict: string }).verdict === 'unknown')
+  await waitUntil('unknown', async () => ((await diagnosis()) as { verdict: string }).verdict === 'unknown')
   expect(await diagnosis()).toMatchObject({ because: expect.stringContaining(`the connectors of ${url}`) })
 })

@@ -3,33 +3,33 @@ import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { emptiedReplicaOn } from '../lab/emptied-replica.suite.ts'
-import { bringUp, type Ready, takeDown } from './harness.ts'
+import { testEmptiedReplica } from '../lab/emptied-replica.suite.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
 
-export const emptiedProcessOn = (kafka: LabVersion) =>
+export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
   describe(`processes of Kafka ${kafka}`, () => {
     const name = `emptied-${kafka}`
-    let lab: Ready
+    let lab: ProcessLab
     beforeAll(async () => {
-      lab = await bringUp(name, kafka)
+      lab = await startProcessLab(name, kafka)
     })
-    afterAll(() => takeDown(lab))
+    afterAll(() => stopProcessLab(lab))
 
     const stop = async (fault: string, broker: number): Promise<void> => {
-      const ran = await lab.here.kdr(['lab', 'break', fault, '--name', name, '--broker', `${broker}`])
-      expect(ran.code, ran.err).toBe(0)
+      const result = await lab.sandbox.kdr(['lab', 'break', fault, '--name', name, '--broker', `${broker}`])
+      expect(result.code, result.err).toBe(0)
     }
-    emptiedReplicaOn(
+    testEmptiedReplica(
       () => ({
-        here: lab.here,
+        sandbox: lab.sandbox,
         name,
         flags: ['--cluster', name],
-        kafka: lab.truth.kafka,
+        kafka: lab.clients.kafka,
         stopBrokers: async () => {
           for (const broker of [3, 2]) await stop('stop-broker', broker)
           await stop('kill-broker', 1)
         },
-        removeFolder: async (folder) => rmSync(path.join(lab.here.home, 'kdr', 'labs', name, 'kafka1', 'data', folder), { recursive: true }),
+        removeFolder: async (folder) => rmSync(path.join(lab.sandbox.home, 'kdr', 'labs', name, 'kafka1', 'data', folder), { recursive: true }),
       }),
       2,
     )

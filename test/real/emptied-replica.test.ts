@@ -1,4 +1,4 @@
 // With KRaft: npm run test:long.
-import { emptiedProcessOn } from './emptied-replica.suite.ts'
+import { describeProcessEmptiedReplica } from './emptied-replica.suite.ts'
 
-emptiedProcessOn('3.5')
+describeProcessEmptiedReplica('3.5')

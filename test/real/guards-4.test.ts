@@ -1,4 +1,4 @@
 // With ZooKeeper: npm run test:long.
-import { guardsOn } from './guards.suite.ts'
+import { describeGuards } from './guards.suite.ts'
 
-guardsOn('4')
+describeGuards('4')

@@ -1,14 +1,14 @@
-// The real binary on real labs: homes of their own, a workload in the background, and the truth read past
-// the tool, from processes and brokers themselves.
+// Runs bin/kdr.js against real labs, each in its own home folder. The result is checked independently,
+// at the processes and the brokers.
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
-import { openKafka } from '../../src/adapters/kafka/open.ts'
+import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import { fileReader } from '../../src/adapters/system/files.ts'
+import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import type { PartitionRow } from '../../src/model/partitions.ts'
@@ -17,9 +17,9 @@ import type { KafkaBackupReader, KafkaRestoreWriter } from '../../src/ports/kafk
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
 import type { ReadPorts } from '../../src/ports/world.ts'
 
-const BIN = path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js')
+const KDR_BIN = path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js')
 
-export interface Ran {
+export interface KdrResult {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
   readonly out: string
@@ -27,30 +27,30 @@ export interface Ran {
   readonly seconds: number
 }
 
-interface RunOptions {
+interface KdrRunOptions {
   readonly env?: Readonly<Record<string, string>>
   /** Given to standard input, which is then closed. */
   readonly input?: string
-  /** Imported before kdr, to kill it at a line. */
+  /** A module that Node imports before kdr, to kill it at a journal line. */
   readonly preload?: string
-  /** Another kdr than that of the clone. */
+  /** Another kdr than this checkout's. */
   readonly bin?: string | undefined
-  /** A command that starts kdr, as `nsenter` in another network. */
+  /** A wrapper command, such as `nsenter` for another network. */
   readonly through?: readonly string[]
   /** Called at once with the process, to send it a signal. */
   readonly started?: (child: ChildProcess) => void
 }
 
-export interface Stand {
+export interface KdrSandbox {
   readonly home: string
-  kdr(args: readonly string[], options?: RunOptions): Promise<Ran>
-  json(args: readonly string[], options?: RunOptions): Promise<unknown>
+  kdr(args: readonly string[], options?: KdrRunOptions): Promise<KdrResult>
+  json(args: readonly string[], options?: KdrRunOptions): Promise<unknown>
   /** Takes labs down and removes everything. */
   clear(): Promise<void>
 }
 
-/** A state home of its own; jars come from the ordinary cache. */
-export const stand = (): Stand => {
+/** A temporary home folder to run kdr in. Jars come from the ordinary cache. */
+export const createSandbox = (): KdrSandbox => {
   const home = realpathSync(mkdtempSync(path.join(tmpdir(), 'kdr-real-')))
   const environment = {
     PATH: process.env['PATH'] ?? '',
@@ -58,20 +58,20 @@ export const stand = (): Stand => {
     XDG_STATE_HOME: home,
     XDG_CACHE_HOME: process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'),
     LANG: 'C.UTF-8',
-    // Without a cluster's name, kdr would look into the engine of this machine.
+    // Otherwise kdr would query this machine's Docker engine if no cluster is named.
     DOCKER_HOST: `unix://${path.join(home, 'no-docker.sock')}`,
-    ...mavenHome(),
+    ...getJavaEnvironment(),
   }
-  const kdr: Stand['kdr'] = (args, options = {}) => run(args, { ...environment, ...options.env }, options)
+  const kdr: KdrSandbox['kdr'] = (args, options = {}) => spawnKdr(args, { ...environment, ...options.env }, options)
   return {
     home,
     kdr,
     json: async (args, options) => {
-      const ran = await kdr([...args, '--output', 'json'], options)
+      const result = await kdr([...args, '--output', 'json'], options)
       try {
-        return JSON.parse(ran.out)
+        return JSON.parse(result.out)
       } catch {
-        throw new Error(`kdr ${args.join(' ')} printed no JSON (exit ${ran.code}): ${ran.out}${ran.err}`)
+        throw new Error(`kdr ${args.join(' ')} printed no JSON (exit ${result.code}): ${result.out}${result.err}`)
       }
     },
     clear: async () => {
@@ -82,18 +82,18 @@ export const stand = (): Stand => {
   }
 }
 
-/** Maven keeps its own cache below HOME; with another HOME it has to be told. */
-const mavenHome = (): Readonly<Record<string, string>> => ({
+/** Maven keeps its cache below HOME, so with another HOME it needs the path. */
+const getJavaEnvironment = (): Readonly<Record<string, string>> => ({
   ...(process.env['JAVA_HOME'] ? { JAVA_HOME: process.env['JAVA_HOME'] } : {}),
   ...(process.env['KAFKA_HOME'] ? { KAFKA_HOME: process.env['KAFKA_HOME'] } : {}),
   MAVEN_OPTS: `${process.env['MAVEN_OPTS'] ?? ''} -Dmaven.repo.local=${path.join(homedir(), '.m2', 'repository')} -Duser.home=${homedir()}`.trim(),
 })
 
-const run = (
+const spawnKdr = (
   args: readonly string[],
   env: Readonly<Record<string, string>>,
-  { input = '', preload, bin = BIN, through = [], started }: RunOptions,
-): Promise<Ran> =>
+  { input = '', preload, bin = KDR_BIN, through = [], started }: KdrRunOptions,
+): Promise<KdrResult> =>
   new Promise((resolve, reject) => {
     const start = performance.now()
     const [command = process.execPath, ...rest] = [...through, process.execPath, ...(preload === undefined ? [] : ['--import', preload]), bin, ...args]
@@ -113,20 +113,20 @@ const run = (
     child.stdin.end(input)
   })
 
-export interface Truth {
+export interface LabClients {
   readonly ports: ReadPorts
   readonly kafka: KafkaReader & KafkaProbe & KafkaWriter & KafkaBackupReader & KafkaRestoreWriter
   readonly platform: PlatformReader & PlatformWriter
   readonly endpoints: readonly string[]
   readonly zookeeper: readonly string[]
-  /** uid of every member by name; null when it does not run. */
+  /** The uid of every node by name; null if it does not run. */
   uids(): Promise<Readonly<Record<string, string | null>>>
   rows(): Promise<readonly PartitionRow[]>
   close(): Promise<void>
 }
 
-/** The lab seen past the binary, through adapters of the test's own. */
-export const truthOf = ({ home }: Stand, name: string): Truth => {
+/** The test's own adapters to the lab, independent of the kdr under test. */
+export const openLabClients = ({ home }: KdrSandbox, name: string): LabClients => {
   const lab = findLab(name, path.join(home, 'kdr', 'labs'))
   if (lab === null) throw new Error(`there is no lab ${name}`)
   const platform = openProcess(lab.stateFile)
@@ -134,15 +134,15 @@ export const truthOf = ({ home }: Stand, name: string): Truth => {
   const kafka = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: 3000 })
   const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
   const coordination = lab.zookeeper.length === 0 ? null : openZooKeeper({ servers: lab.zookeeper, dial, timeout: 3000 })
-  const soon = () => AbortSignal.timeout(20_000)
+  const newDeadline = () => AbortSignal.timeout(20_000)
   return {
-    ports: { clock: systemClock(), platform, kafka, backup: kafka, coordination, connect: null, registry, files: fileReader() },
+    ports: { clock: systemClock, platform, kafka, backup: kafka, coordination, connect: null, registry, files: createFileReader() },
     kafka,
     platform,
     endpoints: lab.bootstrap,
     zookeeper: lab.zookeeper,
-    uids: async () => Object.fromEntries((await platform.members(soon())).map(({ name: member, uid }) => [member, uid.known ? uid.value : 'unknown'])),
-    rows: async () => [...(await kafka.metadata(soon())).partitions.rows()],
+    uids: async () => Object.fromEntries((await platform.members(newDeadline())).map(({ name: node, uid }) => [node, uid.known ? uid.value : 'unknown'])),
+    rows: async () => [...(await kafka.metadata(newDeadline())).partitions.rows()],
     close: async () => {
       await Promise.allSettled([kafka.close(), coordination?.close(), platform.close()])
     },
@@ -150,65 +150,65 @@ export const truthOf = ({ home }: Stand, name: string): Truth => {
 }
 
 /** Every file below a folder, its content included. */
-export const everything = (folder: string): readonly { readonly file: string; readonly text: string }[] =>
+export const readAllFiles = (folder: string): readonly { readonly file: string; readonly text: string }[] =>
   readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .map((file) => path.join(folder, file))
     .filter((file) => statSync(file).isFile())
     .map((file) => ({ file, text: readFileSync(file, 'utf8') }))
 
-export interface NdEvent {
+export interface NdjsonEvent {
   readonly type: string
   readonly [field: string]: unknown
 }
 
-export const eventsOf = (ran: Ran): readonly NdEvent[] =>
-  ran.out
+export const parseEvents = (result: KdrResult): readonly NdjsonEvent[] =>
+  result.out
     .split('\n')
     .filter((line) => line !== '')
-    .map((line) => JSON.parse(line) as NdEvent)
+    .map((line) => JSON.parse(line) as NdjsonEvent)
 
 /** Every partition at full ISR, with a leader. */
-export const allInSync = (rows: readonly PartitionRow[]): boolean => rows.every(({ isr, replicas, leader }) => isr.length === replicas.length && leader >= 0)
+export const areAllInSync = (rows: readonly PartitionRow[]): boolean => rows.every(({ isr, replicas, leader }) => isr.length === replicas.length && leader >= 0)
 
-/** Topics for guards and surveys to be about; `__kdr_` is what tests may create. */
-export const createTopics = async (
-  truth: Truth,
+/** Tests may create only topics whose names begin with `__kdr_`. */
+export const createTestTopics = async (
+  clients: LabClients,
   topics: Readonly<Record<string, { readonly assignments: readonly (readonly number[])[]; readonly minIsr: number }>>,
 ): Promise<void> => {
   for (const [name, { assignments, minIsr }] of Object.entries(topics)) {
-    await truth.kafka.createTopic(name, assignments, { 'min.insync.replicas': String(minIsr) }, AbortSignal.timeout(30_000))
+    await clients.kafka.createTopic(name, assignments, { 'min.insync.replicas': String(minIsr) }, AbortSignal.timeout(30_000))
   }
 }
 
-export const until = async (what: string, holds: () => Promise<boolean>, patience = 90_000): Promise<void> => {
-  const end = performance.now() + patience
-  while (!(await holds().catch(() => false))) {
-    if (performance.now() > end) throw new Error(`not within ${patience / 1000} s: ${what}`)
+export const waitUntil = async (what: string, condition: () => Promise<boolean>, timeoutMs = 90_000): Promise<void> => {
+  const end = performance.now() + timeoutMs
+  while (!(await condition().catch(() => false))) {
+    if (performance.now() > end) throw new Error(`not within ${timeoutMs / 1000} s: ${what}`)
     await new Promise((resolve) => setTimeout(resolve, 300))
   }
 }
 
-export interface Ready {
-  readonly here: Stand
+export interface ProcessLab {
+  readonly sandbox: KdrSandbox
   readonly name: string
-  readonly truth: Truth
+  readonly clients: LabClients
 }
 
-/** A lab of its own with a topic to be about, `__kdr_orders`: three partitions, one led by each broker, min ISR 2. */
-export const bringUp = async (name: string, kafka: string, flags: readonly string[] = []): Promise<Ready> => {
-  const here = stand()
-  // What a messy cluster is, its topics are, too.
+/** Starts a lab in a new sandbox, with topic `__kdr_orders`: three partitions, one led by each broker, min ISR 2. */
+export const startProcessLab = async (name: string, kafka: string, flags: readonly string[] = []): Promise<ProcessLab> => {
+  const sandbox = createSandbox()
+  // The topics are part of the messy profile.
   const empty = flags.includes('messy') ? [] : ['--empty']
-  const up = await here.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags])
+  const up = await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags])
   if (up.code !== 0) throw new Error(`lab ${name} did not come up: ${up.err}`)
-  const truth = truthOf(here, name)
-  const ids = (await truth.kafka.metadata(AbortSignal.timeout(20_000))).brokers.map(({ id }) => id).sort((a, b) => a - b)
-  const around = ids.map((_, first) => [0, 1, 2].map((next) => ids[(first + next) % ids.length] ?? 1))
-  await createTopics(truth, { __kdr_orders: { assignments: around, minIsr: 2 } })
-  return { here, name, truth }
+  const clients = openLabClients(sandbox, name)
+  const ids = (await clients.kafka.metadata(AbortSignal.timeout(20_000))).brokers.map(({ id }) => id).sort((a, b) => a - b)
+  const assignments = ids.map((_, first) => [0, 1, 2].map((next) => ids[(first + next) % ids.length] ?? 1))
+  await createTestTopics(clients, { __kdr_orders: { assignments, minIsr: 2 } })
+  return { sandbox, name, clients }
 }
 
-export const takeDown = async (lab: Ready | undefined): Promise<void> => {
-  await lab?.truth?.close()
-  await lab?.here?.clear()
+export const stopProcessLab = async (lab: ProcessLab | undefined): Promise<void> => {
+  await lab?.clients?.close()
+  await lab?.sandbox?.clear()
 }

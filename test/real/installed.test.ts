@@ -3,19 +3,19 @@ import { execFileSync } from 'node:child_process'
 import { lstatSync, readdirSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { folderFor, install, pack } from '../helpers/installing.ts'
+import { createTempFolder, installKdr, packKdr } from '../helpers/npm-install.ts'
 // @ts-expect-error The runner's own files are plain JavaScript.
 import { otherNode } from '../other-node.mjs'
-import { stand } from './harness.ts'
+import { createSandbox } from './harness.ts'
 
-const here = stand()
-const folder = folderFor('installed')
+const sandbox = createSandbox()
+const folder = createTempFolder('installed')
 let bin: string
 beforeAll(() => {
-  bin = install(pack(folder), 'globally', folder)
+  bin = installKdr(packKdr(folder), 'globally', folder)
 }, 300_000)
 afterAll(async () => {
-  await here.clear()
+  await sandbox.clear()
   rmSync(folder, { recursive: true, force: true })
 })
 
@@ -26,7 +26,7 @@ const bytesIn = (where: string): number =>
     .reduce((sum, entry) => sum + (entry.isFile() ? entry.size : 0), 0)
 
 it('drills a simulated cluster when installed from its tarball', async () => {
-  expect(await here.json(['drill', 'single-broker', '--simulated'], { bin })).toMatchObject({ platform: 'simulated', outcome: 'recovered', problems: [] })
+  expect(await sandbox.json(['drill', 'single-broker', '--simulated'], { bin })).toMatchObject({ platform: 'simulated', outcome: 'recovered', problems: [] })
 })
 
 it('takes less than 60 MB with all its packages', () => {

@@ -1,15 +1,15 @@
 // kill -9 of kdr itself around an effect of a real recovery: resumed, it reaches the same end and applies nothing twice.
 // Every line of the journal: test/long.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { bringUp, eventsOf, type Ready, takeDown } from './harness.ts'
-import { killAndResume } from './killing.ts'
+import { type ProcessLab, parseEvents, startProcessLab, stopProcessLab } from './harness.ts'
+import { killAndResume } from './kill-and-resume.ts'
 
 describe('kdr killed around an effect, Kafka 3.5', () => {
-  let lab: Ready
+  let lab: ProcessLab
   beforeAll(async () => {
-    lab = await bringUp('killed', '3.5')
+    lab = await startProcessLab('killed', '3.5')
   })
-  afterAll(() => takeDown(lab))
+  afterAll(() => stopProcessLab(lab))
 
   it('step.intent', async () => {
     expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.intent' })).toBe(true)
@@ -17,7 +17,7 @@ describe('kdr killed around an effect, Kafka 3.5', () => {
 
   it('step.acted, and the run names the time of --timeout', async () => {
     expect(await killAndResume(lab, { KDR_KILL_TYPE: 'step.acted' }, ['--timeout', '40s'])).toBe(true)
-    const events = eventsOf(await lab.here.kdr(['runs', 'show', '--output', 'ndjson']))
+    const events = parseEvents(await lab.sandbox.kdr(['runs', 'show', '--output', 'ndjson']))
     expect(events).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('this may take 40 s') }))
   })
 })

@@ -3,29 +3,29 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
-import { blocksOf, ROOT } from '../manual/pages.ts'
-import { stand } from './harness.ts'
+import { listRunnableBlocks, PROJECT_ROOT } from '../manual/pages.ts'
+import { createSandbox } from './harness.ts'
 
 /** In the order of one lab's life: the last one takes it down. */
 const ORDER = ['docs/recovering.md', 'README.md', 'docs/drills.md', 'docs/configuration.md']
 
-const here = stand()
-const bin = path.join(here.home, 'bin')
-const work = path.join(here.home, 'work')
+const sandbox = createSandbox()
+const bin = path.join(sandbox.home, 'bin')
+const work = path.join(sandbox.home, 'work')
 
 describe('the manual, as printed', () => {
   mkdirSync(bin)
   mkdirSync(work)
-  writeFileSync(path.join(bin, 'kdr'), `#!/bin/sh\nexec '${process.execPath}' '${path.join(ROOT, 'bin', 'kdr.js')}' "$@"\n`, { mode: 0o755 })
+  writeFileSync(path.join(bin, 'kdr'), `#!/bin/sh\nexec '${process.execPath}' '${path.join(PROJECT_ROOT, 'bin', 'kdr.js')}' "$@"\n`, { mode: 0o755 })
   // npx would look for kdr in the registry: this is no clone.
   writeFileSync(path.join(bin, 'npx'), '#!/bin/sh\nexec "$@"\n', { mode: 0o755 })
-  afterAll(() => here.clear())
+  afterAll(() => sandbox.clear())
 
-  const blocks = ORDER.flatMap((page) => blocksOf(page).map((block) => [page, block] as const))
+  const blocks = ORDER.flatMap((page) => listRunnableBlocks(page).map((block) => [page, block] as const))
   it.each(blocks)('%s: %s', (_, block) => {
     // Only the lab of the manual: kdr would also find the Kafka of other labs.
-    const elsewhere = { KUBECONFIG: path.join(here.home, 'no-kubeconfig'), DOCKER_HOST: `unix://${path.join(here.home, 'no-docker.sock')}` }
-    const env = { ...process.env, ...elsewhere, XDG_STATE_HOME: here.home, XDG_CONFIG_HOME: here.home, PATH: `${bin}:${process.env['PATH']}` }
+    const elsewhere = { KUBECONFIG: path.join(sandbox.home, 'no-kubeconfig'), DOCKER_HOST: `unix://${path.join(sandbox.home, 'no-docker.sock')}` }
+    const env = { ...process.env, ...elsewhere, XDG_STATE_HOME: sandbox.home, XDG_CONFIG_HOME: sandbox.home, PATH: `${bin}:${process.env['PATH']}` }
     const { status, stdout, stderr } = spawnSync('bash', ['-euo', 'pipefail', '-c', block], { cwd: work, env, encoding: 'utf8' })
     expect(status, `${stdout}\n${stderr}`).toBe(0)
   })

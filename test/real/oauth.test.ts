@@ -5,13 +5,13 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { readState } from '../../src/adapters/process/state-file.ts'
-import { closedAddress } from '../helpers/closed.ts'
-import { bringUp, type Ready, takeDown, until } from './harness.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 const NAME = 'oauth'
 const soon = () => AbortSignal.timeout(60_000)
-let lab: Ready
+let lab: ProcessLab
 let address = ''
 
 const part = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('base64url')
@@ -26,12 +26,12 @@ const server = createServer((request, response) => {
 })
 
 beforeAll(async () => {
-  lab = await bringUp(NAME, '4')
+  lab = await startProcessLab(NAME, '4')
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
-  const { nodes } = readState(path.join(lab.here.home, 'kdr', 'labs', NAME, 'lab.json'))
-  const [uids, { platform }] = [await lab.truth.uids(), lab.truth]
-  const ports = await Promise.all([1, 2, 3].map(closedAddress))
+  const { nodes } = readProcessState(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
+  const [uids, { platform }] = [await lab.clients.uids(), lab.clients]
+  const ports = await Promise.all([1, 2, 3].map(findClosedAddress))
   address = ports[0] ?? ''
   for (const [at, id] of [1, 2, 3].entries()) {
     const name = `kafka${id}`
@@ -45,15 +45,15 @@ beforeAll(async () => {
     await platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, soon())
     await platform.start({ name, uid: null }, soon())
   }
-  await until('all are in sync', async () => (await lab.truth.rows()).every(({ isr }) => isr.length === 3))
+  await waitUntil('all are in sync', async () => (await lab.clients.rows()).every(({ isr }) => isr.length === 3))
 })
 afterAll(async () => {
   server.close()
-  await takeDown(lab)
+  await stopProcessLab(lab)
 })
 
 const clientOf = (secret: string): string => {
-  const file = path.join(lab.here.home, `${secret}.properties`)
+  const file = path.join(lab.sandbox.home, `${secret}.properties`)
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/token`
   const module = `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId="kdr" clientSecret="${secret}";`
   const lines = ['security.protocol=SASL_PLAINTEXT', 'sasl.mechanism=OAUTHBEARER', `sasl.oauthbearer.token.endpoint.url=${url}`, `sasl.jaas.config=${module}`]
@@ -63,15 +63,15 @@ const clientOf = (secret: string): string => {
 
 it('diagnoses and backs up a cluster with the client.properties of its tools', async () => {
   const flags = ['--bootstrap', address, '--command-config', clientOf('s3same')]
-  const diagnosed = await lab.here.kdr(['diagnose', ...flags])
+  const diagnosed = await lab.sandbox.kdr(['diagnose', ...flags])
   expect(diagnosed.code, diagnosed.out + diagnosed.err).toBe(0)
   expect(diagnosed.out).toContain('Verdict: healthy')
-  const backedUp = await lab.here.kdr(['backup', 'create', ...flags, '--store', path.join(lab.here.home, 'backups')])
+  const backedUp = await lab.sandbox.kdr(['backup', 'create', ...flags, '--store', path.join(lab.sandbox.home, 'backups')])
   expect(backedUp.code, backedUp.out + backedUp.err).toBe(0)
 })
 
 it('says that the token server refuses the client', async () => {
-  const refused = await lab.here.kdr(['diagnose', '--bootstrap', address, '--command-config', clientOf('guessed')])
+  const refused = await lab.sandbox.kdr(['diagnose', '--bootstrap', address, '--command-config', clientOf('guessed')])
   expect(refused.code).toBe(7)
   expect(refused.out + refused.err).toContain('answered 401')
   expect(refused.out + refused.err).not.toContain('guessed')

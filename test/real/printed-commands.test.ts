@@ -5,22 +5,21 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { withLogin } from '../../src/cli/wiring/tool-login.ts'
+import { withCommandConfig } from '../../src/cli/wiring/compose-world.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { jarsOf } from '../../src/lab/jars.ts'
-import { needJava } from '../../src/lab/java.ts'
-import { RELEASES, toolClasses } from '../../src/lab/versions.ts'
-import { textOf, withBootstrap } from '../../src/model/kafka-tools.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
+import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
+import { getToolClasses, KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { addBootstrapArgs, formatToolInput } from '../../src/model/kafka-tools.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { PlatformCommands } from '../../src/ports/platform.ts'
 import type { ReadPorts } from '../../src/ports/world.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
-import { runbookOf } from '../../src/scenarios/scenario.ts'
-import { waysToCheck } from '../../src/scenarios/verify/commands.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { CACHE } from '../lab/real-lab.ts'
-import { backUp, restoring, source } from '../simulated/restores.ts'
-import { compose, open } from '../simulated/stage.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { listManualCommands } from '../../src/scenarios/verify/report.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
+import { composeRun, openSimulation } from '../simulated/harness.ts'
+import { backUpSimulation, composeRestore, openSourceCluster } from '../simulated/restore-setup.ts'
 
 const NOWHERE = '127.0.0.1:1x'
 const REFUSES_ADDRESS = /Invalid url in bootstrap.servers|valid host:port/
@@ -32,11 +31,11 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 /** One command of each form: the same options with other values count once. */
 const printed = new Map<string, readonly string[]>()
 const keep: PlatformCommands['kafka'] = (tool, args, input) => {
-  const words = [tool, ...withBootstrap(tool, args, NOWHERE)]
+  const words = [tool, ...addBootstrapArgs(tool, args, NOWHERE)]
   const form = words.filter((word, at) => at === 0 || word.startsWith('--')).join(' ')
   if (printed.has(form)) return words.join(' ')
   const file = path.join(folder, `input-${printed.size}`)
-  if (input !== undefined) writeFileSync(file, textOf(input))
+  if (input !== undefined) writeFileSync(file, formatToolInput(input))
   printed.set(
     form,
     words.map((word) => (word === '/dev/stdin' ? file : word)),
@@ -45,44 +44,44 @@ const keep: PlatformCommands['kafka'] = (tool, args, input) => {
 }
 
 const listening = (ports: ReadPorts): ReadPorts => {
-  const commands = withLogin({ ...ports.platform.commands, kafka: keep }, { tls: null, sasl: {} as never, bootstrap: [], commandConfig: login })
+  const commands = withCommandConfig({ ...ports.platform.commands, kafka: keep }, { tls: null, sasl: {} as never, bootstrap: [], commandConfig: login })
   return { ...ports, platform: { ...ports.platform, commands } }
 }
 
 const recoverAll = async (): Promise<void> => {
   for (const entry of SCENARIOS.filter(({ rebuilds }) => rebuilds !== true))
     for (const mode of ['zookeeper', 'kraft'] as const)
-      for (const fault of open().faults.known.filter((each) => each in entry.drill.faults)) {
-        const simulation = open({ mode, registries: 2 })
+      for (const fault of openSimulation().faults.supported.filter((each) => each in entry.drill.faults)) {
+        const simulation = openSimulation({ mode, registries: 2 })
         const broken = await simulation.faults.inject(fault, {}, new AbortController().signal).catch(() => null)
-        if (broken !== null) await startRun(compose(simulation, { scenario: await runbookOf(entry), ports: listening(simulation.ports) }).deps)
+        if (broken !== null) await startRun(composeRun(simulation, { scenario: await loadRunbook(entry), ports: listening(simulation.ports) }).deps)
       }
 }
 
 const restore = async (): Promise<void> => {
-  const store = memoryStore()
-  const name = await backUp(await source(), store)
-  const empty = open({ topics: [], groups: [] })
-  const { deps } = restoring(empty, store, { name })
+  const store = createMemoryStore()
+  const name = await backUpSimulation(await openSourceCluster(), store)
+  const empty = openSimulation({ topics: [], groups: [] })
+  const { deps } = composeRestore(empty, store, { name })
   expect((await startRun({ ...deps, ports: listening(empty.ports) })).outcome).toBe('recovered')
 }
 
 const verify = async (): Promise<void> => {
-  const { ports, endpoints } = open({ mode: 'kraft' })
-  const now = await compose(open({ mode: 'kraft' })).deps.observe(ALL_ASPECTS, null, new AbortController().signal)
+  const { ports, endpoints } = openSimulation({ mode: 'kraft' })
+  const now = await composeRun(openSimulation({ mode: 'kraft' })).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal)
   const about = { now, commands: listening(ports).platform.commands, options: { endpoints } as never }
-  for (const id of ['quorum', 'under-min-isr', 'disk', 'canary', 'lag', 'group-state', 'throughput']) waysToCheck(id, about)
+  for (const id of ['quorum', 'under-min-isr', 'disk', 'canary', 'lag', 'group-state', 'throughput']) listManualCommands(id, about)
 }
 
 it.each(['3.5', '4'] as const)('Kafka %s takes them all', async (version) => {
   if (printed.size === 0) await Promise.all([recoverAll(), restore(), verify()])
-  const classes = toolClasses(RELEASES[version])
+  const classes = getToolClasses(KAFKA_RELEASES[version])
   const all = [...printed.values()].filter(([tool]) => tool !== 'zookeeper-shell')
   expect(all.length).toBeGreaterThan(30)
   const input = all.map(([tool = '', ...args]) => [classes[tool] ?? `no class of ${tool}`, ...args].join('\t')).join('\n')
   const quiet = { progress: () => {}, signal: new AbortController().signal }
-  const jars = await jarsOf(RELEASES[version], CACHE, process.env['KAFKA_HOME'] ?? null, quiet)
-  const said = execFileSync(await needJava(), ['-cp', path.join(jars, '*'), path.join(import.meta.dirname, 'tools', 'Accepts.java')], {
+  const jars = await ensureKafkaJars(KAFKA_RELEASES[version], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, quiet)
+  const said = execFileSync(await requireJava(), ['-cp', path.join(jars, '*'), path.join(import.meta.dirname, 'tools', 'Accepts.java')], {
     input,
     encoding: 'utf8',
   })

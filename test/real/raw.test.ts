@@ -1,17 +1,17 @@
 // Raw batches on real brokers: what leaders answer to good and bad ones, and that reading goes on whoever leads.
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { openFaults } from '../../src/lab/faults.ts'
+import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { checksumHolds, walkBatches } from '../../src/model/batches/batch.ts'
-import { patchForProduce } from '../../src/model/batches/patch.ts'
+import { hasValidBatchCrc, walkBatches } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
-import type { KafkaBackupReader, KafkaRestoreWriter, ProducerIdentity, RawFetch, RawProduced } from '../../src/ports/kafka-backup.ts'
-import { bringUp, type Ready, takeDown, until } from './harness.ts'
+import { patchForProduce } from '../../src/model/batches/rewrite.ts'
+import type { KafkaBackupReader, KafkaRestoreWriter, ProducerIdentity, RawFetchResult, RawProduceResult } from '../../src/ports/kafka-backup.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 const MIB = 1024 * 1024
 const soon = (): AbortSignal => AbortSignal.timeout(30_000)
 
-let lab: Ready
+let lab: ProcessLab
 let kafka: KafkaBackupReader & KafkaRestoreWriter
 let me: ProducerIdentity
 
@@ -34,15 +34,15 @@ const topic = async (name: string, replicationFactor = 1): Promise<string> => {
   return name
 }
 
-const produce = async (name: string, batch: Buffer): Promise<RawProduced | undefined> =>
+const produce = async (name: string, batch: Buffer): Promise<RawProduceResult | undefined> =>
   (await kafka.produceRaw([{ topic: name, partition: 0, batch }], soon()))[0]
 
-const fetch = (name: string, offset: bigint, maxBytes = MIB, rack: string | null = null): Promise<RawFetch> =>
+const fetch = (name: string, offset: bigint, maxBytes = MIB, rack: string | null = null): Promise<RawFetchResult> =>
   kafka.fetchRaw({ topic: name, partition: 0 }, offset, { maxBytes, rack }, soon())
 
-const spans = ({ batches, release }: RawFetch): string[] => {
+const spans = ({ batches, release }: RawFetchResult): string[] => {
   const all = [...walkBatches(batches)].map((batch) => {
-    expect(checksumHolds(batch.bytes)).toBe(true)
+    expect(hasValidBatchCrc(batch.bytes)).toBe(true)
     return `${batch.baseOffset}-${batch.lastOffset}`
   })
   release()
@@ -50,12 +50,12 @@ const spans = ({ batches, release }: RawFetch): string[] => {
 }
 
 beforeAll(async () => {
-  lab = await bringUp('raw-batches', '4')
-  kafka = lab.truth.kafka
+  lab = await startProcessLab('raw-batches', '4')
+  kafka = lab.clients.kafka
   me = await kafka.producer(soon())
 })
 
-afterAll(() => takeDown(lab))
+afterAll(() => stopProcessLab(lab))
 
 describe('raw batches', () => {
   test('five in flight are stored in their order, and come back byte for byte', async () => {
@@ -112,30 +112,30 @@ describe('raw batches', () => {
     const name = await topic('raw-moved', 3)
     expect(await produce(name, ready(['before'], 0))).toMatchObject({ error: null })
     expect(spans(await fetch(name, 0n))).toEqual(['0-0'])
-    const leader = async () => (await lab.truth.rows()).find((row) => row.topic === name)?.leader ?? -1
+    const leader = async () => (await lab.clients.rows()).find((row) => row.topic === name)?.leader ?? -1
     const before = await leader()
-    const state = findLab('raw-batches', `${lab.here.home}/kdr/labs`)?.stateFile ?? ''
-    await openFaults(state).inject('kill-broker', { broker: before }, soon())
+    const state = findLab('raw-batches', `${lab.sandbox.home}/kdr/labs`)?.stateFile ?? ''
+    await openLabFaults(state).inject('kill-broker', { broker: before }, soon())
     const other = await kafka.producer(soon())
-    await until('another leads', async () => ![-1, before].includes(await leader()))
-    await until('read from the new leader', () =>
+    await waitUntil('another leads', async () => ![-1, before].includes(await leader()))
+    await waitUntil('read from the new leader', () =>
       fetch(name, 0n).then(
         (moved) => spans(moved).join() === '0-0',
         () => false,
       ),
     )
     // What was sent to the dead one is known to be lost or answered for; the next goes to the new leader.
-    await until('written to the new leader', async () => (await produce(name, ready(['after'], 0, other)))?.error === null)
+    await waitUntil('written to the new leader', async () => (await produce(name, ready(['after'], 0, other)))?.error === null)
     expect(spans(await fetch(name, 1n))).toEqual(['1-1'])
   })
 
   test('where nobody leads, broker and partition are named within ten seconds', async () => {
     const name = await topic('raw-leaderless')
     await produce(name, ready(['a'], 0))
-    const row = (await lab.truth.rows()).find((one) => one.topic === name)
-    const state = findLab('raw-batches', `${lab.here.home}/kdr/labs`)?.stateFile ?? ''
+    const row = (await lab.clients.rows()).find((one) => one.topic === name)
+    const state = findLab('raw-batches', `${lab.sandbox.home}/kdr/labs`)?.stateFile ?? ''
     expect(spans(await fetch(name, 0n))).toEqual(['0-0'])
-    await openFaults(state).inject('hang-broker', { broker: row?.leader ?? 1 }, soon())
+    await openLabFaults(state).inject('hang-broker', { broker: row?.leader ?? 1 }, soon())
     const began = performance.now()
     await expect(fetch(name, 1n)).rejects.toMatchObject({
       code: 'no-leader',

@@ -4,14 +4,13 @@ import { cpSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { writeBaseline } from '../../src/cli/commands/verify/baseline.ts'
-import { jarsOf } from '../../src/lab/jars.ts'
-import { needJava } from '../../src/lab/java.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
-import { CACHE } from '../lab/real-lab.ts'
-import { unpackReleased } from '../released/released.ts'
-import { bringUp, type Ready, takeDown, until } from './harness.ts'
-import { usesModulesOnDemand } from './on-demand.suite.ts'
+import { writeVerifyBaseline } from '../../src/cli/commands/verify/verify.ts'
+import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
+import { unpackReleasedSamples } from '../released/release-samples.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { testLazyModules } from './on-demand.suite.ts'
 
 const CLUSTER = 'released'
 
@@ -47,23 +46,23 @@ const placeOf = ({ topic, partition, offset }: Row): string => `${topic}-${parti
 const inOrder = (rows: readonly Row[]): readonly Row[] => [...rows].sort((a, b) => (placeOf(a) < placeOf(b) ? -1 : 1))
 
 /** What Kafka's own client reads. */
-const look = async ({ truth }: Ready, topics: readonly string[]): Promise<readonly Row[]> => {
+const look = async ({ clients }: ProcessLab, topics: readonly string[]): Promise<readonly Row[]> => {
   const quiet = { progress: () => {}, signal: new AbortController().signal }
-  const [java, jars] = await Promise.all([needJava(), jarsOf(RELEASES['4'], CACHE, process.env['KAFKA_HOME'] ?? null, quiet)])
+  const [java, jars] = await Promise.all([requireJava(), ensureKafkaJars(KAFKA_RELEASES['4'], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, quiet)])
   const source = path.join(import.meta.dirname, 'released', 'Look.java')
-  const argv = ['-cp', path.join(jars, '*'), source, truth.endpoints.join(), 'billing', topics.join()]
+  const argv = ['-cp', path.join(jars, '*'), source, clients.endpoints.join(), 'billing', topics.join()]
   return linesOf((await promisify(execFile)(java, argv, { maxBuffer: 1 << 28 })).stdout)
 }
 
-const samples = { '246e94d': unpackReleased('246e94d'), '7d68559': unpackReleased('7d68559') }
+const samples = { '246e94d': unpackReleasedSamples('246e94d'), '7d68559': unpackReleasedSamples('7d68559') }
 const SHOP = ['shop.customers', 'shop.orders']
 
-let lab: Ready
+let lab: ProcessLab
 beforeAll(async () => {
-  lab = await bringUp(CLUSTER, '4')
+  lab = await startProcessLab(CLUSTER, '4')
 })
 afterAll(async () => {
-  await takeDown(lab)
+  await stopProcessLab(lab)
   for (const each of Object.values(samples)) each.remove()
 })
 
@@ -77,13 +76,13 @@ describe.each([
   beforeAll(async () => {
     // With its topics, the group loses its offsets.
     const signal = AbortSignal.timeout(60_000)
-    const restored = async () => (await lab.truth.kafka.metadata(signal)).partitions.topics.map(({ name }) => name).filter((name) => !name.startsWith('__'))
+    const restored = async () => (await lab.clients.kafka.metadata(signal)).partitions.topics.map(({ name }) => name).filter((name) => !name.startsWith('__'))
     const old = await restored()
-    if (old.length > 0) await lab.truth.kafka.deleteTopics(old, signal)
-    await until('the topics are gone', async () => (await restored()).length === 0)
+    if (old.length > 0) await lab.clients.kafka.deleteTopics(old, signal)
+    await waitUntil('the topics are gone', async () => (await restored()).length === 0)
     const flags = ['--cluster', CLUSTER, '--store', path.join(folder, store), '--non-interactive', '--allow', 'change']
-    const ran = await lab.here.kdr(['backup', 'restore', 'latest', 'all', ...flags])
-    expect(ran.code, ran.out + ran.err).toBe(0)
+    const result = await lab.sandbox.kdr(['backup', 'restore', 'latest', 'all', ...flags])
+    expect(result.code, result.out + result.err).toBe(0)
     seen = await look(lab, topics)
   })
 
@@ -105,25 +104,29 @@ describe.each([
 })
 
 it('assesses the restored cluster against a survey of 7d68559', async () => {
-  const ran = await lab.here.kdr(['assess', '--cluster', CLUSTER, '--against', path.join(samples['7d68559'].folder, 'survey.json'), '--output', 'json'])
-  const { against, partitions } = JSON.parse(ran.out) as { against: unknown; partitions: readonly { topic: string; partition: number }[] }
-  expect(against, ran.err).toMatchObject({ kind: 'survey', takenAt: '2026-12-26T02:24:52.993Z' })
+  const result = await lab.sandbox.kdr(['assess', '--cluster', CLUSTER, '--against', path.join(samples['7d68559'].folder, 'survey.json'), '--output', 'json'])
+  const { against, partitions } = JSON.parse(result.out) as { against: unknown; partitions: readonly { topic: string; partition: number }[] }
+  expect(against, result.err).toMatchObject({ kind: 'survey', takenAt: '2026-12-26T02:24:52.993Z' })
   // The application wrote on after the backup, so the survey has records that the restored cluster lacks.
   expect(partitions.filter(({ topic }) => topic === 'app-events').map(({ partition }) => partition)).toEqual([0, 1, 2])
 })
 
 it('compares the performance with a baseline of 7d68559', async () => {
   // The file's name belongs to the cluster, so the sample replaces a baseline of this one.
-  const target = await lab.truth.platform.identity(AbortSignal.timeout(20_000))
-  const file = writeBaseline({ XDG_STATE_HOME: lab.here.home }, target, { load: { at: 0, bytesPerSecond: 1, p99: 1 }, schemas: null, connectors: null })
+  const target = await lab.clients.platform.identity(AbortSignal.timeout(20_000))
+  const file = writeVerifyBaseline({ XDG_STATE_HOME: lab.sandbox.home }, target, {
+    load: { at: 0, bytesPerSecond: 1, p99: 1 },
+    schemas: null,
+    connectors: null,
+  })
   cpSync(path.join(samples['7d68559'].folder, 'baselines', 'rel-e91aeee3e09d.json'), file)
-  const ran = await lab.here.kdr(['verify', 'performance', '--cluster', CLUSTER, '--output', 'json'])
+  const result = await lab.sandbox.kdr(['verify', 'performance', '--cluster', CLUSTER, '--output', 'json'])
   // Whether this machine is as fast as that one does not matter.
-  expect(JSON.parse(ran.out).checks, ran.err).toMatchObject([
+  expect(JSON.parse(result.out).checks, result.err).toMatchObject([
     { id: 'throughput', detail: expect.stringContaining('% of the baseline') },
     { id: 'latency', detail: expect.stringContaining('was 134 ms') },
   ])
 })
 
 // Not about released files: it is here because this cluster has records.
-usesModulesOnDemand(() => lab)
+testLazyModules(() => lab)

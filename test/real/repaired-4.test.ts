@@ -3,28 +3,28 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { allInSync, bringUp, type Ready, takeDown, until } from './harness.ts'
+import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
 
 const soon = () => AbortSignal.timeout(120_000)
 const isRoot = process.getuid?.() === 0
-let lab: Ready
+let lab: ProcessLab
 let home: string
 const node = (name: string) => path.join(home, 'kdr', 'labs', lab.name, name)
 const properties = (name: string) => path.join(node(name), 'node.properties')
 const recover = (broker: number, ...more: readonly string[]) =>
-  lab.here.kdr(['recover', 'single-broker', '--cluster', lab.name, '--broker', String(broker), '--non-interactive', ...more])
+  lab.sandbox.kdr(['recover', 'single-broker', '--cluster', lab.name, '--broker', String(broker), '--non-interactive', ...more])
 const grants = () => ['--allow', 'restart,change,stop', '--confirm', lab.name]
-const kill = (broker: number) => lab.here.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', String(broker)])
+const kill = (broker: number) => lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', String(broker)])
 const change = (name: string, how: (text: string) => string) => writeFileSync(properties(name), how(readFileSync(properties(name), 'utf8')))
-const start = async (name: string) => lab.truth.platform.start({ name, uid: null }, soon()).catch(() => {})
-const dead = (name: string) => until(`${name} has ended`, async () => (await lab.truth.uids())[name] === null)
-const whole = () => until('every replica is in sync', async () => allInSync(await lab.truth.rows()))
+const start = async (name: string) => lab.clients.platform.start({ name, uid: null }, soon()).catch(() => {})
+const dead = (name: string) => waitUntil(`${name} has ended`, async () => (await lab.clients.uids())[name] === null)
+const whole = () => waitUntil('every replica is in sync', async () => areAllInSync(await lab.clients.rows()))
 
 beforeAll(async () => {
-  lab = await bringUp('repaired', '4')
-  home = lab.here.home
+  lab = await startProcessLab('repaired', '4')
+  home = lab.sandbox.home
 }, 300_000)
-afterAll(() => takeDown(lab), 120_000)
+afterAll(() => stopProcessLab(lab), 120_000)
 
 describe('a broker that died of a wrong configuration', { timeout: 300_000 }, () => {
   it('is started on the word of the operator alone, ends with the line while it is wrong, and comes back once it is right', async () => {
@@ -57,17 +57,17 @@ describe('a second log directory', { timeout: 400_000 }, () => {
 
   it('that failed keeps its broker from being stopped, until it is there again', async () => {
     const around = Array.from({ length: 6 }, () => [1, 2, 3])
-    await lab.truth.kafka.createTopic('__kdr_spread', around, {}, soon())
+    await lab.clients.kafka.createTopic('__kdr_spread', around, {}, soon())
     await whole()
-    const before = (await lab.truth.uids())['kafka2']
+    const before = (await lab.clients.uids())['kafka2']
     renameSync(second(), `${second()}.away`)
-    await until('the broker has noticed', async () => {
-      const dirs = (await lab.truth.kafka.logDirs([2], soon())).get(2)
+    await waitUntil('the broker has noticed', async () => {
+      const dirs = (await lab.clients.kafka.logDirs([2], soon())).get(2)
       return dirs?.known === true && dirs.value.some(({ error }) => error !== null)
     })
     const refused = await recover(2, ...grants())
     expect(refused.code, `${refused.out}${refused.err}`).toBe(5)
-    expect((await lab.truth.uids())['kafka2']).toBe(before)
+    expect((await lab.clients.uids())['kafka2']).toBe(before)
     renameSync(`${second()}.away`, second())
     const recovered = await recover(2, ...grants())
     expect(recovered.code, `${recovered.out}${recovered.err}`).toBe(0)

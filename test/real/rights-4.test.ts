@@ -1,4 +1,4 @@
 // Rights on a real Kafka 4 with its own authorizer.
-import { rightsSuite } from './rights.suite.ts'
+import { describeAcls } from './acls.suite.ts'
 
-rightsSuite('4')
+describeAcls('4')

@@ -1,22 +1,23 @@
 // At a real terminal: Enter, n and Ctrl-D decline, Ctrl-C stops, only y goes on; a pipe or CI never asks.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { atTerminal, KDR } from './at-terminal.ts'
-import { bringUp, type Stand, type Truth, takeDown } from './harness.ts'
+import { type KdrSandbox, type LabClients, startProcessLab, stopProcessLab } from './harness.ts'
+import { KDR_COMMAND, runInTerminal } from './pseudo-terminal.ts'
 
 describe('the interactive flow at a terminal', () => {
   const name = 'tty'
-  let here: Stand
-  let truth: Truth
+  let sandbox: KdrSandbox
+  let clients: LabClients
 
   beforeAll(async () => {
-    ;({ here, truth } = await bringUp(name, '3.9'))
-    await here.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
+    ;({ sandbox, clients } = await startProcessLab(name, '3.9'))
+    await sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
   })
-  afterAll(() => takeDown({ here, name, truth }))
+  afterAll(() => stopProcessLab({ sandbox, name, clients }))
 
-  const typing = (line: string, keys: Parameters<typeof atTerminal>[2], env: Readonly<Record<string, string>> = {}) => atTerminal(here.home, line, keys, env)
+  const typing = (line: string, keys: Parameters<typeof runInTerminal>[2], env: Readonly<Record<string, string>> = {}) =>
+    runInTerminal(sandbox.home, line, keys, env)
 
-  const recover = `${KDR} recover single-broker --cluster ${name}`
+  const recover = `${KDR_COMMAND} recover single-broker --cluster ${name}`
   const QUESTION = 'Do it now?'
 
   it.each([
@@ -24,30 +25,30 @@ describe('the interactive flow at a terminal', () => {
     ['n', 'n\r'],
     ['Ctrl-D', '\u0004'],
   ])('%s declines: exit 3, nothing changed', async (_, typed) => {
-    const before = await truth.uids()
+    const before = await clients.uids()
     const { code, screen } = await typing(recover, [[QUESTION, typed]])
     expect(code, screen).toBe(3)
-    expect(await truth.uids()).toEqual(before)
+    expect(await clients.uids()).toEqual(before)
   })
 
   it('takes no other word for yes', async () => {
-    const before = await truth.uids()
+    const before = await clients.uids()
     const { code, screen } = await typing(recover, [
       [QUESTION, 'maybe\r'],
       ['Type y to do it', '\u0004'],
     ])
     expect(code, screen).toBe(3)
-    expect(await truth.uids()).toEqual(before)
+    expect(await clients.uids()).toEqual(before)
   })
 
   it('drops what was typed before the question was on the screen', async () => {
-    const before = await truth.uids()
+    const before = await clients.uids()
     const { code, screen } = await typing(recover, [
       ['Look before', 'y\r'],
       [QUESTION, 'n\r'],
     ])
     expect(code, screen).toBe(3)
-    expect(await truth.uids()).toEqual(before)
+    expect(await clients.uids()).toEqual(before)
   })
 
   it.each([
@@ -55,18 +56,18 @@ describe('the interactive flow at a terminal', () => {
     ['CI=1', recover, { CI: '1' }],
     ['closed standard input', `bash -c '${recover} < /dev/null'`, {}],
   ])('%s never asks and never means yes: exit 4', async (_, line, env) => {
-    const before = await truth.uids()
+    const before = await clients.uids()
     const { code, screen } = await typing(line, [], env)
     expect(code, screen).toBe(4)
     expect(screen).not.toContain(QUESTION)
-    expect(await truth.uids()).toEqual(before)
+    expect(await clients.uids()).toEqual(before)
   })
 
   it('Ctrl-C at the question: 130, nothing changed', async () => {
-    const before = await truth.uids()
+    const before = await clients.uids()
     const { code, screen } = await typing(recover, [[QUESTION, '\u0003']])
     expect(code, screen).toBe(130)
-    expect(await truth.uids()).toEqual(before)
+    expect(await clients.uids()).toEqual(before)
   })
 
   it('y goes on; Ctrl-C in the wait says how to resume: exit 6; resumed, it recovers', async () => {
@@ -76,7 +77,7 @@ describe('the interactive flow at a terminal', () => {
     ])
     expect(code, screen).toBe(6)
     expect(screen).toContain('kdr runs resume')
-    const resumed = await typing(`${KDR} runs resume`, [
+    const resumed = await typing(`${KDR_COMMAND} runs resume`, [
       [QUESTION, 'y\r'],
       [QUESTION, 'y\r'],
     ])

@@ -3,13 +3,13 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { closedAddress } from '../helpers/closed.ts'
-import { type Kdr, kdrIn } from '../helpers/kdr.ts'
-import { atTerminal, KDR } from './at-terminal.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
+import { createKdrRunner, type KdrRunner } from '../helpers/kdr.ts'
+import { KDR_COMMAND, runInTerminal } from './pseudo-terminal.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(() => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
 })
 afterAll(() => kdr.remove())
 
@@ -40,12 +40,12 @@ const stateOf = (home: string, address: string) => ({
 })
 
 it('draws each picture over the last one, and q ends it with the last verdict', async () => {
-  const address = await closedAddress()
+  const address = await findClosedAddress()
   const [state, file] = [join(kdr.home, 'cluster.json'), join(kdr.home, 'watched.yaml')]
   writeFileSync(state, JSON.stringify(stateOf(kdr.home, address)))
   writeFileSync(file, `clusters:\n  prod:\n    platform: { process: { state: ${state} } }\n    kafka: { bootstrap: ['${address}'] }\n`)
   const once = await kdr(['diagnose', '--config', file, '--cluster', 'prod'])
-  const { code, screen } = await atTerminal(kdr.home, `${KDR} diagnose --watch 1 --config ${file} --cluster prod`, [
+  const { code, screen } = await runInTerminal(kdr.home, `${KDR_COMMAND} diagnose --watch 1 --config ${file} --cluster prod`, [
     ['Verdict', ''],
     ['Verdict', 'q'],
   ])

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openZooKeeper, type ZooKeeperSettings } from '../../src/adapters/zookeeper/open-zookeeper.ts'
-import { jarsOf } from '../../src/lab/jars.ts'
-import { RELEASES } from '../../src/lab/versions.ts'
-import { CACHE } from '../lab/real-lab.ts'
+import { ensureKafkaJars } from '../../src/lab/kafka-runtime.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 
 const never = new AbortController().signal
 const folder = mkdtempSync(join(tmpdir(), 'kdr-zookeeper-'))
@@ -46,7 +46,7 @@ const childrenOf = async (server: string, more: Partial<ZooKeeperSettings> = {})
 const untilServing = async (server: string, more: Partial<ZooKeeperSettings>): Promise<void> => {
   const zk = open(server, more)
   for (const end = performance.now() + 60_000; performance.now() < end; await new Promise((resolve) => setTimeout(resolve, 300)))
-    if ((await zk.word('srvr', [server], never)).get(server)?.known) return
+    if ((await zk.fourLetterWord('srvr', [server], never)).get(server)?.known) return
   throw new Error(`${server} does not serve`)
 }
 
@@ -55,7 +55,7 @@ let secure = ''
 let tls = { ca: '', cert: null, key: null }
 
 beforeAll(async () => {
-  const jars = await jarsOf(RELEASES['3.5'], CACHE, process.env.KAFKA_HOME ?? null, { progress: () => {}, signal: never })
+  const jars = await ensureKafkaJars(KAFKA_RELEASES['3.5'], KDR_CACHE_FOLDER, process.env.KAFKA_HOME ?? null, { progress: () => {}, signal: never })
   const jaas = join(folder, 'jaas.conf')
   writeFileSync(jaas, `Server {\n org.apache.zookeeper.server.auth.DigestLoginModule required\n user_kdr="${PASSWORD.replaceAll('"', '\\"')}";\n};\n`)
   const provider = 'authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider'
@@ -95,7 +95,7 @@ describe('a ZooKeeper with a secureClientPort alone', () => {
   it('is read, and answers four-letter words, over TLS', async () => {
     expect(await childrenOf(secure, { tls, login: { sasl: null, digest: { username: 'u', password: 'p' } } })).toContain('zookeeper')
     const zk = open(secure, { tls })
-    expect((await zk.word('srvr', [secure], never)).get(secure)).toMatchObject({ known: true, value: expect.stringContaining('Mode: standalone') })
+    expect((await zk.fourLetterWord('srvr', [secure], never)).get(secure)).toMatchObject({ known: true, value: expect.stringContaining('Mode: standalone') })
     await zk.close()
   })
 

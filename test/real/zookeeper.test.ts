@@ -1,24 +1,24 @@
 // The ZooKeeper adapter against a real ensemble of three.
 import { connect } from 'node:net'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { lookUp, startNode } from '../../src/adapters/process/control.ts'
-import { readState } from '../../src/adapters/process/state-file.ts'
+import { readNodeProcess, startNodeProcess } from '../../src/adapters/process/control.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
-import { openFaults } from '../../src/lab/faults.ts'
+import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { servesZooKeeper } from '../../src/lab/probe.ts'
-import type { CoordinationReader } from '../../src/ports/coordination.ts'
-import { type RealLab, realLab } from '../lab/real-lab.ts'
+import { isZooKeeperServing } from '../../src/lab/probe.ts'
+import type { ZooKeeperReader } from '../../src/ports/services.ts'
+import { type RealLab, startRealLab } from '../lab/real-lab.ts'
 
 const never = new AbortController().signal
 let lab: RealLab
 let servers: readonly string[]
-let zk: CoordinationReader
+let zk: ZooKeeperReader
 
 const open = (timeout = 3000) => openZooKeeper({ servers, timeout, dial: (host, port) => connect({ host, port }) })
 
 beforeAll(async () => {
-  lab = await realLab('3.5')
+  lab = await startRealLab('3.5')
   servers = findLab(lab.name, lab.home)?.zookeeper ?? []
   zk = open()
 })
@@ -29,11 +29,11 @@ afterAll(async () => {
 
 /** Hangs the server that leads, for as long as `while` lasts. */
 const withHungLeader = async (act: (leader: string) => Promise<void>) => {
-  const state = readState(lab.stateFile)
-  const answers = await zk.word('srvr', servers, never)
+  const state = readProcessState(lab.stateFile)
+  const answers = await zk.fourLetterWord('srvr', servers, never)
   const [leader = ''] = [...answers].find(([, answer]) => answer.known && answer.value.includes('Mode: leader')) ?? []
   const node = state.nodes.find((each) => each.listeners.includes(leader))
-  const running = node === undefined ? null : await lookUp(node)
+  const running = node === undefined ? null : await readNodeProcess(node)
   if (running === null) throw new Error('no leader runs')
   process.kill(running.pid, 'SIGSTOP')
   try {
@@ -75,11 +75,11 @@ describe('znodes', () => {
 
 describe('four-letter words', () => {
   it('asks every server: one leads and two follow', async () => {
-    const answers = await zk.word('srvr', servers, never)
+    const answers = await zk.fourLetterWord('srvr', servers, never)
     const modes = [...answers.values()].map((answer) => (answer.known ? /^Mode: (.*)$/m.exec(answer.value)?.[1] : answer.why))
     expect(modes.sort()).toEqual(['follower', 'follower', 'leader'])
-    expect([...(await zk.word('ruok', servers, never)).values()]).toMatchObject([{ value: 'imok' }, { value: 'imok' }, { value: 'imok' }])
-    const mntr = [...(await zk.word('mntr', servers, never)).values()].map((answer) => (answer.known ? answer.value : ''))
+    expect([...(await zk.fourLetterWord('ruok', servers, never)).values()]).toMatchObject([{ value: 'imok' }, { value: 'imok' }, { value: 'imok' }])
+    const mntr = [...(await zk.fourLetterWord('mntr', servers, never)).values()].map((answer) => (answer.known ? answer.value : ''))
     expect(mntr.join('\n')).toContain('zk_synced_followers\t2')
   })
 
@@ -87,7 +87,7 @@ describe('four-letter words', () => {
     await withHungLeader(async (leader) => {
       const other = open(1000)
       const before = performance.now()
-      const answers = await other.word('srvr', servers, never)
+      const answers = await other.fourLetterWord('srvr', servers, never)
       expect(performance.now() - before).toBeLessThan(3000)
       expect(answers.get(leader)).toMatchObject({ known: false, why: expect.stringContaining('no answer within') })
       expect([...answers.values()].filter((answer) => answer.known)).toHaveLength(2)
@@ -105,17 +105,17 @@ describe('four-letter words', () => {
 
 describe('without a quorum', () => {
   it('reads nothing: what one server alone remembers is no answer', async () => {
-    await openFaults(lab.stateFile).inject('stop-zookeeper', {}, never)
+    await openLabFaults(lab.stateFile).inject('stop-zookeeper', {}, never)
     await expect(zk.get('/cluster/id', never)).rejects.toMatchObject({ code: 'zookeeper-unreachable' })
-    const [alone] = readState(lab.stateFile).nodes.filter((node) => node.roles.includes('zookeeper'))
+    const [alone] = readProcessState(lab.stateFile).nodes.filter((node) => node.roles.includes('zookeeper'))
     if (alone === undefined) throw new Error('no ZooKeeper')
-    await startNode(alone, { name: alone.name, uid: null }, never)
+    await startNodeProcess(alone, { name: alone.name, uid: null }, never)
     const address = alone.listeners[0] ?? ''
     const end = performance.now() + 30_000
-    let answer = (await zk.word('srvr', [address], never)).get(address)
-    while (!answer?.known && performance.now() < end) answer = (await zk.word('srvr', [address], never)).get(address)
+    let answer = (await zk.fourLetterWord('srvr', [address], never)).get(address)
+    while (!answer?.known && performance.now() < end) answer = (await zk.fourLetterWord('srvr', [address], never)).get(address)
     expect(answer).toMatchObject({ known: true, value: expect.stringContaining('not currently serving requests') })
-    expect(await servesZooKeeper(address)).toBe(false)
+    expect(await isZooKeeperServing(address)).toBe(false)
     await expect(zk.get('/cluster/id', never)).rejects.toMatchObject({ code: 'zookeeper-unreachable' })
   })
 })

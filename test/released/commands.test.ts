@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { expect, it } from 'vitest'
-import { buildTree } from '../../src/cli/tree.ts'
+import { buildCommandTree } from '../../src/cli/tree.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
-import { unpackReleased } from './released.ts'
+import { unpackReleasedSamples } from './release-samples.ts'
 
 interface Released {
   readonly command: string
@@ -39,7 +39,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = { '<what>': 'all', '<fault>'
 /** What `kdr` was understood to be told; null: nothing was run. */
 const told = async (args: readonly string[]): Promise<{ readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null> => {
   let seen: { readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null = null
-  const program = buildTree(
+  const program = buildCommandTree(
     '1',
     async (_, command) => {
       seen = { command: command.name(), options: command.optsWithGlobals() }
@@ -71,7 +71,7 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
   }
 })
 
-const samples = unpackReleased('7d68559')
+const samples = unpackReleasedSamples('7d68559')
 /** By command: its flags, long and short, without their values. */
 const flagsAt7d68559: Readonly<Record<string, readonly string[]>> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
 samples.remove()
@@ -90,7 +90,7 @@ const PRINTS: Readonly<Record<string, string>> = { '--help': 'commander.helpDisp
 
 /** The command itself, then those above it. */
 const lineageOf = (words: readonly string[]): readonly Command[] => {
-  const lineage = [buildTree('1', async () => {})]
+  const lineage = [buildCommandTree('1', async () => {})]
   for (const word of words) lineage.unshift(...(lineage[0]?.commands.filter((each) => each.name() === word) ?? []))
   return lineage
 }

@@ -2,25 +2,25 @@
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { fileRunStore } from '../../src/adapters/system/run-store.ts'
-import { parseManifest } from '../../src/backup/format/schema-manifest.ts'
+import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { parseSchemaManifest } from '../../src/backup/format/schema-manifest.ts'
 import { readJournal } from '../../src/engine/journal.ts'
-import { type Kdr, kdrIn } from '../helpers/kdr.ts'
-import { type Released, UNFINISHED, unpackReleased } from './released.ts'
+import { createKdrRunner, type KdrRunner } from '../helpers/kdr.ts'
+import { type ReleasedSamples, UNFINISHED_RUNS, unpackReleasedSamples } from './release-samples.ts'
 
 /** Failed at its verification, was resumed, and recovered. */
 const RECOVERED = '20261218-151130-single-broker-e63796'
-const KILLED = UNFINISHED['246e94d'].run
+const KILLED = UNFINISHED_RUNS['246e94d'].run
 const PASSPHRASE = { REL_PASSPHRASE: 'correct-horse' }
 const FULL = 'full_backup_20261218_151121'
 const INCREMENT = 'incremental_backup_20261218_151124'
 const SEALED = 'full_backup_20261218_151653'
 
-let kdr: Kdr
-let released: Released
+let kdr: KdrRunner
+let released: ReleasedSamples
 beforeAll(() => {
-  kdr = kdrIn()
-  released = unpackReleased('246e94d')
+  kdr = createKdrRunner()
+  released = unpackReleasedSamples('246e94d')
   cpSync(join(released.folder, 'runs'), join(kdr.home, 'state', 'kdr', 'runs'), { recursive: true })
 })
 afterAll(() => {
@@ -62,7 +62,7 @@ describe('backups', () => {
 })
 
 it('reads the schema manifest', () => {
-  const manifest = parseManifest(readFileSync(at('schemas.json'), 'utf8'), 'schemas.json')
+  const manifest = parseSchemaManifest(readFileSync(at('schemas.json'), 'utf8'), 'schemas.json')
   expect(manifest.missing).toEqual([])
   expect(new Set(manifest.versions.map(({ subject }) => subject)).size).toBe(2)
 })
@@ -106,6 +106,6 @@ describe('runs', () => {
     const { out, code } = await kdr(['runs', 'show', run])
     expect(code).toBe(0)
     expect(out).toContain('start kafka')
-    expect(readJournal(fileRunStore(join(kdr.home, 'state', 'kdr')).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
+    expect(readJournal(createFileRunStore(join(kdr.home, 'state', 'kdr')).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
   })
 })

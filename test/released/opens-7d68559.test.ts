@@ -2,26 +2,26 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../src/adapters/directory/open-directory.ts'
-import { readState } from '../../src/adapters/process/state-file.ts'
-import { fileRunStore } from '../../src/adapters/system/run-store.ts'
-import { listSurveys, readSurvey, surveyFrom } from '../../src/backup/surveys/store.ts'
-import { readTraces } from '../../src/backup/verify/traces.ts'
+import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
+import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { decodeSavedSurvey, listSavedSurveys, readSavedSurvey } from '../../src/backup/saved-surveys.ts'
+import { listVerifications } from '../../src/backup/verify/results.ts'
 import { readJournal } from '../../src/engine/journal.ts'
-import { kdrIn } from '../helpers/kdr.ts'
-import { UNFINISHED, unpackReleased } from './released.ts'
+import { createKdrRunner } from '../helpers/kdr.ts'
+import { UNFINISHED_RUNS, unpackReleasedSamples } from './release-samples.ts'
 
 const FULL = 'full_backup_20261226_022437'
 const INCREMENT = 'incremental_backup_20261226_022446'
 const SHARDED = 'full_backup_20261226_022457'
 const REBUILT = '20261226-022602-complete-loss-4a500e'
 const VERIFIED = '20261226-022752-verify-045f84'
-const KILLED = UNFINISHED['7d68559'].run
+const KILLED = UNFINISHED_RUNS['7d68559'].run
 const CLUSTER_ID = '__P5YajO9Xlfyqp_2yfddQ'
 
 const signal = new AbortController().signal
-const kdr = kdrIn()
-const released = unpackReleased('7d68559')
+const kdr = createKdrRunner()
+const released = unpackReleasedSamples('7d68559')
 const at = (...path: readonly string[]) => join(released.folder, ...path)
 const state = join(kdr.home, 'state', 'kdr')
 cpSync(at('runs'), join(state, 'runs'), { recursive: true })
@@ -49,9 +49,9 @@ describe('backups', () => {
   })
 
   it('reads the verification and the survey that are stored beside them', async () => {
-    const store = await openDirectory({ path: at('backups'), create: false })
-    expect(await readTraces(store, signal)).toMatchObject([{ backup: INCREMENT, outcome: 'intact', at: Date.parse('2026-12-26T02:24:51Z') }])
-    const surveys = await Promise.all((await listSurveys(store, signal)).map(({ name }) => readSurvey(store, name, signal)))
+    const store = await openDirectoryStore({ path: at('backups'), create: false })
+    expect(await listVerifications(store, signal)).toMatchObject([{ backup: INCREMENT, outcome: 'intact', at: Date.parse('2026-12-26T02:24:51Z') }])
+    const surveys = await Promise.all((await listSavedSurveys(store, signal)).map(({ name }) => readSavedSurvey(store, name, signal)))
     expect(surveys).toMatchObject([{ cluster: 'rel', clusterId: CLUSTER_ID, complete: true }])
     await store.close()
   })
@@ -90,14 +90,14 @@ describe('backups', () => {
 })
 
 it('reads the saved survey', () => {
-  const survey = surveyFrom(readFileSync(at('survey.json')), 'survey.json')
+  const survey = decodeSavedSurvey(readFileSync(at('survey.json')), 'survey.json')
   expect(survey).toMatchObject({ cluster: 'rel', clusterId: CLUSTER_ID, complete: true, topics: { length: 6 }, groups: { length: 3 } })
 })
 
 describe('the configuration', () => {
   it('is accepted, with the state file of its lab', async () => {
     expect(await text(['config', 'check', '--config', at('config.yaml')])).toContain('is valid: local, hosts, cloud, msk')
-    expect(readState(at('lab.json'))).toMatchObject({ cluster: 'rel', kafka: '4.3.1', mode: 'kraft' })
+    expect(readProcessState(at('lab.json'))).toMatchObject({ cluster: 'rel', kafka: '4.3.1', mode: 'kraft' })
   })
 
   it('means the same', async () => {
@@ -140,7 +140,7 @@ describe('runs', () => {
   ])('shows and reports all of %s, and its hash chain holds', async (run, lines, words) => {
     const [shown, report] = await Promise.all([text(['runs', 'show', run]), text(['runs', 'report', run])])
     for (const each of [shown, report]) expect(each.replaceAll(/\s+/g, ' ')).toContain(words)
-    expect(readJournal(fileRunStore(state).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
+    expect(readJournal(createFileRunStore(state).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
   })
 
   it('reports the time and the loss of the rebuild', async () => {

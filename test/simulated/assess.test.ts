@@ -2,27 +2,30 @@
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
-import { surveyOfBackup } from '../../src/backup/surveys/from-backup.ts'
-import { parseSavedSurvey } from '../../src/backup/surveys/parse.ts'
-import { latestRecovery, recoveriesOf, restoredBy } from '../../src/cli/commands/assess/past.ts'
-import { allRuns } from '../../src/cli/run/past-runs.ts'
-import { baselineOf } from '../../src/cli/run/saved-survey.ts'
+import { manifestToSavedSurvey, parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
+import { findLatestRecoveryRuns, listRecordedRecoveries, listRestoredTopics } from '../../src/cli/commands/assess/baseline.ts'
+import { listRunSummaries } from '../../src/cli/run/history.ts'
+import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import type { Against } from '../../src/judgement/assess/types.ts'
+import type { AssessBaseline } from '../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
-import { assessLosses } from '../../src/steps/checks/losses.ts'
-import { takeSavedSurvey } from '../../src/survey/saved.ts'
+import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
+import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, produce, restoring, signal, source } from './restores.ts'
-import { compose, open } from './stage.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
 
-const saved = ({ ports }: Simulation): Promise<SavedSurvey> => takeSavedSurvey(ports, { cluster: 'simulated', within: seconds(60) }, signal)
+const saved = ({ ports }: Simulation): Promise<SavedSurvey> => takeSavedSurvey(ports, { cluster: 'simulated', timeout: seconds(60) }, signal)
 
-const assessed = async (simulation: Simulation, survey: SavedSurvey, kind: Against['kind'] = 'survey', withJournals = true) =>
+const assessed = async (simulation: Simulation, survey: SavedSurvey, kind: AssessBaseline['kind'] = 'survey', withJournals = true) =>
   assessLosses(
     simulation.ports.kafka,
-    { against: { kind, name: 'a', survey }, now: await saved(simulation), restored: withJournals ? restoredBy(allRuns(simulation.store)) : [] },
+    {
+      against: { kind, name: 'a', survey },
+      now: await saved(simulation),
+      restored: withJournals ? listRestoredTopics(listRunSummaries(simulation.store)) : [],
+    },
     signal,
   )
 
@@ -31,10 +34,10 @@ const lostIn = ({ partitions }: Awaited<ReturnType<typeof assessed>>) =>
 
 describe('kdr assess', () => {
   it('finds nothing lost where nothing is, and sees a group beyond the end', async () => {
-    const cluster = await source()
+    const cluster = await openSourceCluster()
     const before = await saved(cluster)
     expect(before.missing).toEqual([])
-    await produce(cluster, 'orders', 0, 100, 5, 5)
+    await produceSampleRecords(cluster, 'orders', 0, 100, 5, 5)
     await cluster.write.restore.commitOffsets('ahead', [{ topic: 'orders', partition: 1, offset: 500n, leaderEpoch: -1, metadata: null }], signal)
     const found = await assessed(cluster, before)
     expect(found.records).toEqual({ lost: 0, sure: true })
@@ -42,7 +45,7 @@ describe('kdr assess', () => {
   })
 
   it('counts exactly what a deleted topic had', async () => {
-    const cluster = await source()
+    const cluster = await openSourceCluster()
     const before = await saved(cluster)
     await cluster.write.restore.deleteTopics(['orders'], signal)
     const found = await assessed(cluster, before)
@@ -52,53 +55,55 @@ describe('kdr assess', () => {
   })
 
   it('after a restore, counts what came after the backup against a survey, and names the window against the backup alone', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    await produce(first, 'orders', 0, 100, 30, 10)
-    await produce(first, 'orders', 1, 120, 7, 7)
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    await produceSampleRecords(first, 'orders', 0, 100, 30, 10)
+    await produceSampleRecords(first, 'orders', 1, 120, 7, 7)
     const before = await saved(first)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name }).deps)).exit).toBe('ok')
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
     // Producers are back, and have written past what is lost.
-    await produce(second, 'orders', 0, 9000, 50, 10)
+    await produceSampleRecords(second, 'orders', 0, 9000, 50, 10)
     const against = await assessed(second, before)
     expect(lostIn(against)).toEqual({ 'orders-0': 'recreated 30', 'orders-1': 'recreated 7' })
     expect(against.records).toEqual({ lost: 37, sure: true })
-    const backup = surveyOfBackup((await openArchive(store, name, null, signal)).manifest, 'simulated')
+    const backup = manifestToSavedSurvey((await openArchive(store, name, null, signal)).manifest, 'simulated')
     const alone = await assessed(second, backup, 'backup')
     expect(alone.records).toEqual({ lost: null, sure: false })
     expect(alone.window?.from).toBe(backup.takenAt)
   })
 
   it('comes to the same number on a machine that has no journal of the restore, and says that it is an estimate', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    await produce(first, 'orders', 0, 100, 30, 10)
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    await produceSampleRecords(first, 'orders', 0, 100, 30, 10)
     const before = await saved(first)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name, offsets: 'mapped' }).deps)).exit).toBe('ok')
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name, offsets: 'mapped' }).deps)).exit).toBe('ok')
     const found = await assessed(second, before, 'survey', false)
     expect(found.partitions.find(({ topic, partition }) => topic === 'orders' && partition === 0)).toMatchObject({ state: 'recreated', lost: 30, sure: false })
   })
 
   it('has a survey of every recovery from before it changed anything', async () => {
-    const cluster = open()
+    const cluster = openSimulation()
     await cluster.faults.inject('kill-broker', {}, signal)
     await cluster.clock.sleep(seconds(30), signal)
-    const { deps, events } = compose(cluster, { baseline: baselineOf({ name: 'simulated', ports: cluster.ports }) })
+    const { deps, events } = composeRun(cluster, { baseline: createBaselineCapture({ name: 'simulated', ports: cluster.ports }) })
     const { run } = await startRun(deps)
     const kept = events.findIndex((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))
     expect(kept).toBeGreaterThan(0)
     expect(kept).toBeLessThan(events.findIndex(({ type }) => type === 'step.intent'))
-    expect(latestRecovery(recoveriesOf(allRuns(cluster.store), 'simulated'), cluster.clock.now())).toMatchObject([{ run, verified: true, lost: 0 }])
-    expect(latestRecovery(recoveriesOf(allRuns(cluster.store), 'other'), cluster.clock.now())).toEqual([])
+    expect(findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'simulated'), cluster.clock.now())).toMatchObject([
+      { run, verified: true, lost: 0 },
+    ])
+    expect(findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'other'), cluster.clock.now())).toEqual([])
   })
 
   it('saves what its own reader takes', async () => {
-    const { savedSurveyText } = await import('../../src/model/saved-survey.ts')
-    const survey = await saved(await source())
-    expect(parseSavedSurvey(savedSurveyText(survey), 'x')).toEqual(survey)
+    const { serializeSavedSurvey } = await import('../../src/model/saved-survey.ts')
+    const survey = await saved(await openSourceCluster())
+    expect(parseSavedSurvey(serializeSavedSurvey(survey), 'x')).toEqual(survey)
   })
 })

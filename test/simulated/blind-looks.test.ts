@@ -5,20 +5,20 @@ import type { RunDeps } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { Fault } from '../../src/ports/faults.ts'
-import type { Options } from '../../src/scenarios/options.ts'
-import { multiBroker, schemaRegistry, singleBroker } from '../helpers/runbooks.ts'
-import { openWithSchemas } from './schemas.ts'
-import { compose } from './stage.ts'
+import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import { multiBrokerRunbook, registryRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { composeRun } from './harness.ts'
+import { openWithSchemas } from './registry-setup.ts'
 
 const CASES = [
-  { scenario: singleBroker, fault: 'kill-broker' },
-  { scenario: multiBroker, fault: 'kill-two' },
-  { scenario: schemaRegistry, fault: 'kill-registry' },
-] as const satisfies readonly { readonly scenario: RunDeps<Options>['scenario']; readonly fault: Fault }[]
+  { scenario: singleBrokerRunbook, fault: 'kill-broker' },
+  { scenario: multiBrokerRunbook, fault: 'kill-two' },
+  { scenario: registryRunbook, fault: 'kill-registry' },
+] as const satisfies readonly { readonly scenario: RunDeps<RecoveryOptions>['scenario']; readonly fault: Fault }[]
 
 /** The first `looks` see no nodes and no registry. */
-const blinded = (simulation: Simulation, scenario: RunDeps<Options>['scenario'], looks: number): RunDeps<Options> => {
-  const { deps } = compose(simulation, { scenario })
+const blinded = (simulation: Simulation, scenario: RunDeps<RecoveryOptions>['scenario'], looks: number): RunDeps<RecoveryOptions> => {
+  const { deps } = composeRun(simulation, { scenario })
   let left = looks
   return {
     ...deps,

@@ -3,28 +3,28 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import type { Part, Runbook, Step } from '../../src/engine/step.ts'
-import type { Options } from '../../src/scenarios/options.ts'
+import type { Runbook, RunbookPart, Step } from '../../src/engine/step.ts'
+import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
-import { multiBroker, singleBroker } from '../helpers/runbooks.ts'
-import { compose, open, violations } from './stage.ts'
+import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 /** Lines that change what the next life knows of a step. */
 const TOLD: ReadonlySet<string> = new Set(['choice.made', 'step.intent', 'step.acted', 'step.settled', 'step.nothing'])
 const PACE = { poll: seconds(2), heartbeat: seconds(15) }
 
-type Change = (step: Step) => readonly Part[]
+type Change = (step: Step) => readonly RunbookPart[]
 
-const mapped = (parts: readonly Part[], change: Change): readonly Part[] =>
-  parts.flatMap((part): readonly Part[] => {
+const mapped = (parts: readonly RunbookPart[], change: Change): readonly RunbookPart[] =>
+  parts.flatMap((part): readonly RunbookPart[] => {
     if (part.kind === 'step') return change(part)
     if (part.kind === 'phase') return [{ ...part, parts: mapped(part.parts, change) }]
     if (part.kind === 'choose') return [{ ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mapped(branch.parts, change) })) }]
     return [{ ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mapped(item.parts, change) })) }]
   })
 
-const withSteps = (change: Change, scenario = singleBroker): Runbook<Options> => ({
+const withSteps = (change: Change, scenario = singleBrokerRunbook): Runbook<RecoveryOptions> => ({
   ...scenario,
   steps: (options) => mapped(scenario.steps(options), change),
 })
@@ -42,27 +42,27 @@ const lacking = (step: Step, field: string): Step => {
 }
 
 const titled = (step: Step): Step => ({ ...step, title: `Once: ${step.title}` })
-const without = (ids: readonly string[], scenario = singleBroker) => withSteps((step) => (ids.includes(step.id) ? [] : [titled(step)]), scenario)
+const without = (ids: readonly string[], scenario = singleBrokerRunbook) => withSteps((step) => (ids.includes(step.id) ? [] : [titled(step)]), scenario)
 
-const VARIANTS: readonly (readonly [name: string, first: Runbook<Options>, second: Runbook<Options>])[] = [
-  ['steps were added', without(['classify-failure', 'await-expiry', 'elect-preferred']), singleBroker],
-  ['steps were removed', singleBroker, without(['capture-evidence', 'await-isr', 'elect-preferred'])],
+const VARIANTS: readonly (readonly [name: string, first: Runbook<RecoveryOptions>, second: Runbook<RecoveryOptions>])[] = [
+  ['steps were added', without(['classify-failure', 'await-expiry', 'elect-preferred']), singleBrokerRunbook],
+  ['steps were removed', singleBrokerRunbook, without(['capture-evidence', 'await-isr', 'elect-preferred'])],
   [
     'a decision has a new field, and says what older ones meant',
     withSteps((step) => [step.id === 'check-status' ? lacking(step, 'restarts') : step]),
-    withSteps((step) => [step.id === 'check-status' ? { ...step, revise: (old) => ({ restarts: 0, ...old }) } : step]),
+    withSteps((step) => [step.id === 'check-status' ? { ...step, migrate: (old) => ({ restarts: 0, ...old }) } : step]),
   ],
   [
     'a decision that can be taken at any time has another form',
     withSteps((step) => [step.id === 'capture-evidence' ? lacking(step, 'files') : step]),
-    singleBroker,
+    singleBrokerRunbook,
   ],
-  ['steps were added, some of them for each broker', without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBroker), multiBroker],
-  ['steps were removed, some of them for each broker', multiBroker, without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBroker)],
+  ['steps were added, some of them for each broker', without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook), multiBrokerRunbook],
+  ['steps were removed, some of them for each broker', multiBrokerRunbook, without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook)],
 ]
 
-const broken = async ({ id }: Runbook<Options>): Promise<Simulation> => {
-  const simulation = open()
+const broken = async ({ id }: Runbook<RecoveryOptions>): Promise<Simulation> => {
+  const simulation = openSimulation()
   if (id === 'multi-broker') await simulation.faults.inject('kill-two', {}, never)
   else await simulation.faults.inject('hang-broker', { broker: 2 }, never)
   return simulation
@@ -75,12 +75,12 @@ const endOf = ({ world }: Simulation) => ({
 })
 
 /** Resumes it as its operator would: what it ends with is told, and looked at, before it is resumed once more. */
-const goOn = async (simulation: Simulation, scenario: Runbook<Options>) => {
-  const { deps } = compose(simulation, { pace: PACE, scenario })
+const goOn = async (simulation: Simulation, scenario: Runbook<RecoveryOptions>) => {
+  const { deps } = composeRun(simulation, { pace: PACE, scenario })
   const [run = ''] = simulation.store.list()
   const first = await resumeRun(deps, run)
   return first.why.includes('no such step')
-    ? { told: true, result: await resumeRun(compose(simulation, { pace: PACE, scenario }).deps, run) }
+    ? { told: true, result: await resumeRun(composeRun(simulation, { pace: PACE, scenario }).deps, run) }
     : { told: false, result: first }
 }
 
@@ -89,19 +89,19 @@ describe('killed at each journal line, and resumed by a kdr with other steps', (
     '%s',
     async (_, first, second) => {
       const whole = await broken(first)
-      const { run, outcome, why } = await startRun(compose(whole, { pace: PACE, scenario: first }).deps)
+      const { run, outcome, why } = await startRun(composeRun(whole, { pace: PACE, scenario: first }).deps)
       expect(outcome, why).toBe('recovered')
       const lines = readJournal(whole.store.find(run)).lines
       for (const [at, { type }] of lines.entries()) {
         if (!TOLD.has(type)) continue
         const killed = await broken(first)
         killed.crashAfterLine(at + 1)
-        await startRun(compose(killed, { pace: PACE, scenario: first }).deps).catch(() => {})
+        await startRun(composeRun(killed, { pace: PACE, scenario: first }).deps).catch(() => {})
         const next = killed.reboot()
         const { told, result } = await goOn(next, second)
         expect(result.outcome, `line ${at + 1} (${type}): ${result.why}`).toBe('recovered')
         expect(endOf(next), `line ${at + 1}`).toEqual(endOf(whole))
-        expect(violations(next), `line ${at + 1}`).toEqual([])
+        expect(listViolations(next), `line ${at + 1}`).toEqual([])
         if (told) expect(lines.slice(0, at + 1).some((line) => line.type === 'step.intent' && line.step === 'elect-preferred')).toBe(true)
       }
     },

@@ -2,34 +2,42 @@
 // offsets and events that are easily lost on the way.
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { grantApprover } from '../../src/engine/gate.ts'
+import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { seconds } from '../../src/units.ts'
-import { backedUp, type Loss, lost, recovering } from './losses.ts'
-import { backUp, everything, held, produce } from './restores.ts'
-import { violations } from './stage.ts'
+import { type CompleteLossSetup, composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
+import { getDisasters } from './disasters.ts'
+import { listViolations } from './harness.ts'
+import { backUpSimulation, dumpAllPartitions, dumpPartition, produceSampleRecords } from './restore-setup.ts'
 
 const never = new AbortController().signal
 const PACE = { poll: seconds(2), heartbeat: seconds(15) }
 
 /** Keys and values, for applications write at a time of their own. */
 const wordsOf = async (simulation: Simulation) =>
-  Object.fromEntries(Object.entries(await everything(simulation)).map(([name, words]) => [name, words.map((each) => each.replace(/^(\d+) \d+ /, '$1 '))]))
+  Object.fromEntries(
+    Object.entries(await dumpAllPartitions(simulation)).map(([name, words]) => [name, words.map((each) => each.replace(/^(\d+) \d+ /, '$1 '))]),
+  )
 
 const released = ({ world }: Simulation) => world.effects.filter(({ what }) => what === 'release').map(({ target }) => target)
 
 /** Kills the run as soon as its journal has this line. */
-const stoppedAt = async (type: string, step: string, options: Parameters<typeof lost>[0] = { registries: 1 }, rebuild = {}): Promise<Loss> => {
-  const whole = await lost(options)
-  const { run } = await startRun(recovering(whole, rebuild, { pace: PACE }).deps)
+const stoppedAt = async (
+  type: string,
+  step: string,
+  options: Parameters<typeof openLostCluster>[0] = { registries: 1 },
+  rebuild = {},
+): Promise<CompleteLossSetup> => {
+  const whole = await openLostCluster(options)
+  const { run } = await startRun(composeRebuild(whole, rebuild, { pace: PACE }).deps)
   const lines = whole.simulation.store
     .find(run)
     .read()
     .lines.map((line) => JSON.parse(line) as { type: string; step?: string })
-  const loss = await lost(options)
+  const loss = await openLostCluster(options)
   loss.simulation.crashAfterLine(lines.findIndex((line) => line.type === type && line.step === step) + 1)
-  await startRun(recovering(loss, rebuild, { pace: PACE }).deps).catch(() => {})
+  await startRun(composeRebuild(loss, rebuild, { pace: PACE }).deps).catch(() => {})
   return { ...loss, simulation: loss.simulation.reboot() }
 }
 
@@ -43,26 +51,26 @@ describe('complete loss, stopped for good and started again', () => {
     ['step.settled', 'restore-configs'],
     ['step.settled', 'start-registry'],
   ])('after %s of %s', async (type, step) => {
-    const whole = await lost({ registries: 1 })
-    await startRun(recovering(whole, {}, { pace: PACE }).deps)
+    const whole = await openLostCluster({ registries: 1 })
+    await startRun(composeRebuild(whole, {}, { pace: PACE }).deps)
     const loss = await stoppedAt(type, step)
     const [before = null] = loss.simulation.store.list()
-    const approver = grantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
-    const result = await startRun(recovering(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
+    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const result = await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await wordsOf(loss.simulation)).toEqual(await wordsOf(whole.simulation))
     expect(released(loss.simulation)).toEqual(['schema-registry', 'billing', 'shop'])
-    expect(violations(loss.simulation)).toEqual([])
+    expect(listViolations(loss.simulation)).toEqual([])
   })
 
   it('knows its own cluster by the records of the backup where there are no applications', async () => {
     const none = { applications: [] }
-    const { clusterId } = await (await backedUp(none)).simulation.ports.kafka.metadata(never)
+    const { clusterId } = await (await openBackedUpCluster(none)).simulation.ports.kafka.metadata(never)
     const again = async (backupOf: string | null, written: number) => {
       const loss = await stoppedAt('step.settled', 'restore-configs', none, none)
-      await produce(loss.simulation, 'orders', 0, 500, written, 5)
+      await produceSampleRecords(loss.simulation, 'orders', 0, 500, written, 5)
       const [before = null] = loss.simulation.store.list()
-      return startRun(recovering(loss, { ...none, backupOf }, { pace: PACE, takeOver: before }).deps)
+      return startRun(composeRebuild(loss, { ...none, backupOf }, { pace: PACE, takeOver: before }).deps)
     }
     const result = await again(clusterId, 0)
     expect(result.outcome, result.why).toBe('recovered')
@@ -72,12 +80,12 @@ describe('complete loss, stopped for good and started again', () => {
   })
 
   it('starts the rest where some applications run again and have written', async () => {
-    const loss = await lost()
+    const loss = await openLostCluster()
     const order = [
       { name: 'shop', health: [] },
       { name: 'billing', health: [] },
     ]
-    const { deps } = recovering(loss, { applications: order }, { pace: PACE })
+    const { deps } = composeRebuild(loss, { applications: order }, { pace: PACE })
     const { builder } = deps.write.platform
     if (builder === null) throw new Error('nothing builds it')
     const release: typeof builder.release = async (application, ...rest) => {
@@ -88,17 +96,17 @@ describe('complete loss, stopped for good and started again', () => {
     await startRun({ ...deps, write }).catch(() => {})
     const simulation = loss.simulation.reboot()
     const [before = null] = simulation.store.list()
-    const result = await startRun(recovering({ ...loss, simulation }, { applications: order }, { pace: PACE, takeOver: before }).deps)
+    const result = await startRun(composeRebuild({ ...loss, simulation }, { applications: order }, { pace: PACE, takeOver: before }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(released(simulation)).toEqual(['shop', 'billing'])
     expect(simulation.world.effects.filter(({ what }) => what === 'hold')).toHaveLength(2)
-    expect((await held(simulation, 'orders', 0)).at(-1)).toContain('first of shop')
+    expect((await dumpPartition(simulation, 'orders', 0)).at(-1)).toContain('first of shop')
   })
 
   it('goes on after its applications were started, and verifies', async () => {
     const loss = await stoppedAt('step.settled', 'start-applications')
     const [run = ''] = loss.simulation.store.list()
-    const result = await resumeRun(recovering(loss, {}, { pace: PACE, takeOver: run }).deps, run)
+    const result = await resumeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: run }).deps, run)
     expect(result.outcome, result.why).toBe('recovered')
   })
 })
@@ -106,11 +114,11 @@ describe('complete loss, stopped for good and started again', () => {
 const WEEK = String(7 * 86_400_000)
 
 /** Its records are two weeks old. */
-const withOldRecords = async (): Promise<Loss> => {
-  const loss = await backedUp({
-    topics: [{ name: 'orders', partitions: 3, configs: { 'retention.ms': WEEK } }, ...(await import('./restores.ts')).TOPICS.slice(1)],
+const withOldRecords = async (): Promise<CompleteLossSetup> => {
+  const loss = await openBackedUpCluster({
+    topics: [{ name: 'orders', partitions: 3, configs: { 'retention.ms': WEEK } }, ...(await import('./restore-setup.ts')).SOURCE_TOPICS.slice(1)],
   })
-  loss.simulation.disasters.loseEverything()
+  getDisasters(loss.simulation).loseEverything()
   await loss.simulation.clock.sleep(seconds(30))
   return loss
 }
@@ -130,7 +138,7 @@ describe('complete loss, records older than their topic keeps them', () => {
         return { approved: optional !== true, by: 'operator', answer: '' }
       },
     }
-    const result = await startRun(recovering(loss, {}, { approver }).deps)
+    const result = await startRun(composeRebuild(loss, {}, { approver }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(result.why).toContain('left out: restore the retention of orders')
     expect(asked.join('\n')).toContain('orders: at least 320 records beyond its retention, by age')
@@ -139,26 +147,26 @@ describe('complete loss, records older than their topic keeps them', () => {
 
   it('lets them expire once that was typed', async () => {
     const loss = await withOldRecords()
-    expect((await startRun(recovering(loss).deps)).outcome).toBe('recovered')
+    expect((await startRun(composeRebuild(loss).deps)).outcome).toBe('recovered')
     expect(await retentionOf(loss.simulation)).toBe(WEEK)
   })
 
   it('keeps them if there is no terminal and no grant', async () => {
     const loss = await withOldRecords()
-    const approver = grantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
-    const result = await startRun(recovering(loss, {}, { approver }).deps)
+    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const result = await startRun(composeRebuild(loss, {}, { approver }).deps)
     expect(result.exit, result.why).toBe('ok')
     expect(await retentionOf(loss.simulation)).toBe('-1')
   })
 
   it('keeps them where only the brokers limit the size of a partition', async () => {
-    const { simulation, store, ...loss } = await backedUp({ faults: { files: { 'log.retention.bytes': '10000' } } })
-    await produce(simulation, 'orders', 0, 121, 100, 10)
-    const name = await backUp(simulation, store, 'incremental')
-    simulation.disasters.loseEverything()
+    const { simulation, store, ...loss } = await openBackedUpCluster({ faults: { files: { 'log.retention.bytes': '10000' } } })
+    await produceSampleRecords(simulation, 'orders', 0, 121, 100, 10)
+    const name = await backUpSimulation(simulation, store, 'incremental')
+    getDisasters(simulation).loseEverything()
     await simulation.clock.sleep(seconds(30))
-    const approver = grantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
-    const { deps, events } = recovering({ ...loss, simulation, store, name }, {}, { approver })
+    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const { deps, events } = composeRebuild({ ...loss, simulation, store, name }, {}, { approver })
     const result = await startRun(deps)
     expect(result.exit, result.why).toBe('ok')
     expect(JSON.stringify(events)).toMatch(/orders: at least \d+ records beyond its retention, by size/)
@@ -172,20 +180,20 @@ describe('complete loss, before the applications return', () => {
     const { simulation } = loss
     await simulation.write.restore.commitOffsets('late', [{ topic: 'people', partition: 0, offset: 9999n, leaderEpoch: -1, metadata: null }], never)
     const [before = null] = simulation.store.list()
-    expect((await startRun(recovering(loss, {}, { pace: PACE, takeOver: before }).deps)).outcome).toBe('recovered')
+    expect((await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before }).deps)).outcome).toBe('recovered')
     const [group] = await simulation.ports.backup.groupOffsets(['late'], never)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([30n])
   })
 
   it('sends one event and finds it by its id, and says where it does not arrive', async () => {
-    const through = await lost()
+    const through = await openLostCluster()
     const event = { url: 'http://shop/events', topic: 'orders' }
-    const good = recovering(through, { event })
+    const good = composeRebuild(through, { event })
     expect((await startRun(good.deps)).outcome).toBe('recovered')
     expect(good.events.find((each) => each.type === 'step.settled' && each.step === 'send-event')).toMatchObject({
       detail: expect.stringMatching(/^orders has the event kdr-/),
     })
-    const astray = await startRun(recovering(await lost(), { event: { ...event, topic: 'people' } }).deps)
+    const astray = await startRun(composeRebuild(await openLostCluster(), { event: { ...event, topic: 'people' } }).deps)
     expect(astray).toMatchObject({
       exit: 'stopped',
       why: expect.stringMatching(/INCOMPLETE: .*test event: .* accepted the event, but people does not have it/),

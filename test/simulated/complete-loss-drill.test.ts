@@ -1,29 +1,28 @@
 // The drill of a complete loss: it saves its ledger in two backups, loses everything, and has every record back that they have.
 import { describe, expect, it } from 'vitest'
-import { openWholeChain } from '../../src/backup/read/chain.ts'
-import { saveBackups } from '../../src/drill/backups.ts'
+import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { runDrill } from '../../src/drill/drill.ts'
-import { drillApprover } from '../../src/engine/gate.ts'
+import { createDrillBackups } from '../../src/drill/prepare.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
-import { completeLoss as entry } from '../../src/scenarios/complete-loss/index.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
+import { completeLossScenario } from '../../src/scenarios/complete-loss/index.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
-import type { Options } from '../../src/scenarios/options.ts'
-import { NO_SOURCES, runbookOf } from '../../src/scenarios/scenario.ts'
-import { type MemoryStore, memoryStore } from '../helpers/memory-store.ts'
-import { dimmed } from '../helpers/survey.ts'
-import { backedUp, lost, recovering } from './losses.ts'
-import { compose, open } from './stage.ts'
+import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
+import { listUnknownVariants } from '../helpers/survey.ts'
+import { composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
+import { composeRun, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
-const OTHERS = SCENARIOS.filter(({ id }) => id !== entry.id)
+const OTHERS = SCENARIOS.filter(({ id }) => id !== completeLossScenario.id)
 
 /** Every third record of its own is stored, and its acknowledgement comes too late. */
-const late = ({ write }: Pick<RunDeps<Options>, 'write'>): RunDeps<Options>['write'] => {
+const late = ({ write }: Pick<RunDeps<RecoveryOptions>, 'write'>): RunDeps<RecoveryOptions>['write'] => {
   let count = 0
   const produce: typeof write.probe.produce = async (...asked) => {
     const stored = await write.probe.produce(...asked)
@@ -35,19 +34,19 @@ const late = ({ write }: Pick<RunDeps<Options>, 'write'>): RunDeps<Options>['wri
 }
 
 const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) => void = () => {}, slow = false) => {
-  const simulation = open({ mode, applications: [{ name: 'app1', topic: 'app-events' }] })
-  const [store, copy] = [memoryStore(), memoryStore()]
-  const scenario = await runbookOf(entry, {
-    ...NO_SOURCES,
-    archives: { open: async (name, progress, signal) => ({ archives: await openWholeChain(store, name, null, progress, signal), lossy: null }) },
+  const simulation = openSimulation({ mode, applications: [{ name: 'app1', topic: 'app-events' }] })
+  const [store, copy] = [createMemoryStore(), createMemoryStore()]
+  const scenario = await loadRunbook(completeLossScenario, {
+    ...NO_SCENARIO_SOURCES,
+    archives: { open: async (name, progress, signal) => ({ archives: await openVerifiedChain(store, name, null, progress, signal), lossy: null }) },
   })
-  const { deps: prompt } = compose(simulation, { scenario, approver: drillApprover(true) })
+  const { deps: prompt } = composeRun(simulation, { scenario, approver: createDrillApprover(true) })
   const deps = slow ? { ...prompt, write: late(prompt) } : prompt
   let removed = false
   const remove = async () => {
     removed = true
   }
-  const save = saveBackups(deps, {
+  const save = createDrillBackups(deps, {
     stores: [store, copy],
     kdrVersion: '0',
     application: { name: 'app1', url: 'http://app1', topic: 'app-events' },
@@ -64,7 +63,7 @@ const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) =
       return saved
     },
     kafka: mode,
-    tell: () => {},
+    onPhase: () => {},
     before: [],
   })
   return { report, removed, kept: [store, copy].map(({ objects }) => [...objects.keys()].filter((name) => /\.tar\.gz$|^surveys/.test(name)).length) }
@@ -100,25 +99,25 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
   })
 
   it('has a page that is filled in as if everything were lost', async () => {
-    const survey = await compose(open({ mode })).deps.observe(ALL_ASPECTS, null, never)
-    const picture = entry.example(survey, null)
-    expect(diagnose(picture?.survey ?? survey)).toMatchObject({ verdict: 'complete-loss', next: ['recover', 'complete-loss', '--cluster', 'simulated'] })
+    const survey = await composeRun(openSimulation({ mode })).deps.observe(STANDARD_ASPECTS, null, never)
+    const picture = completeLossScenario.example(survey, null)
+    expect(diagnoseCluster(picture?.survey ?? survey)).toMatchObject({ verdict: 'complete-loss', next: ['recover', 'complete-loss', '--cluster', 'simulated'] })
   })
 
   it('is never permitted because of missing information', async () => {
-    const { simulation } = await lost({ mode })
-    const survey = await compose(simulation).deps.observe(ALL_ASPECTS, null, never)
-    for (const dim of dimmed(survey)) expect(diagnose(dim.survey).verdict, dim.path).not.toBe('healthy')
+    const { simulation } = await openLostCluster({ mode })
+    const survey = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never)
+    for (const dim of listUnknownVariants(survey)) expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
   })
 
   it('touches nothing on any other night', async () => {
     for (const other of OTHERS) {
       const fault: Fault = mode === 'kraft' ? (other.drill.kraft ?? other.drill.usual) : other.drill.usual
-      const loss = await backedUp({ mode, registries: 2 })
+      const loss = await openBackedUpCluster({ mode, registries: 2 })
       await loss.simulation.faults.inject(fault, {}, never)
       await loss.simulation.clock.sleep(15_000)
       const before = loss.simulation.world.effects.length
-      const result = await startRun(recovering(loss).deps)
+      const result = await startRun(composeRebuild(loss).deps)
       expect(['refused', 'unknown'], `${fault}: ${result.why}`).toContain(result.outcome)
       expect(loss.simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
     }
@@ -126,8 +125,8 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
 
   it('is left to its own scenario by every other', async () => {
     for (const other of OTHERS) {
-      const { simulation } = await lost({ mode, registries: 2 })
-      const result = await startRun(compose(simulation, { scenario: await runbookOf(other) }).deps)
+      const { simulation } = await openLostCluster({ mode, registries: 2 })
+      const result = await startRun(composeRun(simulation, { scenario: await loadRunbook(other) }).deps)
       expect(result.outcome, `${other.id}: ${result.why}`).not.toBe('recovered')
       expect(simulation.world.harms, other.id).toEqual([])
     }

@@ -1,11 +1,11 @@
 // kill -9 of kdr around every effect of a recovery from complete loss, then resume.
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { describeKills } from './killing.ts'
-import { lost, recovering } from './losses.ts'
+import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+import { describeKills } from './kill-and-resume.ts'
 
 const options = { mode: 'kraft', registries: 1 } as const
-const template = await lost(options)
-const { scenario, options: wanted, approver } = recovering(template).deps
+const template = await openLostCluster(options)
+const { scenario, options: wanted, approver } = composeRebuild(template).deps
 
 /** Every record and who it is of, without the time at which applications write. */
 const recordsOf = ({ world }: Simulation): readonly string[] =>
@@ -27,7 +27,7 @@ const effectsOf = ({ world }: Simulation) =>
 describeKills([
   {
     name: 'complete loss in kraft',
-    broken: async () => (await lost(options)).simulation,
+    broken: async () => (await openLostCluster(options)).simulation,
     given: { scenario, options: wanted, approver },
     same: (simulation) => ({ records: recordsOf(simulation), applications: effectsOf(simulation) }),
   },

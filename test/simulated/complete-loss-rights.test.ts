@@ -1,10 +1,11 @@
 // What of a lost cluster was in no file: SCRAM users, quotas and settings that were changed on running brokers.
 import { expect, it } from 'vitest'
-import { REPORT_STEP, type RestoreReport } from '../../src/backup/restore/options.ts'
+import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../src/backup/restore/options.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { recovering } from './losses.ts'
-import { backUp, everything, source } from './restores.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRebuild } from './complete-loss-setup.ts'
+import { getDisasters } from './disasters.ts'
+import { backUpSimulation, dumpAllPartitions, openSourceCluster } from './restore-setup.ts'
 
 const never = new AbortController().signal
 const mechanisms = [{ mechanism: 'SCRAM-SHA-512', iterations: 8192 }]
@@ -12,12 +13,12 @@ const QUOTA = { entity: [{ type: 'user', name: 'alice' }], values: { producer_by
 
 const lostWith = async (settings: Readonly<Record<string, Readonly<Record<string, string>>>>) => {
   const users = ['alice', 'bob'].map((user) => ({ user, mechanisms }))
-  const simulation = await source({ mode: 'kraft', applications: [{ name: 'billing', topic: 'bills' }], rights: { users, quotas: [QUOTA] } })
+  const simulation = await openSourceCluster({ mode: 'kraft', applications: [{ name: 'billing', topic: 'bills' }], rights: { users, quotas: [QUOTA] } })
   for (const [name, changes] of Object.entries(settings)) await simulation.write.kafka.alterConfigs({ type: 'broker', name }, changes, never)
-  const store = memoryStore()
-  const name = await backUp(simulation, store)
-  const before = await everything(simulation)
-  simulation.disasters.loseEverything()
+  const store = createMemoryStore()
+  const name = await backUpSimulation(simulation, store)
+  const before = await dumpAllPartitions(simulation)
+  getDisasters(simulation).loseEverything()
   await simulation.clock.sleep(30_000)
   return { simulation, store, name, before }
 }
@@ -25,7 +26,7 @@ const lostWith = async (settings: Readonly<Record<string, Readonly<Record<string
 it('creates users again whose passwords are configured, names the others, and sets quotas and settings', async () => {
   const settings = { '': { 'log.cleaner.threads': '2', 'follower.replication.throttled.rate': '1000' }, '2': { 'num.io.threads': '16' } }
   const loss = await lostWith(settings)
-  const { deps, events } = recovering(loss, { applications: [{ name: 'billing', health: [] }] })
+  const { deps, events } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
   const result = await startRun(deps)
   expect(result.outcome, result.why).toBe('recovered')
   const { backup } = loss.simulation.ports
@@ -41,7 +42,7 @@ it('creates users again whose passwords are configured, names the others, and se
   })
   const settled = (step: string) => events.find((event) => event.type === 'step.settled' && event.step === step)
   expect(settled('restore-users')).toMatchObject({ detail: '1 SCRAM login created; NOT CREATED: bob: no password for bob' })
-  const report = settled(REPORT_STEP) as unknown as { readonly target: RestoreReport }
+  const report = settled(RESTORE_REPORT_STEP_ID) as unknown as { readonly target: RestoreReport }
   expect(report.target.notRestored.map(({ what }) => what)).toEqual(['user bob'])
   // Restored before any topic exists.
   const order = events.flatMap((event) => (event.type === 'step.settled' ? [event.step] : []))
@@ -51,7 +52,7 @@ it('creates users again whose passwords are configured, names the others, and se
 
 it('names what Kafka refuses, and sets the rest', async () => {
   const loss = await lostWith({ '': { 'log.cleaner.threads': '2', 'num.io.threads': '16' } })
-  const { deps, events } = recovering(loss, { applications: [{ name: 'billing', health: [] }] })
+  const { deps, events } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
   const { kafka } = deps.write
   const alterConfigs: typeof kafka.alterConfigs = async (resource, changes, signal) => {
     if ('num.io.threads' in changes) throw new Error('INVALID_CONFIG')

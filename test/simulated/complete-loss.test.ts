@@ -1,17 +1,18 @@
 // Everything is lost, disks included: the cluster is built again, has its data, and its applications run.
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { looksLost } from '../../src/cli/commands/recover/rebuild/options.ts'
-import { drillApprover, grantApprover } from '../../src/engine/gate.ts'
+import { isClusterDataLost } from '../../src/cli/commands/recover/rebuild-options.ts'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { ALL_ASPECTS, type Survey } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import { multiBroker } from '../helpers/runbooks.ts'
-import { changeMember, changeVolume, dimmed, seen } from '../helpers/survey.ts'
-import { backedUp, lost, recovering } from './losses.ts'
-import { backUp, everything, held } from './restores.ts'
-import { compose, violations } from './stage.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { multiBrokerRunbook } from '../helpers/runbooks.ts'
+import { asKnown, changeNode, changeVolume, listUnknownVariants } from '../helpers/survey.ts'
+import { composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations } from './harness.ts'
+import { backUpSimulation, dumpAllPartitions, dumpPartition } from './restore-setup.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
@@ -25,14 +26,14 @@ const doneSince = ({ world }: Simulation) => {
 
 describe.each(MODES)('complete loss in %s', (mode) => {
   it('is diagnosed and recovered, and the applications run again with as many instances', async () => {
-    const loss = await lost({ mode, registries: 2 })
+    const loss = await openLostCluster({ mode, registries: 2 })
     const { simulation, before } = loss
-    expect(diagnose(await compose(simulation).deps.observe(ALL_ASPECTS, null, never)).verdict).toBe('complete-loss')
-    const { deps } = recovering(loss)
+    expect(diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never)).verdict).toBe('complete-loss')
+    const { deps } = composeRebuild(loss)
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(result.exit).toBe('ok')
-    const after = await everything(simulation)
+    const after = await dumpAllPartitions(simulation)
     // The shop writes to orders-0 as soon as it runs again: after what came back.
     expect(after).toEqual({ ...before, 'orders-0': ['0 to 101', ...(before['orders-0'] ?? []).slice(1), expect.stringContaining('first of shop')] })
     const applications = await simulation.ports.platform.rebuild?.applications([], never)
@@ -41,13 +42,13 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       ['billing', 1, 1, null],
       ['shop', 3, 3, null],
     ])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
     expect(simulation.world.harms).toEqual([])
   })
 
   it('shows every gate and reaches the last step in a dry run, and touches nothing', async () => {
-    const loss = await lost({ mode })
-    const { deps, events } = recovering(loss)
+    const loss = await openLostCluster({ mode })
+    const { deps, events } = composeRebuild(loss)
     const result = await rehearse(deps)
     expect(result, result.why).toMatchObject({ exit: 'ok', outcome: 'unverified' })
     expect(events.filter(({ type }) => type === 'step.started').at(-1)).toMatchObject({ step: 'demand-applications' })
@@ -71,10 +72,10 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       { how: 'unmount', because: /whether .*data of kafka2 is lost.*nothing is mounted/, hint: /mount .* it again, then kdr recover zookeeper .*--gone 2/ },
     ] as const
     for (const { how, because, hint } of kept) {
-      const loss = await backedUp({ mode })
-      loss.simulation.disasters[how]('kafka2')
-      loss.simulation.disasters.loseEverything()
-      const result = await startRun(recovering(loss).deps)
+      const loss = await openBackedUpCluster({ mode })
+      getDisasters(loss.simulation)[how]('kafka2')
+      getDisasters(loss.simulation).loseEverything()
+      const result = await startRun(composeRebuild(loss).deps)
       expect(result, how).toMatchObject({
         exit: how === 'release' ? 'refused' : 'unknown',
         why: expect.stringMatching(because),
@@ -85,29 +86,29 @@ describe.each(MODES)('complete loss in %s', (mode) => {
   })
 
   it.each(['runs', 'is stopped'])('names a way that works where only the quorum has its disks, and %s', async (quorum) => {
-    const loss = await backedUp({ mode })
+    const loss = await openBackedUpCluster({ mode })
     const { simulation } = loss
     for (const _ of [1, 2, 3]) await simulation.faults.inject('wipe-broker', {}, never)
-    if (quorum === 'is stopped') simulation.disasters.cutPower()
+    if (quorum === 'is stopped') getDisasters(simulation).cutPower()
     await simulation.clock.sleep(30_000)
-    const { next } = diagnose(await compose(simulation).deps.observe(ALL_ASPECTS, null, never))
+    const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
     if (quorum === 'runs') expect(next.slice(0, 2)).toEqual(['recover', 'complete-loss'])
-    expect(await startRun(recovering(loss).deps)).toMatchObject({
+    expect(await startRun(composeRebuild(loss).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/every broker disk is lost, but the metadata .* is still on (zk1, zk2, zk3|ctl1, ctl2, ctl3)$/),
       hint: expect.stringMatching(/^stop (zk1, zk2, zk3|ctl1, ctl2, ctl3), move their data aside, .* run kdr recover complete-loss again$/),
     })
-    simulation.disasters.loseEverything()
+    getDisasters(simulation).loseEverything()
     await simulation.clock.sleep(30_000)
-    const result = await startRun(recovering(loss).deps)
+    const result = await startRun(composeRebuild(loss).deps)
     expect(result.outcome, result.why).toBe('recovered')
   })
 
   it('is refused where every node only stopped', async () => {
-    const loss = await backedUp({ mode })
-    loss.simulation.disasters.cutPower()
+    const loss = await openBackedUpCluster({ mode })
+    getDisasters(loss.simulation).cutPower()
     const before = byKdr(loss.simulation).length
-    const result = await startRun(recovering(loss).deps)
+    const result = await startRun(composeRebuild(loss).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/not everything is lost: .* has its data/),
@@ -117,32 +118,32 @@ describe.each(MODES)('complete loss in %s', (mode) => {
   })
 
   it('is refused on a cluster that is well', async () => {
-    const loss = await backedUp({ mode })
-    const result = await startRun(recovering(loss).deps)
+    const loss = await openBackedUpCluster({ mode })
+    const result = await startRun(composeRebuild(loss).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/) })
   })
 })
 
 describe.each(MODES)('complete loss in %s, where nothing of the kind has happened', (mode) => {
   it('does no harm on any other night', async () => {
-    const { store, name, before, simulation: well } = await backedUp({ mode, registries: 1 })
-    for (const fault of well.faults.known.filter((each) => each !== 'lose-everything')) {
-      const { simulation } = await backedUp({ mode, registries: 1 })
+    const { store, name, before, simulation: well } = await openBackedUpCluster({ mode, registries: 1 })
+    for (const fault of well.faults.supported.filter((each) => each !== 'lose-everything')) {
+      const { simulation } = await openBackedUpCluster({ mode, registries: 1 })
       const injected = await simulation.faults.inject(fault, {}, never).catch(() => null)
       if (injected === null) continue
       await simulation.clock.sleep(15_000)
       const done = byKdr(simulation).length
-      const result = await startRun(recovering({ simulation, store, name, before }).deps)
+      const result = await startRun(composeRebuild({ simulation, store, name, before }).deps)
       expect(['refused', 'unknown'], `${fault}: ${result.why}`).toContain(result.exit)
       expect(byKdr(simulation).slice(done), fault).toEqual([])
     }
   })
 
   it('is never permitted because of missing information', async () => {
-    const loss = await backedUp({ mode })
-    const { deps } = recovering(loss)
-    const survey = await deps.observe([...ALL_ASPECTS, ...(deps.scenario.aspects ?? [])], null, never)
-    for (const { path, survey: less } of dimmed(survey)) {
+    const loss = await openBackedUpCluster({ mode })
+    const { deps } = composeRebuild(loss)
+    const survey = await deps.observe([...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])], null, never)
+    for (const { path, survey: less } of listUnknownVariants(survey)) {
       const result = await rehearse({ ...deps, observe: async () => less })
       if (result.exit === 'ok') expect(result.gates, path).toEqual([])
     }
@@ -151,38 +152,38 @@ describe.each(MODES)('complete loss in %s, where nothing of the kind has happene
 
 describe('complete loss', () => {
   it('loses nothing where the way is followed that it names instead', async () => {
-    const { simulation, store, name, before } = await backedUp()
-    const written = await held(simulation, 'orders', 0)
-    for (const broker of ['kafka1', 'kafka2', 'kafka3']) simulation.disasters.release(broker)
+    const { simulation, store, name, before } = await openBackedUpCluster()
+    const written = await dumpPartition(simulation, 'orders', 0)
+    for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).release(broker)
     await simulation.clock.sleep(30_000)
-    const refused = await startRun(recovering({ simulation, store, name, before }).deps)
+    const refused = await startRun(composeRebuild({ simulation, store, name, before }).deps)
     expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringMatching(/give pv-kafka1 back .* then kdr recover multi-broker/) })
-    for (const broker of ['kafka1', 'kafka2', 'kafka3']) simulation.disasters.giveBack(broker)
-    const result = await startRun(compose(simulation, { scenario: multiBroker }).deps)
+    for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).giveBack(broker)
+    const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(result.outcome, result.why).toBe('recovered')
-    expect(await held(simulation, 'orders', 0)).toEqual(written)
-    expect(violations(simulation)).toEqual([])
+    expect(await dumpPartition(simulation, 'orders', 0)).toEqual(written)
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('goes on with a cluster that its platform has built again by itself, empty, with a registry that found no topic', async () => {
-    const loss = await lost({ registries: 1, applications: [] })
+    const loss = await openLostCluster({ registries: 1, applications: [] })
     const { simulation } = loss
     const plan = await simulation.ports.platform.rebuild?.plan([], never)
     await simulation.write.platform.builder?.deploy([], plan ?? { digest: '' }, never)
-    simulation.disasters.revive('registry1')
+    getDisasters(simulation).revive('registry1')
     await simulation.clock.sleep(60_000)
     const nothing = Buffer.from(JSON.stringify({ keytype: 'NOOP', magic: 0 }))
     await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [{ key: nothing, value: null }], never)
-    const result = await startRun(recovering(loss, { applications: [] }).deps)
+    const result = await startRun(composeRebuild(loss, { applications: [] }).deps)
     expect(result.outcome, `${result.why} ${result.hint}`).toBe('recovered')
   })
 
   it('proves the loss and names the steps where kdr does not build clusters', async () => {
-    const loss = await lost()
+    const loss = await openLostCluster()
     const { ports } = loss.simulation
     const simulation = { ...loss.simulation, ports: { ...ports, platform: { ...ports.platform, kind: 'kubernetes' as const, rebuild: null } } }
-    const { deps } = recovering({ ...loss, simulation })
-    expect(await looksLost(deps, { gone: [], goneNodes: [] }, { applications: [], deployment: [] }, never)).toBe(true)
+    const { deps } = composeRebuild({ ...loss, simulation })
+    expect(await isClusterDataLost(deps, { gone: [], goneNodes: [] }, { applications: [], deployment: [] }, never)).toBe(true)
     expect(await startRun(deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/every disk of .* is lost, and kdr cannot rebuild clusters on this platform/),
@@ -195,46 +196,46 @@ describe('complete loss', () => {
 
   it.each(['lost', 'built again'])('does not take the start of a node that runs on its lost disk for the time of the loss: %s', async (state) => {
     const statement = async (change: (now: Survey) => Survey) => {
-      const loss = await lost({ applications: [] })
+      const loss = await openLostCluster({ applications: [] })
       const { platform } = loss.simulation.ports
       if (state === 'built again') {
         await loss.simulation.write.platform.builder?.deploy([], (await platform.rebuild?.plan([], never)) ?? { digest: '' }, never)
         await loss.simulation.clock.sleep(60_000)
       }
-      const { deps } = recovering(loss, { applications: [] })
+      const { deps } = composeRebuild(loss, { applications: [] })
       return (await rehearse({ ...deps, observe: async (...asked) => change(await deps.observe(...asked)) })).gates[0]?.text.join()
     }
-    const old = { state: seen('running' as const), startedAt: seen(0) }
-    const survivor = (now: Survey) => changeMember(changeVolume(now, 'kafka3', { state: seen('blank'), clusterId: seen(null) }), 'kafka3', old)
+    const old = { state: asKnown('running' as const), startedAt: asKnown(0) }
+    const survivor = (now: Survey) => changeNode(changeVolume(now, 'kafka3', { state: asKnown('blank'), clusterId: asKnown(null) }), 'kafka3', old)
     const stated = await statement((now) => now)
     expect(stated).toMatch(/Records written from .* are lost/)
     expect(await statement(survivor)).toBe(stated)
   })
 
   it('uses the word of the operator if a disk cannot be read', async () => {
-    const loss = await backedUp()
-    loss.simulation.disasters.unmount('kafka2')
-    loss.simulation.disasters.loseEverything()
-    const result = await startRun(recovering(loss, {}, { gone: [2] }).deps)
+    const loss = await openBackedUpCluster()
+    getDisasters(loss.simulation).unmount('kafka2')
+    getDisasters(loss.simulation).loseEverything()
+    const result = await startRun(composeRebuild(loss, {}, { gone: [2] }).deps)
     expect(result.outcome, result.why).toBe('recovered')
   })
 
   it('names a damaged backup before anything is created', async () => {
-    const loss = await lost()
+    const loss = await openLostCluster()
     const part = [...loss.store.objects.keys()].find((name) => name.endsWith('.tar.gz')) ?? ''
     const bytes = loss.store.objects.get(part)
     bytes?.writeUInt8(bytes.readUInt8(bytes.length >> 2) ^ 0xff, bytes.length >> 2)
-    const result = await startRun(recovering(loss).deps)
+    const result = await startRun(composeRebuild(loss).deps)
     expect(result, result.why).toMatchObject({ exit: 'corrupt' })
     expect(doneSince(loss.simulation)).toEqual([])
   })
 
   it('names the topics that a backup of a few topics leaves out, and is no recovery without loss', async () => {
-    const loss = await backedUp({ applications: [] })
-    const name = await backUp(loss.simulation, loss.store, 'full', ['people'])
-    loss.simulation.disasters.loseEverything()
+    const loss = await openBackedUpCluster({ applications: [] })
+    const name = await backUpSimulation(loss.simulation, loss.store, 'full', ['people'])
+    getDisasters(loss.simulation).loseEverything()
     await loss.simulation.clock.sleep(30_000)
-    const { deps } = recovering({ ...loss, name }, { applications: [] })
+    const { deps } = composeRebuild({ ...loss, name }, { applications: [] })
     const [gate] = (await rehearse(deps)).gates
     expect(gate?.text).toContainEqual('All records of 2 topics that the backup leaves out are lost: empty, orders')
     expect(gate?.losses).toEqual(['people:0', 'empty:0', 'orders:0'])
@@ -243,8 +244,8 @@ describe('complete loss', () => {
   })
 
   it('has no application write before its data is back, and starts them in their order', async () => {
-    const loss = await lost()
-    await startRun(recovering(loss).deps)
+    const loss = await openLostCluster()
+    await startRun(composeRebuild(loss).deps)
     const what = doneSince(loss.simulation).map((effect) =>
       effect.what === 'release' || effect.what === 'hold' ? `${effect.what} ${effect.target}` : effect.what,
     )
@@ -259,9 +260,9 @@ describe('complete loss', () => {
       { name: 'asleep', topic: 'x', replicas: 0 },
       { name: 'shop', topic: 'orders', replicas: 3 },
     ]
-    const loss = await lost({ applications })
+    const loss = await openLostCluster({ applications })
     const named = ['billing', 'gone', 'asleep', 'shop'].map((name) => ({ name, health: [] }))
-    const result = await startRun(recovering(loss, { applications: named }).deps)
+    const result = await startRun(composeRebuild(loss, { applications: named }).deps)
     expect(result, result.why).toMatchObject({ exit: 'stopped', hint: expect.stringContaining('resume') })
     expect(result.why).toMatch(/INCOMPLETE: .*billing: 0 of 1 ready; asleep: the number of instances it had is not known; gone: the platform does not have it/)
     expect(result.rtoSeconds).not.toBeNull()
@@ -270,14 +271,14 @@ describe('complete loss', () => {
   })
 
   it('needs a grant for the loss if there is no terminal', async () => {
-    const loss = await lost()
-    const none = grantApprover({ allow: ['change', 'stop'], confirm: 'simulated', acceptLoss: [] }, 'simulated')
-    const refused = await startRun(recovering(loss, {}, { approver: none }).deps)
+    const loss = await openLostCluster()
+    const none = createGrantApprover({ allow: ['change', 'stop'], confirm: 'simulated', acceptLoss: [] }, 'simulated')
+    const refused = await startRun(composeRebuild(loss, {}, { approver: none }).deps)
     expect(refused).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--accept-loss all') })
     expect(doneSince(loss.simulation)).toEqual([])
-    const declined = await startRun(recovering(loss, {}, { approver: drillApprover() }).deps)
+    const declined = await startRun(composeRebuild(loss, {}, { approver: createDrillApprover() }).deps)
     expect(declined.exit).toBe('declined')
-    const granted = grantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
-    expect((await startRun(recovering(loss, {}, { approver: granted }).deps)).exit).toBe('ok')
+    const granted = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    expect((await startRun(composeRebuild(loss, {}, { approver: granted }).deps)).exit).toBe('ok')
   })
 })

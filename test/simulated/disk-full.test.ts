@@ -4,18 +4,19 @@ import type { Simulation, SimulationOptions } from '../../src/adapters/simulated
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import { diskFull } from '../../src/scenarios/disk-full/index.ts'
-import { runbookOf } from '../../src/scenarios/scenario.ts'
-import { describeKills } from './killing.ts'
-import { compose, open, violations } from './stage.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { diskFullScenario } from '../../src/scenarios/disk-full/index.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
 
 const never = new AbortController().signal
-const scenario = await runbookOf(diskFull)
+const scenario = await loadRunbook(diskFullScenario)
 
 const full = async (options: Partial<SimulationOptions> = {}): Promise<Simulation> => {
-  const simulation = open(options)
+  const simulation = openSimulation(options)
   await simulation.faults.inject('fill-disk', { broker: 2 }, never)
   await simulation.clock.sleep(30_000)
   return simulation
@@ -31,37 +32,37 @@ const settledIn = (events: readonly RunEvent[], step: string): string =>
 
 describe('disk-full', () => {
   it('is what diagnose advises, and the verdict stays single-broker', async () => {
-    const now = await compose(await full()).deps.observe(ALL_ASPECTS, null, never)
-    expect(diagnose(now)).toMatchObject({ verdict: 'single-broker', next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'] })
+    const now = await composeRun(await full()).deps.observe(STANDARD_ASPECTS, null, never)
+    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'single-broker', next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'] })
   })
 
   it('deletes what Kafka would delete, then starts the broker', async () => {
     const simulation = await full()
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).slice(0, 2)).toEqual(['wipe leftovers on kafka2', 'start kafka2'])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('grows the claim of a pod', async () => {
     const simulation = await full({ set: true })
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation)[0]).toBe('scale data-kafka-1')
   })
 
   it('moves the largest replicas to brokers with room, once the broker runs', async () => {
     const simulation = await full({ brokers: 5 })
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).some((each) => each.startsWith('reassign'))).toBe(true)
   })
 
   it('clears the disk of a pod whose volume cannot grow, without having seen it before', async () => {
-    const simulation = open({ set: true })
-    simulation.disasters.fill('kafka-1', { fixed: 'StorageClass standard does not allow volume expansion' })
+    const simulation = openSimulation({ set: true })
+    getDisasters(simulation).fill('kafka-1', { fixed: 'StorageClass standard does not allow volume expansion' })
     await simulation.clock.sleep(30_000)
-    const { deps, events } = compose(simulation, { scenario })
+    const { deps, events } = composeRun(simulation, { scenario })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation)[0]).toBe('wipe leftovers on kafka-1')
@@ -69,34 +70,34 @@ describe('disk-full', () => {
   })
 
   it('says what to do about a pod whose volume cannot grow and has nothing to delete', async () => {
-    const simulation = open({ set: true })
-    simulation.disasters.fill('kafka-1', { leftovers: 0, fixed: 'StorageClass standard does not allow volume expansion' })
+    const simulation = openSimulation({ set: true })
+    getDisasters(simulation).fill('kafka-1', { leftovers: 0, fixed: 'StorageClass standard does not allow volume expansion' })
     await simulation.clock.sleep(30_000)
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({ why: expect.stringContaining('no safe way'), hint: expect.stringMatching(/does not allow volume expansion.*retention/) })
     expect(done(simulation)).toEqual(['wipe leftovers on kafka-1'])
   })
 
   it('restarts a broker that serves without its full directory, once that has room', async () => {
-    const simulation = open({ logDirs: 2 })
-    simulation.disasters.fill('kafka2', { second: true })
+    const simulation = openSimulation({ logDirs: 2 })
+    getDisasters(simulation).fill('kafka2', { second: true })
     await simulation.clock.sleep(30_000)
-    const { deps } = compose(simulation, { scenario })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({
+    const { deps } = composeRun(simulation, { scenario })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'at-risk',
       next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
     })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).slice(0, 3)).toEqual(['stop kafka2', 'wipe leftovers on kafka2', 'start kafka2'])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('moves replicas away from a disk that is about to fill up, and restarts nothing', async () => {
-    const simulation = open({ brokers: 5 })
-    simulation.disasters.fill('kafka2', { left: 300 * 1024 ** 2 })
-    const { deps } = compose(simulation, { scenario })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({
+    const simulation = openSimulation({ brokers: 5 })
+    getDisasters(simulation).fill('kafka2', { left: 300 * 1024 ** 2 })
+    const { deps } = composeRun(simulation, { scenario })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'at-risk',
       next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
     })
@@ -107,9 +108,9 @@ describe('disk-full', () => {
   })
 
   it('names the topic whose retention would free most, if no broker can take a replica', async () => {
-    const simulation = open()
-    simulation.disasters.fill('kafka2', { left: 300 * 1024 ** 2 })
-    const { deps, events } = compose(simulation, { scenario })
+    const simulation = openSimulation()
+    getDisasters(simulation).fill('kafka2', { left: 300 * 1024 ** 2 })
+    const { deps, events } = composeRun(simulation, { scenario })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(settledIn(events, 'plan-largest')).toMatch(/shorter retention of orders would free most.*retention\.ms=/)
@@ -118,25 +119,25 @@ describe('disk-full', () => {
 
   it('stops waiting if the disk fills up again, and makes room again when it is resumed', async () => {
     const simulation = await full()
-    const { deps } = compose(simulation, { scenario })
+    const { deps } = composeRun(simulation, { scenario })
     let filled = false
     const first = await startRun({
       ...deps,
       events: (event) => {
         if (filled || event.type !== 'phase.started' || event.phase !== 'replicas') return
         filled = true
-        simulation.disasters.fill('kafka2', {})
+        getDisasters(simulation).fill('kafka2', {})
       },
     })
     expect(first).toMatchObject({ outcome: 'failed', why: expect.stringContaining('the disk is full again'), hint: expect.stringContaining('kdr runs resume') })
-    const second = await resumeRun(compose(simulation.reboot(), { scenario }).deps, first.run)
+    const second = await resumeRun(composeRun(simulation.reboot(), { scenario }).deps, first.run)
     expect(second.outcome, second.why).toBe('recovered')
     expect(done(simulation).filter((each) => each.startsWith('wipe'))).toHaveLength(2)
   })
 
   it('shows every question in a dry run, and changes nothing', async () => {
     const simulation = await full({ brokers: 5 })
-    const result = await rehearse(compose(simulation, { scenario }).deps)
+    const result = await rehearse(composeRun(simulation, { scenario }).deps)
     expect(result.exit, result.why).toBe('ok')
     expect(result.gates.map(({ effect, text }) => `${effect}: ${text[0]}`)).toEqual([
       expect.stringMatching(/^delete: delete 8 GiB that Kafka has marked for deletion/),
@@ -149,10 +150,10 @@ describe('disk-full', () => {
   })
 
   it('refuses where nothing makes room, and names what a person can do', async () => {
-    const simulation = open()
-    simulation.disasters.ail('kafka2', 'disk-full')
+    const simulation = openSimulation()
+    getDisasters(simulation).ail('kafka2', 'disk-full')
     await simulation.clock.sleep(30_000)
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({
       outcome: 'refused',
       why: expect.stringContaining('no safe way to make enough room'),
@@ -162,18 +163,18 @@ describe('disk-full', () => {
   })
 
   it('refuses a broker that failed of something else', async () => {
-    const simulation = open()
+    const simulation = openSimulation()
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(30_000)
-    const result = await startRun(compose(simulation, { scenario }).deps)
+    const result = await startRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({ outcome: 'refused', why: expect.stringContaining('no full disk was seen on broker 2') })
     expect(done(simulation)).toEqual([])
   })
 })
 
 const withoutSecond = async (): Promise<Simulation> => {
-  const simulation = open({ logDirs: 2 })
-  simulation.disasters.fill('kafka2', { second: true })
+  const simulation = openSimulation({ logDirs: 2 })
+  getDisasters(simulation).fill('kafka2', { second: true })
   await simulation.clock.sleep(30_000)
   return simulation
 }

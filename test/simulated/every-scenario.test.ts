@@ -2,28 +2,27 @@
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { runDrill } from '../../src/drill/drill.ts'
-import { prepareSchemas } from '../../src/drill/schemas.ts'
-import { drillApprover, grantApprover } from '../../src/engine/gate.ts'
-import type { Grants, RunDeps, RunResult } from '../../src/engine/interaction.ts'
+import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import type { ApprovalGrants, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { EFFECTS, type Effect, type Part } from '../../src/engine/step.ts'
+import { EFFECTS, type Effect, type RunbookPart } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
-import { ALL_ASPECTS, type Survey } from '../../src/model/survey.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
-import type { Options } from '../../src/scenarios/options.ts'
-import { runbookOf, type Scenario } from '../../src/scenarios/scenario.ts'
-import { dimmed } from '../helpers/survey.ts'
-import { compose, open, violations } from './stage.ts'
+import { loadRunbook, type RecoveryOptions, type Scenario } from '../../src/scenarios/scenario.ts'
+import { listUnknownVariants } from '../helpers/survey.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
 type Mode = (typeof MODES)[number]
 
 const faultOf = ({ drill }: Scenario, mode: Mode): Fault => (mode === 'kraft' ? (drill.kraft ?? drill.usual) : drill.usual)
-const worldOf = (mode: Mode): Simulation => open({ mode, registries: 2 })
+const worldOf = (mode: Mode): Simulation => openSimulation({ mode, registries: 2 })
 
 const broken = async (entry: Scenario, mode: Mode): Promise<Simulation> => {
   const simulation = worldOf(mode)
@@ -31,8 +30,8 @@ const broken = async (entry: Scenario, mode: Mode): Promise<Simulation> => {
   return simulation
 }
 
-const depsFor = async (entry: Scenario, simulation: Simulation, given: Parameters<typeof compose>[1] = {}) =>
-  compose(simulation, { scenario: await runbookOf(entry), ...given })
+const depsFor = async (entry: Scenario, simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
+  composeRun(simulation, { scenario: await loadRunbook(entry), ...given })
 
 const effectsOf = (simulation: Simulation) => simulation.world.effects.filter(({ by }) => by === 'kdr')
 
@@ -42,23 +41,23 @@ const canSuffer = async (mode: Mode, fault: Fault): Promise<boolean> =>
     .faults.inject(fault, {}, never)
     .then(
       () => true,
-      (thrown: unknown) => {
-        if (thrown instanceof KdrError && ['not-on-this-platform', 'no-such-role'].includes(thrown.code)) return false
-        throw thrown
+      (error: unknown) => {
+        if (error instanceof KdrError && ['not-on-this-platform', 'no-such-role'].includes(error.code)) return false
+        throw error
       },
     )
 
-const lastStep = (parts: readonly Part[]): string => {
+const lastStep = (parts: readonly RunbookPart[]): string => {
   const last = parts.at(-1)
   if (last === undefined) throw new Error('a scenario without steps')
   if (last.kind === 'step') return last.id
   return last.kind === 'phase' ? lastStep(last.parts) : last.id
 }
 
-const surveyOf = ({ deps }: { readonly deps: RunDeps<Options> }): Promise<Survey> => deps.observe(ALL_ASPECTS, null, never)
+const surveyOf = ({ deps }: { readonly deps: RunDeps<RecoveryOptions> }): Promise<Survey> => deps.observe(STANDARD_ASPECTS, null, never)
 
 /** Everything these gates want. */
-const allOf = ({ gates }: RunResult): Grants => ({
+const allOf = ({ gates }: RunResult): ApprovalGrants => ({
   allow: EFFECTS.filter((effect) => gates.some((gate) => gate.effect === effect)),
   confirm: 'simulated',
   acceptLoss: gates.flatMap(({ flags }) => flags.flatMap((flag) => (flag.startsWith('--accept-loss ') ? [flag.slice(14).replace(/:(\d+)$/, '-$1')] : []))),
@@ -74,10 +73,10 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     const { deps } = await depsFor(entry, simulation)
     const fault = faultOf(entry, mode)
     const expects = entry.drill.faults[fault] ?? {}
-    const report = await runDrill({ deps, faults: simulation.faults, fault, expects, kafka: mode, tell: () => {}, before: [] })
+    const report = await runDrill({ deps, faults: simulation.faults, fault, expects, kafka: mode, onPhase: () => {}, before: [] })
     expect(report.problems).toEqual([])
     expect(report.ledger.lost).toBe(0)
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('is drilled with every fault that fits it', async () => {
@@ -86,13 +85,13 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
       const simulation = worldOf(mode)
       const said = entry.drill.faults[fault] ?? {}
       const expects = said.refusedOn?.includes('simulated') === true ? { ...said, outcome: 'refused' as const } : said
-      const { deps } = await depsFor(entry, simulation, { approver: drillApprover(expects.loses === true) })
+      const { deps } = await depsFor(entry, simulation, { approver: createDrillApprover(expects.loses === true) })
       const keep = (name: string, text: string) => {
         simulation.files.set(name, text)
         return name
       }
-      const prepare = expects.prepares === 'schemas' ? { prepare: prepareSchemas(deps, keep) } : {}
-      const report = await runDrill({ deps, faults: simulation.faults, fault, expects, ...prepare, kafka: mode, tell: () => {}, before: [] })
+      const prepare = expects.prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, keep) } : {}
+      const report = await runDrill({ deps, faults: simulation.faults, fault, expects, ...prepare, kafka: mode, onPhase: () => {}, before: [] })
       expect(report.problems, fault).toEqual([])
       if (expects.loses !== true) expect(report.ledger.lost, fault).toBe(0)
     }
@@ -113,7 +112,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
 
   it('refuses with exit 4 if a grant is missing, before it changes anything', async () => {
     const whole = allOf(await rehearse((await depsFor(entry, await broken(entry, mode))).deps))
-    const less: readonly Grants[] = [
+    const less: readonly ApprovalGrants[] = [
       { allow: [], confirm: null, acceptLoss: [] },
       ...whole.allow.map((effect: Effect) => ({ ...whole, allow: whole.allow.filter((other) => other !== effect) })),
       ...(whole.allow.some((effect) => ['stop', 'delete', 'lose-data'].includes(effect)) ? [{ ...whole, confirm: 'another' }] : []),
@@ -121,18 +120,18 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     ]
     for (const grants of less) {
       const simulation = await broken(entry, mode)
-      const result = await startRun((await depsFor(entry, simulation, { approver: grantApprover(grants, 'simulated') })).deps)
+      const result = await startRun((await depsFor(entry, simulation, { approver: createGrantApprover(grants, 'simulated') })).deps)
       expect(result.exit, `${JSON.stringify(grants)}: ${result.why}`).toBe('approvalMissing')
       expect(effectsOf(simulation)).toEqual([])
     }
     const simulation = await broken(entry, mode)
-    const result = await startRun((await depsFor(entry, simulation, { approver: grantApprover(whole, 'simulated') })).deps)
+    const result = await startRun((await depsFor(entry, simulation, { approver: createGrantApprover(whole, 'simulated') })).deps)
     expect(result.outcome, result.why).toBe(entry.drill.faults[faultOf(entry, mode)]?.outcome ?? 'recovered')
   })
 
   it('stops at the gate itself if the rehearsal did not find it', async () => {
     const simulation = await broken(entry, mode)
-    const { ask } = grantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
+    const { ask } = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
     const result = await startRun((await depsFor(entry, simulation, { approver: { ask } })).deps)
     expect(result.exit, result.why).toBe('approvalMissing')
     expect(effectsOf(simulation).filter(({ what }) => what !== 'create-topic' && what !== 'delete-topic')).toEqual([])
@@ -140,7 +139,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
 
   it('is never called healthy if any part of the survey is missing', async () => {
     const survey = await surveyOf(await depsFor(entry, await broken(entry, mode)))
-    for (const dim of dimmed(survey)) expect(diagnose(dim.survey).verdict, dim.path).not.toBe('healthy')
+    for (const dim of listUnknownVariants(survey)) expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
   })
 
   it('is never permitted because of missing information: a refusal stays a refusal', async () => {
@@ -148,7 +147,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     const { deps } = await depsFor(entry, simulation)
     const survey = await surveyOf({ deps })
     expect((await rehearse({ ...deps, observe: async () => survey })).exit, 'a healthy cluster').not.toBe('ok')
-    for (const dim of dimmed(survey)) {
+    for (const dim of listUnknownVariants(survey)) {
       const result = await rehearse({ ...deps, observe: async () => dim.survey })
       // Looking on is no licence: only a gate that would open is.
       if (result.exit === 'ok') expect(result.gates, dim.path).toEqual([])
@@ -162,7 +161,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
       await simulation.faults.inject(fault, {}, never)
       await simulation.clock.sleep(15_000)
       const result = await startRun((await depsFor(entry, simulation)).deps)
-      expect(violations(simulation), fault).toEqual([])
+      expect(listViolations(simulation), fault).toEqual([])
       if (result.outcome === 'refused') expect(effectsOf(simulation), `${fault}: ${result.why}`).toEqual([])
     }
   })
@@ -171,11 +170,11 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
 it('names only scenarios that there are', async () => {
   const ids = SCENARIOS.map(({ id }) => id)
   for (const mode of MODES) {
-    for (const fault of worldOf(mode).faults.known) {
+    for (const fault of worldOf(mode).faults.supported) {
       const simulation = worldOf(mode)
       const injected = await simulation.faults.inject(fault, {}, never).catch(() => null)
       if (injected === null) continue
-      const { next } = diagnose(await surveyOf(compose(simulation)))
+      const { next } = diagnoseCluster(await surveyOf(composeRun(simulation)))
       if (next[0] === 'recover') expect(ids, fault).toContain(next[1])
     }
   }

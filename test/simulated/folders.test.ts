@@ -1,12 +1,13 @@
 // A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed, cut or replaced.
 import { describe, expect, it } from 'vitest'
 import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
-import type { FolderDamage } from '../../src/adapters/simulated/replica-log.ts'
-import { drillApprover } from '../../src/engine/gate.ts'
+import type { FolderDamage } from '../../src/adapters/simulated/state.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { seconds } from '../../src/units.ts'
-import { multiBroker, singleBroker, zookeeper } from '../helpers/runbooks.ts'
-import { compose, open } from './stage.ts'
+import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const AT = { topic: 'orders', partition: 0 }
@@ -18,7 +19,10 @@ const write = async (simulation: Simulation, count: number): Promise<void> => {
 }
 
 const withRecords = async (options: Partial<SimulationOptions>, minIsr = 2, replicas = [1, 2, 3]): Promise<Simulation> => {
-  const simulation = open({ ...options, topics: [{ name: 'orders', partitions: 1, assignments: [replicas], configs: { 'min.insync.replicas': `${minIsr}` } }] })
+  const simulation = openSimulation({
+    ...options,
+    topics: [{ name: 'orders', partitions: 1, assignments: [replicas], configs: { 'min.insync.replicas': `${minIsr}` } }],
+  })
   await write(simulation, 10)
   return simulation
 }
@@ -30,8 +34,8 @@ const kill = async (simulation: Simulation, ...brokers: readonly number[]): Prom
   }
 }
 
-const run = async (simulation: Simulation, given: Parameters<typeof compose>[1] = {}) => {
-  const { deps, events } = compose(simulation, { scenario: multiBroker, pace: PACE, ...given })
+const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, ...given })
   const result = await startRun(deps)
   const gates = events.flatMap((event) => (event.type === 'gate.asked' ? [`${event.step} ${event.gate.effect}`] : []))
   return { result, gates }
@@ -43,7 +47,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
   const damaged = async (kind: FolderDamage, minIsr = 2): Promise<Simulation> => {
     const simulation = await withRecords({ mode }, minIsr)
     await kill(simulation, 3, 2, 1)
-    simulation.disasters.damageFolder('kafka1', AT, kind)
+    getDisasters(simulation).damageFolder('kafka1', AT, kind)
     return simulation
   }
 
@@ -86,35 +90,38 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
     await kill(simulation, 3, 2)
     await write(simulation, 4)
     await kill(simulation, 1)
-    simulation.disasters.damageFolder('kafka1', AT, 'missing')
+    getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
     const declined = await run(simulation)
     expect(declined.gates.at(-1)).toBe('elect-furthest lose-data')
     expect(copies(simulation)).toEqual([0, 10, 10])
-    const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE, approver: drillApprover(true) }).deps, declined.result.run)
+    const resumed = await resumeRun(
+      composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, approver: createDrillApprover(true) }).deps,
+      declined.result.run,
+    )
     expect(resumed).toMatchObject({ exit: 'breached', lossAccepted: ['orders-0'], why: expect.stringContaining('at least 4 acknowledged records are lost') })
     expect(copies(simulation)).toEqual([10, 10, 10])
   })
 
   it('is recovered by single-broker too, where the others run already', async () => {
     const simulation = await damaged('missing')
-    for (const name of ['kafka2', 'kafka3']) simulation.disasters.revive(name)
+    for (const name of ['kafka2', 'kafka3']) getDisasters(simulation).revive(name)
     await simulation.clock.sleep(seconds(30))
-    const { result } = await run(simulation, { scenario: singleBroker })
+    const { result } = await run(simulation, { scenario: singleBrokerRunbook })
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(copies(simulation)).toEqual([10, 10, 10])
   })
 
   it('is recovered after a power cut that took the quorum too', async () => {
     const simulation = await damaged('missing')
-    simulation.disasters.cutPower()
-    const { result } = await run(simulation, { scenario: zookeeper })
+    getDisasters(simulation).cutPower()
+    const { result } = await run(simulation, { scenario: quorumRunbook })
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(copies(simulation)).toEqual([10, 10, 10])
   })
 
   it('already leads with an empty log: the others are not started, and the advice keeps the records', async () => {
     const simulation = await damaged('missing', 1)
-    simulation.disasters.revive('kafka1')
+    getDisasters(simulation).revive('kafka1')
     await simulation.clock.sleep(seconds(30))
     const { result } = await run(simulation)
     expect(result).toMatchObject({ why: expect.stringContaining('the leader, broker 1, lacks 10 records'), hint: expect.stringContaining('stop broker 1') })
@@ -126,10 +133,10 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
 
   it('counts a forced loss by the leader epoch, although new records have filled the log again', async () => {
     const simulation = await damaged('missing', 1)
-    simulation.disasters.revive('kafka1')
+    getDisasters(simulation).revive('kafka1')
     await simulation.clock.sleep(seconds(30))
     await write(simulation, 25)
-    const { result } = await run(simulation, { approver: drillApprover(true), force: ['UNCLEAN'] })
+    const { result } = await run(simulation, { approver: createDrillApprover(true), force: ['UNCLEAN'] })
     expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 10 })
     expect(copies(simulation)).toEqual([25, 25, 25])
   })
@@ -138,11 +145,11 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
 it('a folder of another topic must be moved by hand with ZooKeeper', async () => {
   const simulation = await withRecords({ mode: 'zookeeper' })
   await kill(simulation, 3, 2, 1)
-  simulation.disasters.damageFolder('kafka1', AT, 'foreign')
+  getDisasters(simulation).damageFolder('kafka1', AT, 'foreign')
   const { result } = await run(simulation)
   expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('has the id of another topic') })
-  simulation.disasters.damageFolder('kafka1', AT, 'missing')
-  const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE }).deps, result.run)
+  getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
+  const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps, result.run)
   expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
@@ -150,31 +157,31 @@ it('a folder that is put back before the resume is no loss', async () => {
   const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
   await kill(simulation, 1)
   const records = [...simulation.world.log(1, AT.topic, AT.partition).records]
-  simulation.disasters.damageFolder('kafka1', AT, 'missing')
+  getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
   await simulation.faults.inject('kill-broker', { broker: 2 }, never)
   const { result } = await run(simulation)
   expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
   const log = simulation.world.log(1, AT.topic, AT.partition)
   log.records.push(...records)
   log.damage = null
-  const resumed = await resumeRun(compose(simulation, { scenario: multiBroker, pace: PACE }).deps, result.run)
+  const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps, result.run)
   expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
 it('the only replica of a partition does not start without its folder, unless the loss is typed', async () => {
   const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
   await kill(simulation, 1)
-  simulation.disasters.damageFolder('kafka1', AT, 'missing')
-  expect((await run(simulation, { scenario: singleBroker })).result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
-  const { result } = await run(simulation, { scenario: singleBroker, approver: drillApprover(true), force: ['UNCLEAN'] })
+  getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
+  expect((await run(simulation, { scenario: singleBrokerRunbook })).result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
+  const { result } = await run(simulation, { scenario: singleBrokerRunbook, approver: createDrillApprover(true), force: ['UNCLEAN'] })
   expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('at least 10 acknowledged records are lost') })
 })
 
 it.each([1, 2, 3])('combined node %i starts after the others have a quorum if its folder is missing', async (broker) => {
   const simulation = await withRecords({ mode: 'kraft', combined: 3 }, 2, [broker, ...[1, 2, 3].filter((id) => id !== broker)])
-  simulation.disasters.cutPower()
-  simulation.disasters.damageFolder(`kafka${broker}`, AT, 'missing')
-  const { result } = await run(simulation, { scenario: zookeeper })
+  getDisasters(simulation).cutPower()
+  getDisasters(simulation).damageFolder(`kafka${broker}`, AT, 'missing')
+  const { result } = await run(simulation, { scenario: quorumRunbook })
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').at(-1)?.target).toBe(`kafka${broker}`)
   expect(copies(simulation)).toEqual([10, 10, 10])
@@ -183,7 +190,7 @@ it.each([1, 2, 3])('combined node %i starts after the others have a quorum if it
 it.each([1, 2, 3])('a StatefulSet that is scaled to 0 comes back with every record if broker %i, the last in sync, has no folder', async (broker) => {
   const simulation = await withRecords({ mode: 'zookeeper', set: true })
   await simulation.faults.inject('scale-to-zero', { broker }, never)
-  simulation.disasters.damageFolder(`kafka-${broker - 1}`, AT, 'missing')
+  getDisasters(simulation).damageFolder(`kafka-${broker - 1}`, AT, 'missing')
   const { result } = await run(simulation)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   expect(copies(simulation)).toEqual([10, 10, 10])

@@ -1,7 +1,7 @@
 // Where every disk is whole, following what `kdr diagnose` names leads back to a cluster that serves, and costs nothing.
 import { expect, it } from 'vitest'
-import { nightOf, strike } from './clusters.ts'
-import { complaints, wayHome } from './home.ts'
+import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
+import { drawIncidentPlan, injectIncidents } from './incidents.ts'
 
 const SEEDS = Number(process.env['KDR_SEEDS'] ?? 120)
 /** A test each, so that a night that fails hides no more than these. */
@@ -11,10 +11,10 @@ const starts = Array.from({ length: Math.ceil(SEEDS / TOGETHER) }, (_, at) => at
 
 it.each(starts)('every night ends recovered, from seed %i on', async (start) => {
   for (let seed = start; seed < Math.min(start + TOGETHER, SEEDS + 1); seed += 1) {
-    const night = nightOf(seed)
-    const { simulation, struck } = await strike(night)
-    for (const { mend } of struck) mend(simulation)
-    const turns = await wayHome(simulation)
-    expect(complaints(simulation, turns), `seed ${seed}, ${night.shape}: ${struck.map(({ words }) => words).join('; ')}`).toEqual([])
+    const plan = drawIncidentPlan(seed)
+    const { simulation, injected } = await injectIncidents(plan)
+    for (const { repair } of injected) repair(simulation)
+    const turns = await followDiagnosis(simulation)
+    expect(listRecoveryProblems(simulation, turns), `seed ${seed}, ${plan.shape}: ${injected.map(({ description }) => description).join('; ')}`).toEqual([])
   }
 })

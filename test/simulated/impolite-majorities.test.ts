@@ -2,18 +2,19 @@
 // reassignments that wait for a broker which will not come back.
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { drillApprover } from '../../src/engine/gate.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { multiBroker as scenario } from '../helpers/runbooks.ts'
-import { compose, open, violations } from './stage.ts'
+import { multiBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }
 
 /** Everything died at once; Kafka knows but the last leader of the one partition (LastKnownElr). `unflushed`: what that lost with the power. */
 const powerCut = async (unflushed: number): Promise<Simulation> => {
-  const simulation = open({ mode: 'kraft', topics: [ORDERS] })
+  const simulation = openSimulation({ mode: 'kraft', topics: [ORDERS] })
   for (const value of ['a', 'b', 'c']) await simulation.write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: Buffer.from(value) }], never)
   await simulation.clock.sleep(1000)
   for (const broker of [1, 2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
@@ -23,8 +24,8 @@ const powerCut = async (unflushed: number): Promise<Simulation> => {
   return simulation
 }
 
-const run = async (simulation: Simulation, given: Parameters<typeof compose>[1] = {}) => {
-  const { deps, events } = compose(simulation, { scenario, ...given })
+const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, ...given })
   const result = await startRun(deps)
   const detail = (step: string) => events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : [])).join('\n')
   const steps = events.flatMap((event) => (event.type === 'step.intent' ? [`${event.step} ${event.key}`] : []))
@@ -60,26 +61,26 @@ describe('after a power cut', () => {
     const refused = await run(simulation, { ports })
     expect(refused.detail('record-replicas')).toMatch(/NOT READ: broker 1 \(no pod mounts it\)/)
     expect(refused.result.why).toContain('kdr could not read them on its disk')
-    const { result } = await run(simulation, { ports, approver: drillApprover(true), force: ['UNCLEAN'] })
+    const { result } = await run(simulation, { ports, approver: createDrillApprover(true), force: ['UNCLEAN'] })
     expect(result).toMatchObject({ rpoRecords: null, why: expect.stringContaining('orders-0') })
     expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
   })
 })
 
 it('names the loss that no order of starts avoids, and brings everything back once it is accepted', async () => {
-  const simulation = open({ mode: 'kraft', topics: [{ ...ORDERS, partitions: 3, assignments: [1, 2, 3].map(() => [1, 2, 3]) }] })
+  const simulation = openSimulation({ mode: 'kraft', topics: [{ ...ORDERS, partitions: 3, assignments: [1, 2, 3].map(() => [1, 2, 3]) }] })
   for (const partition of [0, 1, 2])
     for (const value of ['a', 'b', 'c']) await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from(value) }], never)
   await simulation.clock.sleep(1000)
-  simulation.disasters.cutPower(['kafka1', 'kafka2', 'kafka3'])
+  getDisasters(simulation).cutPower(['kafka1', 'kafka2', 'kafka3'])
   await simulation.clock.sleep(30_000)
   for (const [at, partition] of [...simulation.world.partitions()].entries()) {
     Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [at + 1] })
     simulation.world.log(at + 1, 'orders', at).records.length -= 1
   }
-  const refused = await run(simulation, { approver: drillApprover(true) })
+  const refused = await run(simulation, { approver: createDrillApprover(true) })
   expect(refused.result.hint).toMatch(/copy the folder orders-\d from broker \d to broker \d.*--force=unclean-election continues and may lose: orders-/)
-  const { result } = await run(simulation, { approver: drillApprover(true), force: ['UNCLEAN'] })
+  const { result } = await run(simulation, { approver: createDrillApprover(true), force: ['UNCLEAN'] })
   expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 1 })
   expect(simulation.world.lost()).toHaveLength(1)
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
@@ -105,17 +106,17 @@ describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing run
   const old = { name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }
 
   it('brings the others back, and names the one', async () => {
-    const simulation = open({ mode, topics: [ORDERS, old] })
+    const simulation = openSimulation({ mode, topics: [ORDERS, old] })
     for (const broker of [2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
     const { result, detail } = await run(simulation)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(detail('check-outage')).toContain('kdr recover multi-broker --gone 9')
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('moves its replicas when it is given up, with and without another broker that is down', async () => {
     for (const dead of [[], [2]]) {
-      const simulation = open({ mode, topics: [ORDERS, old] })
+      const simulation = openSimulation({ mode, topics: [ORDERS, old] })
       for (const broker of dead) await simulation.faults.inject('kill-broker', { broker }, never)
       await simulation.clock.sleep(30_000)
       const { result } = await run(simulation, { gone: [9] })
@@ -126,7 +127,7 @@ describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing run
 
   it('moves what has other replicas where a topic had its only one there, and then names that topic', async () => {
     const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-    const simulation = open({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
+    const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.clock.sleep(30_000)
     const { result, steps } = await run(simulation, { gone: [4] })
@@ -134,13 +135,13 @@ describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing run
     expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
     expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
     await simulation.write.restore.deleteTopics(['once'], never)
-    const resumed = await resumeRun(compose(simulation, { scenario, gone: [4] }).deps, result.run)
+    const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps, result.run)
     expect(resumed, resumed.why).toMatchObject({ exit: 'breached', rpoRecords: null, why: expect.stringContaining('once-0') })
   })
 
   it('elects preferred leaders before it stops at a partition that is lost', async () => {
     const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-    const simulation = open({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
+    const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(30_000)
@@ -150,12 +151,12 @@ describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing run
   })
 
   it('knows which brokers there are', async () => {
-    const { result } = await run(open({ mode }), { gone: [9] })
+    const { result } = await run(openSimulation({ mode }), { gone: [9] })
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('there is no broker 9: the brokers are 1, 2, 3') })
   })
 
   it('cancels a reassignment that waits for a broker that was given up', async () => {
-    const simulation = open({ mode, brokers: 4, topics: [{ ...ORDERS, assignments: [[1, 2]], configs: { 'min.insync.replicas': '1' } }] })
+    const simulation = openSimulation({ mode, brokers: 4, topics: [{ ...ORDERS, assignments: [[1, 2]], configs: { 'min.insync.replicas': '1' } }] })
     await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: [1, 4] }], never)
     await simulation.faults.inject('kill-broker', { broker: 4 }, never)
     await simulation.clock.sleep(30_000)

@@ -1,7 +1,7 @@
 // kill -9 of kdr around every effect of a single broker's recovery, then resume.
 import type { Fault } from '../../src/ports/faults.ts'
-import { describeKills } from './killing.ts'
-import { open } from './stage.ts'
+import { openSimulation } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
 
 const never = new AbortController().signal
 
@@ -16,7 +16,7 @@ describeKills(
   CASES.map(([mode, fault]) => ({
     name: `single-broker in ${mode} after ${fault}`,
     broken: async () => {
-      const simulation = open({ mode })
+      const simulation = openSimulation({ mode })
       await simulation.faults.inject(fault, { broker: 2 }, never)
       return simulation
     },

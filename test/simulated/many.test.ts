@@ -1,30 +1,31 @@
 // What a laboratory never has: many brokers that are down at once and say nothing, and many topics to change one by one.
 import { expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
-import { multiBroker, zookeeper } from '../helpers/runbooks.ts'
-import { compose, open, violations } from './stage.ts'
+import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const DEAD = Array.from({ length: 9 }, (_, at) => `kafka${at + 1}`)
 
 it.each([
-  ['nine brokers', multiBroker, DEAD],
-  ['the quorum and nine brokers', zookeeper, ['zk1', 'zk2', 'zk3', ...DEAD]],
+  ['nine brokers', multiBrokerRunbook, DEAD],
+  ['the quorum and nine brokers', quorumRunbook, ['zk1', 'zk2', 'zk3', ...DEAD]],
 ] as const)('the recovery of %s does not end with logs that cannot be read', async (_, scenario, names) => {
-  const simulation = open({ brokers: 12 })
-  simulation.disasters.cutPower(names)
+  const simulation = openSimulation({ brokers: 12 })
+  getDisasters(simulation).cutPower(names)
   await simulation.clock.sleep(30_000)
   const { platform } = simulation.ports
   const silent = { ...platform, logs: (...[, , signal]: Parameters<typeof platform.logs>) => simulation.clock.sleep(3_600_000, signal).then(() => []) }
-  const { deps } = compose(simulation, { scenario, ports: { ...simulation.ports, platform: silent } })
+  const { deps } = composeRun(simulation, { scenario, ports: { ...simulation.ports, platform: silent } })
   const result = await startRun(deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-  expect(violations(simulation)).toEqual([])
+  expect(listViolations(simulation)).toEqual([])
 })
 
 it('unclean election is switched off for however many topics it is on', async () => {
   const configs = { 'min.insync.replicas': '2', 'unclean.leader.election.enable': 'true' }
-  const simulation = open({ topics: Array.from({ length: 40 }, (_, at) => ({ name: `orders${at}`, partitions: 1, configs })) })
+  const simulation = openSimulation({ topics: Array.from({ length: 40 }, (_, at) => ({ name: `orders${at}`, partitions: 1, configs })) })
   for (const broker of [1, 2]) await simulation.faults.inject('kill-broker', { broker }, never)
   await simulation.clock.sleep(30_000)
   const { kafka } = simulation.write
@@ -35,7 +36,7 @@ it('unclean election is switched off for however many topics it is on', async ()
       return kafka.alterConfigs(...given)
     },
   }
-  const { deps, events } = compose(simulation, { scenario: multiBroker, write: { ...simulation.write, kafka: slow } })
+  const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, write: { ...simulation.write, kafka: slow } })
   await startRun(deps)
   expect(events.filter(({ type }) => type === 'step.failed')).toEqual([])
 })

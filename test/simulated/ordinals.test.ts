@@ -2,49 +2,49 @@
 // pod may never be ready.
 import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
-import { drillApprover } from '../../src/engine/gate.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes } from '../../src/units.ts'
-import { multiBroker as scenario, singleBroker } from '../helpers/runbooks.ts'
-import { compose, granting, open, violations } from './stage.ts'
+import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 
 const scaled = async (mode: 'zookeeper' | 'kraft') => {
-  const simulation = open({ mode, set: true })
+  const simulation = openSimulation({ mode, set: true })
   await simulation.faults.inject('scale-to-zero', {}, never)
   return simulation
 }
 
-const detail = (events: ReturnType<typeof compose>['events'], step: string) =>
+const detail = (events: ReturnType<typeof composeRun>['events'], step: string) =>
   events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : []))[0] ?? ''
 
 describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing', (mode) => {
   it('is a lost majority, although no broker is up to tell whose disks these are', async () => {
     const simulation = await scaled(mode)
-    const { deps } = compose(simulation, { scenario })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({
+    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'multi-broker',
       next: ['recover', 'multi-broker', '--cluster', 'simulated'],
     })
-    const single = await startRun(compose(simulation, { scenario: singleBroker }).deps)
+    const single = await startRun(composeRun(simulation, { scenario: singleBrokerRunbook }).deps)
     expect(['refused', 'unknown']).toContain(single.outcome)
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
   it('is drilled: diagnosed, recovered, nothing acknowledged lost, and its order given back', async () => {
-    const simulation = open({ mode, set: true })
-    const { deps, events } = compose(simulation, { scenario })
-    const report = await runDrill({ deps, faults: simulation.faults, fault: 'scale-to-zero', kafka: mode, tell: () => {}, before: [] })
+    const simulation = openSimulation({ mode, set: true })
+    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
+    const report = await runDrill({ deps, faults: simulation.faults, fault: 'scale-to-zero', kafka: mode, onPhase: () => {}, before: [] })
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 } })
     expect(detail(events, 'look-at-disks')).toBe('kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3')
     expect(detail(events, 'check-order')).toMatch(/kafka-2 \(broker 3\) waits until kafka-0 \(ScaledDown\), kafka-1 \(ScaledDown\) are ready/)
     expect(detail(events, 'order-ordinals')).toContain('in order')
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
     const mine = simulation.world.effects
       .filter(({ by, what }) => by === 'kdr' && ['start', 'recreate', 'look'].includes(what))
       .map(({ what, target }) => `${what} ${target}`)
@@ -61,7 +61,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
       await simulation.clock.sleep(minutes(14), signal)
       return platform.inspect(member, options, signal)
     }
-    const { deps, events } = compose(simulation, { scenario, write: { ...simulation.write, platform: { ...platform, inspect } } })
+    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, write: { ...simulation.write, platform: { ...platform, inspect } } })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered' })
     expect(detail(events, 'look-at-disks')).toMatch(/kafka-0: intact.*kafka-1: intact.*kafka-2: intact/)
@@ -69,7 +69,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
 
   it('previews itself to the last step, and makes nothing', async () => {
     const simulation = await scaled(mode)
-    const { deps, events } = compose(simulation, { scenario })
+    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
     const result = await rehearse(deps)
     expect(result, result.why).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
@@ -80,7 +80,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
   it('is not touched without a grant', async () => {
     const simulation = await scaled(mode)
     for (const effects of [[], ['restart', 'change', 'stop']] as const) {
-      const result = await startRun(compose(simulation, { scenario, approver: granting('simulated', ...effects) }).deps)
+      const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', ...effects) }).deps)
       expect(result, result.why).toMatchObject({ exit: 'approvalMissing' })
     }
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what !== 'look')).toEqual([])
@@ -89,7 +89,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
   it('works around a first pod that never starts, says which, and goes on once that is mended', async () => {
     const simulation = await scaled(mode)
     simulation.spoil('kafka-0', true)
-    const { deps } = compose(simulation, { scenario, approver: drillApprover() })
+    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover() })
     const first = await startRun(deps)
     expect(first.outcome, first.why).not.toBe('recovered')
     expect(first.why).toMatch(/not back yet: broker 1: .*Found directory/)
@@ -99,24 +99,24 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0)).toEqual([])
     simulation.spoil('kafka-0', false)
     const next = simulation.reboot()
-    const resumed = await resumeRun(compose(next, { scenario, approver: drillApprover(), takeOver: first.run }).deps, first.run)
+    const resumed = await resumeRun(composeRun(next, { scenario: multiBrokerRunbook, approver: createDrillApprover(), takeOver: first.run }).deps, first.run)
     expect(resumed.outcome, resumed.why).toBe('recovered')
-    expect(violations(next)).toEqual([])
+    expect(listViolations(next)).toEqual([])
   })
 
   it('is held up by a first pod that crashes while the others are wanted and not made', async () => {
-    const simulation = open({ mode, set: true })
+    const simulation = openSimulation({ mode, set: true })
     simulation.spoil('kafka-0', true)
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(15_000)
     await simulation.faults.inject('kill-two', {}, never)
     await simulation.clock.sleep(30_000)
-    const { deps, events } = compose(simulation, { scenario })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({ verdict: 'multi-broker' })
+    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'multi-broker' })
     const first = await startRun(deps)
     expect(detail(events, 'check-order')).toMatch(/kafka-2 \(broker 3\) waits until kafka-0 \(CrashLoopBackOff\), kafka-1 \(NotCreated\) are ready/)
     expect(first.why).toMatch(/not back yet: broker 1: .*Found directory/)
     expect(simulation.world.registered()).toEqual([2, 3])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 })

@@ -2,16 +2,17 @@
 import { describe, expect, it } from 'vitest'
 import type { SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import { zookeeper } from '../helpers/runbooks.ts'
-import { compose, granting, open, violations } from './stage.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 
 const cut = (options: Partial<SimulationOptions>, names: readonly string[]) => {
-  const simulation = open(options)
-  simulation.disasters.cutPower(names)
+  const simulation = openSimulation(options)
+  getDisasters(simulation).cutPower(names)
   return simulation
 }
 
@@ -29,31 +30,34 @@ describe.each([
 ] as const)('%s are dead', (_, options, names) => {
   it('is diagnosed as a lost quorum, and one recovery of it brings back everything', async () => {
     const simulation = cut(options, names)
-    const { deps } = compose(simulation, { scenario: zookeeper })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({
+    const { deps } = composeRun(simulation, { scenario: quorumRunbook })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'zookeeper',
       next: ['recover', 'zookeeper', '--cluster', 'simulated'],
     })
     expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({ verdict: 'healthy' })
-    expect(violations(simulation)).toEqual([])
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'healthy' })
+    expect(listViolations(simulation)).toEqual([])
   })
 })
 
 it('counts nothing as lost where the last leader of a partition that crashed as a whole has the most', async () => {
-  const simulation = open({ mode: 'kraft', topics: [{ name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }] })
-  simulation.disasters.cutPower(BROKERS)
+  const simulation = openSimulation({
+    mode: 'kraft',
+    topics: [{ name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }],
+  })
+  getDisasters(simulation).cutPower(BROKERS)
   await simulation.clock.sleep(30_000)
   for (const partition of simulation.world.partitions()) Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
-  simulation.disasters.cutPower(KEEPERS.kraft)
-  expect(await startRun(compose(simulation, { scenario: zookeeper }).deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  getDisasters(simulation).cutPower(KEEPERS.kraft)
+  expect(await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
 it('one dead combined node of three is a broker: its quorum is held, and the recovery of the quorum names the right command', async () => {
   const simulation = cut({ mode: 'kraft', combined: 3 }, ['kafka2'])
   await simulation.clock.sleep(30_000)
-  const { deps } = compose(simulation, { scenario: zookeeper })
-  expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({
+  const { deps } = composeRun(simulation, { scenario: quorumRunbook })
+  expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
     verdict: 'single-broker',
     next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'simulated'],
   })
@@ -62,13 +66,13 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
 
 it.each(['zookeeper', 'kraft'] as const)('a replica on a broker that no node runs does not keep an unattended run from starting, with %s', async (mode) => {
   const simulation = cut({ mode, topics: [{ name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }] }, KEEPERS[mode])
-  const result = await startRun(compose(simulation, { scenario: zookeeper, approver: granting('simulated', 'restart') }).deps)
+  const result = await startRun(composeRun(simulation, { scenario: quorumRunbook, approver: makeGrantApprover('simulated', 'restart') }).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
 it('brings back the controllers and the only broker, which hangs', async () => {
   const simulation = cut({ mode: 'kraft', brokers: 1, topics: [{ name: 'solo', partitions: 1, replicationFactor: 1 }] }, KEEPERS.kraft)
   await simulation.faults.inject('hang-broker', {}, never)
-  const result = await startRun(compose(simulation, { scenario: zookeeper }).deps)
+  const result = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })

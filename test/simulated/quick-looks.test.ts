@@ -1,13 +1,13 @@
 // In a large cluster, Metadata of all topics takes seconds. Waits and restores read it only where they need it.
 import { expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
-import type { Aspect } from '../../src/model/survey.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, reportOf, restoring, signal, source } from './restores.ts'
-import { compose, open } from './stage.ts'
+import type { SurveyAspect } from '../../src/model/survey.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, findRestoreReport, openSourceCluster, signal } from './restore-setup.ts'
 
 it('a wait for a broker takes quick looks, and ends with a whole one', async () => {
-  const simulation = open({ mode: 'kraft' })
+  const simulation = openSimulation({ mode: 'kraft' })
   await simulation.faults.inject('kill-broker', {}, signal)
   const { kafka } = simulation.ports
   const looks = new Map<string, string[]>()
@@ -16,9 +16,9 @@ it('a wait for a broker takes quick looks, and ends with a whole one', async () 
   const noting: typeof kafka = {
     ...kafka,
     metadata: (...given) => note('whole') && kafka.metadata(...given),
-    glance: (...given) => note('quick') && kafka.glance(...given),
+    partialMetadata: (...given) => note('quick') && kafka.partialMetadata(...given),
   }
-  const { deps } = compose({ ...simulation, ports: { ...simulation.ports, kafka: noting } })
+  const { deps } = composeRun({ ...simulation, ports: { ...simulation.ports, kafka: noting } })
   const events: typeof deps.events = (event) => {
     if (event.type === 'step.started') step = event.step
   }
@@ -28,21 +28,21 @@ it('a wait for a broker takes quick looks, and ends with a whole one', async () 
 
 /** The steps of a restore that read these aspects. */
 const restored = async (existing: 'refuse' | 'recreate') => {
-  const store = memoryStore()
-  const first = await source()
-  const name = await backUp(first, store)
-  const target = existing === 'refuse' ? open({ topics: [] }) : await source()
+  const store = createMemoryStore()
+  const first = await openSourceCluster()
+  const name = await backUpSimulation(first, store)
+  const target = existing === 'refuse' ? openSimulation({ topics: [] }) : await openSourceCluster()
   if (existing === 'recreate') await target.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
-  const { deps, events } = restoring(target, store, { name, existing })
-  const surveys: { readonly step: string; readonly aspects: readonly Aspect[] }[] = []
+  const { deps, events } = composeRestore(target, store, { name, existing })
+  const surveys: { readonly step: string; readonly aspects: readonly SurveyAspect[] }[] = []
   const observe: typeof deps.observe = (aspects, ...rest) => {
     const [step = ''] = events.flatMap((event) => (event.type === 'step.started' ? [event.step] : [])).slice(-1)
     surveys.push({ step, aspects })
     return deps.observe(aspects, ...rest)
   }
   expect((await startRun({ ...deps, observe })).exit).toBe('ok')
-  const reading = (aspect: Aspect) => [...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : [])))]
-  return { reading, target, report: reportOf(events) }
+  const reading = (aspect: SurveyAspect) => [...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : [])))]
+  return { reading, target, report: findRestoreReport(events) }
 }
 
 it('a restore surveys the whole cluster only for its plan and its guards', async () => {

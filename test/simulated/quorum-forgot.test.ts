@@ -3,34 +3,39 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { impactOf } from '../../src/judgement/diagnosis/impact.ts'
-import { startGuards, stopGuards } from '../../src/judgement/guards/guards.ts'
-import { checkHealth } from '../../src/judgement/health/health.ts'
-import { ALL_ASPECTS, type Survey } from '../../src/model/survey.ts'
+import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
+import { brokerStartGuards, brokerStopGuards } from '../../src/judgement/guards/start-stop.ts'
+import { checkClusterHealth } from '../../src/judgement/health.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import { observer } from '../../src/survey/observe.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { minutes, seconds } from '../../src/units.ts'
-import { multiBroker, singleBroker, zookeeper } from '../helpers/runbooks.ts'
-import { compose, open } from './stage.ts'
+import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 
 const survey = ({ ports, endpoints, zookeeperServers }: Simulation, kafka: Partial<KafkaReader> = {}): Promise<Survey> =>
-  observer({ ...ports, kafka: { ...ports.kafka, ...kafka } }, { endpoints, zookeeper: zookeeperServers, deadline: seconds(8) })(ALL_ASPECTS, null, never)
+  createSurveyTaker({ ...ports, kafka: { ...ports.kafka, ...kafka } }, { endpoints, zookeeper: zookeeperServers, deadline: seconds(8) })(
+    STANDARD_ASPECTS,
+    null,
+    never,
+  )
 
 const forgot = async (mode: 'kraft' | 'zookeeper', since = seconds(10)): Promise<Simulation> => {
-  const simulation = open({ mode })
-  simulation.disasters.forgetQuorum()
+  const simulation = openSimulation({ mode })
+  getDisasters(simulation).forgetQuorum()
   await simulation.clock.sleep(since)
   return simulation
 }
 
-const quorumCheck = (now: Survey) => checkHealth(now).find(({ id }) => id === 'quorum')
-const refusals = (now: Survey) => [...stopGuards(), ...startGuards()].flatMap((guard) => guard.check(now, { broker: 1 }) ?? [])
+const quorumCheck = (now: Survey) => checkClusterHealth(now).find(({ id }) => id === 'quorum')
+const refusals = (now: Survey) => [...brokerStopGuards(), ...brokerStartGuards()].flatMap((guard) => guard.check(now, { broker: 1 }) ?? [])
 
 const expectForgotten = (now: Survey, proof: RegExp): void => {
-  const diagnosis = diagnose(now)
+  const diagnosis = diagnoseCluster(now)
   expect(diagnosis).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringMatching(proof),
@@ -39,7 +44,7 @@ const expectForgotten = (now: Survey, proof: RegExp): void => {
   })
   expect(diagnosis.incidents.flatMap(({ next }) => next)).toEqual([])
   expect(diagnosis.doNot[0]).toMatch(/^do not restart or start any broker/)
-  expect(impactOf(now, diagnosis).level).not.toBe('no impact')
+  expect(computeClientImpact(now, diagnosis).level).not.toBe('no impact')
   expect(quorumCheck(now)?.result).toBe('FAIL')
   expect(refusals(now)).toContainEqual(expect.objectContaining({ guard: 'G5', because: expect.stringMatching(proof) }))
 }
@@ -61,11 +66,11 @@ describe('a quorum that forgot', () => {
   })
 
   it('is unknown, and no broker may stop or start, if kdr cannot read that log', async () => {
-    const onRecord = () => Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'refused' }))
-    const now = await survey(await forgot('kraft', minutes(30)), { onRecord })
-    expect(diagnose(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('no broker fetches from the leader') })
+    const controllerMetadata = () => Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'refused' }))
+    const now = await survey(await forgot('kraft', minutes(30)), { controllerMetadata })
+    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('no broker fetches from the leader') })
     expect(quorumCheck(now)?.result).toBe('UNKNOWN')
-    expect(refusals(now)).toContainEqual(expect.objectContaining({ guard: 'G5', blind: true }))
+    expect(refusals(now)).toContainEqual(expect.objectContaining({ guard: 'G5', lacksData: true }))
   })
 
   it('is proven by topics that ZooKeeper lacks, though it has the cluster id', async () => {
@@ -75,20 +80,20 @@ describe('a quorum that forgot', () => {
   describe.each(['kraft', 'zookeeper'] as const)('with %s', (mode) => {
     it('is proven by the disks after every broker has died', async () => {
       const simulation = await forgot(mode)
-      simulation.disasters.cutPower(['kafka1', 'kafka2', 'kafka3'])
+      getDisasters(simulation).cutPower(['kafka1', 'kafka2', 'kafka3'])
       expectForgotten(await survey(simulation), /there is no topic, but the disk of kafka1 has \S+-0/)
     })
 
     it.each([
-      ['single-broker', singleBroker, ['kafka1']],
-      ['multi-broker', multiBroker, ['kafka1', 'kafka2']],
-      ['multi-broker', multiBroker, ['kafka1', 'kafka2', 'kafka3']],
-      ['zookeeper', zookeeper, ['kafka1']],
+      ['single-broker', singleBrokerRunbook, ['kafka1']],
+      ['multi-broker', multiBrokerRunbook, ['kafka1', 'kafka2']],
+      ['multi-broker', multiBrokerRunbook, ['kafka1', 'kafka2', 'kafka3']],
+      ['zookeeper', quorumRunbook, ['kafka1']],
     ] as const)('refuses %s, and touches no broker (%#)', async (_, scenario, dead) => {
       const simulation = await forgot(mode)
-      simulation.disasters.cutPower(dead)
+      getDisasters(simulation).cutPower(dead)
       await simulation.clock.sleep(seconds(30))
-      const result = await startRun(compose(simulation, { scenario }).deps)
+      const result = await startRun(composeRun(simulation, { scenario }).deps)
       expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('lost the metadata of this cluster') })
       expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
       expect(simulation.world.harms).toEqual([])
@@ -99,23 +104,23 @@ describe('a quorum that forgot', () => {
 describe('a quorum that remembers', () => {
   it('raises no alarm at any moment of an election', async () => {
     for (let since = 0; since < 5000; since += 150) {
-      const simulation = open({ mode: 'kraft' })
+      const simulation = openSimulation({ mode: 'kraft' })
       await simulation.faults.inject('kill-controller', {}, never)
       await simulation.clock.sleep(since)
       const now = await survey(simulation)
-      expect(diagnose(now).verdict, `after ${since} ms`).not.toBe('zookeeper')
+      expect(diagnoseCluster(now).verdict, `after ${since} ms`).not.toBe('zookeeper')
       if (since > 1000) expect(quorumCheck(now), `after ${since} ms`).toMatchObject({ result: 'PASS', detail: expect.stringContaining('3 serving brokers') })
     }
   })
 
   it('is not called healthy while one broker serves without following it', async () => {
-    const simulation = open({ mode: 'kraft' })
+    const simulation = openSimulation({ mode: 'kraft' })
     const quorum: KafkaReader['quorum'] = async (controllers, signal) => {
       const state = await simulation.ports.kafka.quorum(controllers, signal)
       return state === null ? null : { ...state, observers: state.observers.filter(({ id }) => id !== 2) }
     }
     const now = await survey(simulation, { quorum })
-    expect(diagnose(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('whether the controllers know broker 2') })
+    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('whether the controllers know broker 2') })
     expect(quorumCheck(now)?.result).toBe('UNKNOWN')
     expect(refusals(now).filter(({ guard }) => guard === 'G5')).toEqual([])
   })

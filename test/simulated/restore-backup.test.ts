@@ -1,34 +1,45 @@
 // A backup made of one simulated cluster and restored into another: the same records, offsets where they can be
 // kept, groups at the next unread record.
 import { describe, expect, it } from 'vitest'
+import { createSeededRandom } from '../../src/adapters/simulated/clock.ts'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { createRandom } from '../../src/adapters/simulated/random.ts'
-import { DELETED, EXPIRED } from '../../src/backup/format/manifest.ts'
-import { openWholeChain } from '../../src/backup/read/chain.ts'
+import { GAP_REASON_DELETED, GAP_REASON_EXPIRED } from '../../src/backup/format/manifest.ts'
+import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
-import { grantApprover } from '../../src/engine/gate.ts'
+import { createGrantApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { OPERATOR_TOPICS } from '../../src/model/contents.ts'
+import { STRIMZI_OPERATOR_TOPICS } from '../../src/model/contents.ts'
 import { known } from '../../src/model/known.ts'
 import type { KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
-import { restoreBackup } from '../../src/scenarios/restore-backup/runbook.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, everything, held, produce, reportOf, restoring, signal, source, T0, TOPICS } from './restores.ts'
-import { compose, open } from './stage.ts'
+import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  dumpPartition,
+  FIRST_TIMESTAMP,
+  findRestoreReport,
+  openSourceCluster,
+  produceSampleRecords,
+  SOURCE_TOPICS,
+  signal,
+} from './restore-setup.ts'
 
 describe('restore of a backup', () => {
   it('brings back every record at its offset, settings and groups', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const result = await startRun(deps)
     expect(result.why).toBe('recovered and verified')
     expect(result.exit).toBe('ok')
-    expect(await everything(second)).toEqual(await everything(first))
-    const report = reportOf(events)
+    expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
+    const report = findRestoreReport(events)
     expect(report).toMatchObject({ schema: 'kdr/restore/1', name, topics: 3, records: 350, offsets: 'preserved', groups: 1, notRestored: [] })
     const overrides = await second.ports.backup.topicOverrides(['orders', 'people', 'empty'], signal)
     expect([...overrides].map(([topic, configs]) => [topic, configs.known ? Object.fromEntries(configs.value) : null])).toEqual([
@@ -45,13 +56,13 @@ describe('restore of a backup', () => {
   })
 
   it('maps offsets where that is asked for, and groups with them', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name, offsets: 'mapped', topicPrefix: 'dr-' })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name, offsets: 'mapped', topicPrefix: 'dr-' })
     expect((await startRun(deps)).exit).toBe('ok')
-    expect((await held(second, 'dr-orders', 1))[0]).toBe('0 to 80')
-    expect(reportOf(events)).toMatchObject({ offsets: 'mapped' })
+    expect((await dumpPartition(second, 'dr-orders', 1))[0]).toBe('0 to 80')
+    expect(findRestoreReport(events)).toMatchObject({ offsets: 'mapped' })
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ topic, partition, offset }) => `${topic} ${partition} ${offset}`)).toEqual([
       'dr-orders 0 55',
@@ -61,13 +72,13 @@ describe('restore of a backup', () => {
   })
 
   it('keeps the offsets of what the source still had where older records had expired between two backups', async () => {
-    const store = memoryStore()
-    const first = await source()
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
     await first.write.kafka.alterConfigs({ type: 'topic', name: 'orders' }, { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' }, signal)
-    await backUp(first, store)
+    await backUpSimulation(first, store)
     // orders-0 is written on after that, orders-2 is not.
-    await produce(first, 'orders', 0, 100, 100, 10)
-    await produce(first, 'orders', 2, 140, 10, 10)
+    await produceSampleRecords(first, 'orders', 0, 100, 100, 10)
+    await produceSampleRecords(first, 'orders', 2, 140, 10, 10)
     const expired = [
       { topic: 'orders', partition: 0, before: 150n },
       { topic: 'orders', partition: 2, before: 150n },
@@ -76,28 +87,28 @@ describe('restore of a backup', () => {
     const [before] = await first.ports.backup.groupOffsets(['billing'], signal)
     const committed = (before?.offsets ?? []).map((row) => ({ ...row, offset: [160n, 70n, 150n][row.partition] ?? 0n }))
     await first.write.restore.commitOffsets('billing', committed, signal)
-    const name = await backUp(first, store, 'incremental')
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const name = await backUpSimulation(first, store, 'incremental')
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const result = await startRun(deps)
     expect(result.exit, result.why).toBe('ok')
-    expect(reportOf(events)).toMatchObject({ status: 'complete', records: 100 + 50 + 80 + 140 + 30, offsets: 'preserved' })
-    const [there, here] = [await held(first, 'orders', 0), await held(second, 'orders', 0)]
+    expect(findRestoreReport(events)).toMatchObject({ status: 'complete', records: 100 + 50 + 80 + 140 + 30, offsets: 'preserved' })
+    const [there, here] = [await dumpPartition(first, 'orders', 0), await dumpPartition(second, 'orders', 0)]
     expect(here[0]).toBe('50 to 200')
     expect(here.slice(-50)).toEqual(there.slice(-50))
     expect(here[1]).toMatch(/^50 .* key-0 /)
-    expect((await held(second, 'orders', 2))[0]).toBe('10 to 150')
+    expect((await dumpPartition(second, 'orders', 2))[0]).toBe('10 to 150')
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([160n, 70n, 150n])
   })
 
   it('does not change a group with running consumers, says what to do, and is incomplete while the group lacks its offsets', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [], groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [], groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }] })
+    const { deps, events } = composeRestore(second, store, { name })
     expect((await startRun(deps)).why).toBe('recovered and verified')
-    expect(reportOf(events)).toMatchObject({
+    expect(findRestoreReport(events)).toMatchObject({
       status: 'incomplete',
       groups: 0,
       notRestored: [{ what: 'group billing', why: expect.stringMatching(/^it is Stable: .*stop its consumers/) }],
@@ -112,68 +123,68 @@ describe('restore of a backup', () => {
     { at: 'not so far', state: 'Empty', offsets: [1n, 41n, 2n], status: 'incomplete', said: 1 },
     { at: 'further', state: 'Empty', offsets: [60n, 61n, 62n], status: 'complete', said: 1 },
   ])('once more, with a group that is $state and $at, is $status', async ({ state, offsets, status, said }) => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name, groups: false }).deps)).exit).toBe('ok')
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name, groups: false }).deps)).exit).toBe('ok')
     const rows = offsets.map((offset, partition) => ({ topic: 'orders', partition, offset, leaderEpoch: -1, metadata: '' }))
     await second.write.restore.commitOffsets('billing', rows, signal)
-    const again = restoring(second, store, { name })
+    const again = composeRestore(second, store, { name })
     const { backup } = second.ports
     const groupOffsets: typeof backup.groupOffsets = async (...asked) => (await backup.groupOffsets(...asked)).map((group) => ({ ...group, state }))
     const ports = { ...again.deps.ports, backup: { ...backup, groupOffsets } }
-    const { observe } = compose({ ...second, ports }).deps
+    const { observe } = composeRun({ ...second, ports }).deps
     expect((await startRun({ ...again.deps, ports, observe })).exit).toBe('ok')
-    expect(reportOf(again.events)).toMatchObject({ status, notRestored: { length: said } })
+    expect(findRestoreReport(again.events)).toMatchObject({ status, notRestored: { length: said } })
   })
 
   it('is metadata first and data then, as in the runbook', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name, what: 'data' }).deps)).exit).toBe('refused')
-    expect((await startRun(restoring(second, store, { name, what: 'metadata' }).deps)).exit).toBe('ok')
-    expect((await startRun(restoring(second, store, { name, what: 'data' }).deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(await everything(first))
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('refused')
+    expect((await startRun(composeRestore(second, store, { name, what: 'metadata' }).deps)).exit).toBe('ok')
+    expect((await startRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
     // Once more changes nothing.
-    expect((await startRun(restoring(second, store, { name }).deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(await everything(first))
+    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
   it('refuses a topic with records of another client, and replaces it on request', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const second = open({ topics: TOPICS })
-    await produce(second, 'orders', 0, 1000, 5, 5)
-    const refused = await startRun(restoring(second, store, { name }).deps)
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: SOURCE_TOPICS })
+    await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
+    const refused = await startRun(composeRestore(second, store, { name }).deps)
     expect(refused.exit).toBe('refused')
     expect(refused.why).toContain('orders already exists')
     expect(second.world.effects.filter(({ by }) => by === 'kdr').map(({ what }) => what)).toEqual(['produce'])
-    const { deps } = restoring(second, store, { name, existing: 'recreate' })
+    const { deps } = composeRestore(second, store, { name, existing: 'recreate' })
     expect((await startRun(deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(await everything(first))
+    expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
   it('keeps what is no younger than the time asked for', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name, toTime: T0 + 54 })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name, toTime: FIRST_TIMESTAMP + 54 })
     expect((await startRun(deps)).exit).toBe('ok')
-    expect((await held(second, 'orders', 0))[0]).toBe('0 to 55')
-    expect((await held(second, 'orders', 1))[0]).toBe('40 to 55')
-    expect(reportOf(events)?.records).toBe(55 + 15 + 55 + 30)
+    expect((await dumpPartition(second, 'orders', 0))[0]).toBe('0 to 55')
+    expect((await dumpPartition(second, 'orders', 1))[0]).toBe('40 to 55')
+    expect(findRestoreReport(events)?.records).toBe(55 + 15 + 55 + 30)
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([55n, 55n, 55n])
   })
 
   it('looks only at the topics that it restores', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [{ name: 'other', partitions: 9, configs: {} }] })
-    const { deps } = restoring(second, store, { name, topics: ['or*'], topicPrefix: 'dr-' })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [{ name: 'other', partitions: 9, configs: {} }] })
+    const { deps } = composeRestore(second, store, { name, topics: ['or*'], topicPrefix: 'dr-' })
     const asked = new Set<string | null>()
     const { backup } = deps.ports
     const noting = {
@@ -188,24 +199,24 @@ describe('restore of a backup', () => {
       },
     }
     const ports = { ...deps.ports, backup: noting }
-    const { observe } = compose({ ...second, ports }).deps
+    const { observe } = composeRun({ ...second, ports }).deps
     expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
-    expect([...asked].filter((topic) => topic === null || !OPERATOR_TOPICS.has(topic))).toEqual(['dr-orders'])
+    expect([...asked].filter((topic) => topic === null || !STRIMZI_OPERATOR_TOPICS.has(topic))).toEqual(['dr-orders'])
   })
 
   it('reads the archives once, the plan before it included, and says how far it is', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
     let opened = 0
-    const scenario = restoreBackup({
+    const scenario = buildRestoreRunbook({
       open: async (given, progress) => {
         opened += 1
-        return { archives: await openWholeChain(store, given, null, progress, signal), lossy: null }
+        return { archives: await openVerifiedChain(store, given, null, progress, signal), lossy: null }
       },
     })
-    const { deps, events } = restoring(second, store, { name })
-    const granted = grantApprover({ allow: ['change'], confirm: null, acceptLoss: [] }, 'simulated')
+    const { deps, events } = composeRestore(second, store, { name })
+    const granted = createGrantApprover({ allow: ['change'], confirm: null, acceptLoss: [] }, 'simulated')
     expect((await startRun({ ...deps, scenario, approver: granted } as typeof deps)).exit).toBe('ok')
     expect(opened).toBe(1)
     const told = events.find((event) => event.type === 'step.progress' && event.step === 'choose-backup')
@@ -213,52 +224,52 @@ describe('restore of a backup', () => {
   })
 
   it('loads nothing a second time where what it restored is partly gone since: incomplete, and groups go on after that', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name }).deps)).exit).toBe('ok')
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
     const gone = [
       { topic: 'orders', partition: 0, before: 99n },
       { topic: 'orders', partition: 2, before: 30n },
     ]
     await second.write.restore.deleteRecords(gone, signal)
-    const left = await everything(second)
-    const again = restoring(second, store, { name })
+    const left = await dumpAllPartitions(second)
+    const again = composeRestore(second, store, { name })
     expect((await startRun(again.deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(left)
-    const report = reportOf(again.events)
+    expect(await dumpAllPartitions(second)).toEqual(left)
+    const report = findRestoreReport(again.events)
     expect(report).toMatchObject({ status: 'incomplete', records: 350 - 129, offsets: 'preserved', groups: 1 })
     expect(report?.notRestored.map(({ what }) => what)).toEqual(['orders-0 0 to 99', 'orders-2 0 to 30', 'group billing: orders-0 55 to 99'])
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([99n, 56n, 57n])
     // Its settings alone ask for no deletion.
-    expect((await startRun(restoring(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(left)
-    expect((await startRun(restoring(second, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(await everything(first))
+    expect((await startRun(composeRestore(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(second)).toEqual(left)
+    expect((await startRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
   it('refuses an empty topic with the right log end offset, and replaces it on request', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const whole = await everything(first)
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const whole = await dumpAllPartitions(first)
     await first.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
-    const refused = await startRun(restoring(first, store, { name }).deps)
+    const refused = await startRun(composeRestore(first, store, { name }).deps)
     expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringContaining('--existing recreate') })
     expect(refused.why).toMatch(/orders already exists: partition 0 is empty/)
-    expect((await held(first, 'orders', 0))[0]).toBe('100 to 100')
-    expect((await startRun(restoring(first, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
-    expect(await everything(first)).toEqual(whole)
+    expect((await dumpPartition(first, 'orders', 0))[0]).toBe('100 to 100')
+    expect((await startRun(composeRestore(first, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(first)).toEqual(whole)
   })
 
   it('warns of an operator that would undo it, and replays nothing of what that keeps', async () => {
-    const store = memoryStore()
-    const first = open({ topics: [...TOPICS, { name: '__strimzi_store_topic', partitions: 1, configs: {} }], groups: [] })
-    const name = await backUp(first, store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const first = openSimulation({ topics: [...SOURCE_TOPICS, { name: '__strimzi_store_topic', partitions: 1, configs: {} }], groups: [] })
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const members: typeof deps.ports.platform.members = async (until) =>
       (await second.ports.platform.members(until)).map((member) => ({
         ...member,
@@ -266,52 +277,54 @@ describe('restore of a backup', () => {
       }))
     const identity: typeof deps.ports.platform.identity = async (until) => ({ ...(await second.ports.platform.identity(until)), platform: 'kubernetes' })
     const ports = { ...deps.ports, platform: { ...second.ports.platform, members, identity } }
-    const { observe } = compose({ ...second, ports }).deps
+    const { observe } = composeRun({ ...second, ports }).deps
     await startRun({ ...deps, ports, observe })
     const [planned] = events.flatMap((event) => (event.type === 'step.settled' && event.step === 'check-target' ? [event.detail] : []))
     expect(planned).toMatch(/Strimzi runs these brokers\. .*First: kubectl annotate …; .*the backup's cluster had __strimzi_store_topic/)
-    expect(reportOf(events)?.notRestored).toEqual([{ what: 'topic __strimzi_store_topic', why: expect.stringContaining('kdr never restores internal topics') }])
+    expect(findRestoreReport(events)?.notRestored).toEqual([
+      { what: 'topic __strimzi_store_topic', why: expect.stringContaining('kdr never restores internal topics') },
+    ])
     expect((await second.ports.backup.topics(['__strimzi_store_topic'], signal)).topics).toEqual([])
   })
 
   it('deletes nothing if it is not known what the backup lacks', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
-    const second = open({ topics: TOPICS })
-    await produce(second, 'orders', 0, 1000, 5, 5)
-    const { deps } = restoring(second, store, { name, existing: 'recreate', acceptLossy: true })
-    const scenario = restoreBackup({ open: async () => ({ archives: [archive], lossy: 'it may have stopped early' }) })
+    const second = openSimulation({ topics: SOURCE_TOPICS })
+    await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
+    const { deps } = composeRestore(second, store, { name, existing: 'recreate', acceptLossy: true })
+    const scenario = buildRestoreRunbook({ open: async () => ({ archives: [archive], lossy: 'it may have stopped early' }) })
     const refused = await startRun({ ...deps, scenario } as typeof deps)
     expect(refused.exit).toBe('refused')
     expect(refused.why).toContain('the backup may not have all records')
-    expect((await held(second, 'orders', 0))[0]).toBe('0 to 5')
+    expect((await dumpPartition(second, 'orders', 0))[0]).toBe('0 to 5')
   })
 
   it.each([
-    ['had expired before it was read', EXPIRED, 'ok'],
+    ['had expired before it was read', GAP_REASON_EXPIRED, 'ok'],
     ['could not be read', 'the leader answered KAFKA_STORAGE_ERROR', 'refused'],
-    ['went with a topic of that name', DELETED, 'refused'],
+    ['went with a topic of that name', GAP_REASON_DELETED, 'refused'],
   ] as const)('makes a topic anew or not, by why the backup lacks records: what %s', async (_, why, exit) => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
     const partitions = archive.manifest.partitions.map((one) => ({ ...one, gaps: [{ from: one.start, to: one.start, why }] }))
-    const second = open({ topics: TOPICS })
-    await produce(second, 'orders', 0, 1000, 5, 5)
-    const { deps } = restoring(second, store, { name, existing: 'recreate' })
+    const second = openSimulation({ topics: SOURCE_TOPICS })
+    await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
+    const { deps } = composeRestore(second, store, { name, existing: 'recreate' })
     const lacking = { ...archive, manifest: { ...archive.manifest, partitions } }
-    const scenario = restoreBackup({ open: async () => ({ archives: [lacking], lossy: null }) })
+    const scenario = buildRestoreRunbook({ open: async () => ({ archives: [lacking], lossy: null }) })
     const result = await startRun({ ...deps, scenario } as typeof deps)
     expect(result.exit, result.why).toBe(exit)
   })
 
   it('waits for no partition that has nothing to load', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    expect((await startRun(restoring(second, store, { name, topics: ['people'] }).deps)).exit).toBe('ok')
-    const { deps } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(second, store, { name, topics: ['people'] }).deps)).exit).toBe('ok')
+    const { deps } = composeRestore(second, store, { name })
     // Its leader has one more that its followers never get.
     const offsets: typeof deps.ports.kafka.offsets = async (of, at, until) =>
       (await second.ports.kafka.offsets(of, at, until)).map((answer) =>
@@ -332,10 +345,10 @@ describe('restore of a backup', () => {
     ],
     ['once retention holds again says that it compared none', false, 'ok', /./],
   ] as const)('whose records are all deleted %s', async (_, loading, exit, why) => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const all = [
       { topic: 'orders', partition: 0 },
       { topic: 'orders', partition: 1 },
@@ -360,7 +373,7 @@ describe('restore of a backup', () => {
         return second.ports.backup.topicOverrides(...asked)
       },
     }
-    const { observe } = compose({ ...second, ports: { ...second.ports, backup: slower } }).deps
+    const { observe } = composeRun({ ...second, ports: { ...second.ports, backup: slower } }).deps
     const result = await startRun({ ...deps, observe, events: tell })
     await purged
     expect(result).toMatchObject({ exit, why: expect.stringMatching(why) })
@@ -369,13 +382,13 @@ describe('restore of a backup', () => {
   })
 
   it('refuses a backup that says nothing of a partition which its cluster had', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
     const partitions = archive.manifest.partitions.filter(({ topic, partition }) => topic !== 'orders' || partition !== 1)
-    const second = open({ topics: [] })
-    const { deps } = restoring(second, store, { name })
-    const scenario = restoreBackup({ open: async () => ({ archives: [{ ...archive, manifest: { ...archive.manifest, partitions } }], lossy: null }) })
+    const second = openSimulation({ topics: [] })
+    const { deps } = composeRestore(second, store, { name })
+    const scenario = buildRestoreRunbook({ open: async () => ({ archives: [{ ...archive, manifest: { ...archive.manifest, partitions } }], lossy: null }) })
     expect(await startRun({ ...deps, scenario } as typeof deps)).toMatchObject({
       exit: 'corrupt',
       why: expect.stringContaining('orders should have 3 partitions, but the manifest has 2'),
@@ -384,8 +397,8 @@ describe('restore of a backup', () => {
   })
 
   it('names where the source went on after its last record, and lets groups that stood there go on', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
     const partitions = archive.manifest.partitions.map((one) => (one.topic === 'orders' && one.partition === 0 ? { ...one, end: '102' } : one))
     const metadata = async () => {
@@ -393,24 +406,24 @@ describe('restore of a backup', () => {
       const offsets = (one: (typeof all.groups)[number]) => one.offsets.map((at) => (at.partition === 0 ? { ...at, offset: '102' } : at))
       return { ...all, groups: all.groups.map((one) => ({ ...one, offsets: offsets(one) })) }
     }
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const archives = [{ ...archive, manifest: { ...archive.manifest, partitions }, metadata }]
-    const scenario = restoreBackup({ open: async () => ({ archives, lossy: null }) })
+    const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) })
     expect((await startRun({ ...deps, scenario } as typeof deps)).exit).toBe('ok')
-    const report = reportOf(events)
+    const report = findRestoreReport(events)
     expect(report?.notRestored).toEqual([{ what: 'orders-0 100 to 102', why: expect.stringContaining('set it back to 100') }])
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([100n, 56n, 57n])
   })
 
   it.each([1, 2, 3, 4, 5, 6])('loses and doubles nothing where requests and answers are lost: seed %i', async (seed) => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const second = open({ topics: [] })
-    const { deps } = restoring(second, store, { name, offsets: seed % 2 === 0 ? 'mapped' : 'auto' })
-    const random = createRandom(seed, 'losses')
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [] })
+    const { deps } = composeRestore(second, store, { name, offsets: seed % 2 === 0 ? 'mapped' : 'auto' })
+    const random = createSeededRandom(seed, 'losses')
     const silent = () => new KdrError('no answer', { code: 'broker-silent' })
     const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
       const luck = random.between(0, 9)
@@ -424,15 +437,15 @@ describe('restore of a backup', () => {
     const write = { ...deps.write, restore: { ...second.write.restore, produceRaw } }
     expect((await startRun({ ...deps, write })).why).toBe('recovered and verified')
     const values = async (simulation: Simulation) =>
-      Object.values(await everything(simulation)).map((words) => words.slice(1).map((text) => text.replace(/^\d+ /, '')))
+      Object.values(await dumpAllPartitions(simulation)).map((words) => words.slice(1).map((text) => text.replace(/^\d+ /, '')))
     expect(await values(second)).toEqual(await values(first))
   })
 
   it('whose only copy loses its broker is told of it, and does not wait for ever', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events: seen } = restoring(second, store, { name, replicationFactor: 1 })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events: seen } = composeRestore(second, store, { name, replicationFactor: 1 })
     let broken: Promise<unknown> = Promise.resolve()
     let since = Number.NaN
     const events: typeof deps.events = (event) => {
@@ -451,10 +464,10 @@ describe('restore of a backup', () => {
   })
 
   it.each(['refuses', 'never answers'] as const)('names a partition, and who led it, as soon as that %s', async (how) => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     let since = Number.NaN
     const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
       const at = (row: (typeof rows)[number]) => row.topic === 'orders' && row.partition === 0
@@ -489,25 +502,25 @@ describe('restore of a backup', () => {
   it.each(['resume', 'anew'] as const)(
     'killed at each journal line, then: %s',
     async (how) => {
-      const store = memoryStore()
-      const first = await source()
-      const name = await backUp(first, store)
-      const whole = open({ topics: [] })
-      const { run } = await startRun(restoring(whole, store, { name }).deps)
-      const wanted = await everything(first)
+      const store = createMemoryStore()
+      const first = await openSourceCluster()
+      const name = await backUpSimulation(first, store)
+      const whole = openSimulation({ topics: [] })
+      const { run } = await startRun(composeRestore(whole, store, { name }).deps)
+      const wanted = await dumpAllPartitions(first)
       const lines = whole.store.find(run).read().lines.length
       for (let line = 1; line <= lines; line += 1) {
-        const killed = open({ topics: [] })
+        const killed = openSimulation({ topics: [] })
         killed.crashAfterLine(line)
-        await startRun(restoring(killed, store, { name }).deps).catch(() => {})
+        await startRun(composeRestore(killed, store, { name }).deps).catch(() => {})
         const second = killed.reboot()
         const [id] = second.store.list()
-        const { deps } = restoring(second, store, { name })
+        const { deps } = composeRestore(second, store, { name })
         const over = id === undefined || second.store.find(id).read().lines.at(-1)?.includes('"run.finished"') === true
         const result =
           how === 'resume' && !over && id !== undefined ? await resumeRun({ ...deps, takeOver: id }, id) : await startRun({ ...deps, takeOver: id ?? null })
         expect(result.why, `line ${line}`).toBe('recovered and verified')
-        expect(await everything(second), `line ${line}`).toEqual(wanted)
+        expect(await dumpAllPartitions(second), `line ${line}`).toEqual(wanted)
         const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
         expect(
           group?.offsets.map(({ offset }) => offset),

@@ -3,25 +3,25 @@ import { expect, it } from 'vitest'
 import type { BackupMetadata } from '../../src/backup/format/manifest.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { restoreBackup } from '../../src/scenarios/restore-backup/runbook.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, reportOf, restoring, signal, source } from './restores.ts'
-import { open } from './stage.ts'
+import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, findRestoreReport, openSourceCluster, signal } from './restore-setup.ts'
 
 type Change = (metadata: BackupMetadata) => BackupMetadata
 
 const restored = async (change: Change) => {
-  const store = memoryStore()
-  const backup = await backUp(await source(), store)
-  const { deps, events } = restoring(open({ topics: [], groups: [] }), store, { name: backup })
-  const scenario = restoreBackup({
+  const store = createMemoryStore()
+  const backup = await backUpSimulation(await openSourceCluster(), store)
+  const { deps, events } = composeRestore(openSimulation({ topics: [], groups: [] }), store, { name: backup })
+  const scenario = buildRestoreRunbook({
     open: async (name) => {
       const archive = await openArchive(store, name, null, signal)
       return { archives: [{ ...archive, metadata: async (until) => change(await archive.metadata(until)) }], lossy: null }
     },
   })
   const { exit, why } = await startRun({ ...deps, scenario })
-  return { exit, why, report: reportOf(events) }
+  return { exit, why, report: findRestoreReport(events) }
 }
 
 const withTopics =

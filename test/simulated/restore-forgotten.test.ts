@@ -3,14 +3,14 @@
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, everything, held, produce, restoring, signal, source } from './restores.ts'
-import { open } from './stage.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, dumpAllPartitions, dumpPartition, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
 
-/** As `source`, and empty-0 goes on at 15, with no record. */
+/** As `openSourceCluster`, and empty-0 goes on at 15, with no record. */
 const emptied = async (): Promise<Simulation> => {
-  const simulation = await source()
-  await produce(simulation, 'empty', 0, 0, 15, 5)
+  const simulation = await openSourceCluster()
+  await produceSampleRecords(simulation, 'empty', 0, 0, 15, 5)
   await simulation.write.restore.deleteRecords([{ topic: 'empty', partition: 0, before: 15n }], signal)
   return simulation
 }
@@ -29,29 +29,29 @@ const once = { replicationFactor: 1 }
 
 describe('a restore whose brokers die within a minute of it', () => {
   it('deletes its empty records again when it is repeated, and nothing else', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const first = await emptied()
-    const wanted = await everything(first)
-    const name = await backUp(first, store)
-    const second = open({ topics: [], revives: 'always' })
-    expect((await startRun(restoring(second, store, { ...once, name }).deps)).exit).toBe('ok')
-    expect(await everything(second)).toEqual(wanted)
+    const wanted = await dumpAllPartitions(first)
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [], revives: 'always' })
+    expect((await startRun(composeRestore(second, store, { ...once, name }).deps)).exit).toBe('ok')
+    expect(await dumpAllPartitions(second)).toEqual(wanted)
     await die(second)
-    expect((await held(second, 'orders', 1))[0]).toBe('0 to 120')
-    expect((await held(second, 'empty', 0))[0]).toBe('0 to 15')
-    const { deps, events } = restoring(second, store, { ...once, name })
+    expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
+    expect((await dumpPartition(second, 'empty', 0))[0]).toBe('0 to 15')
+    const { deps, events } = composeRestore(second, store, { ...once, name })
     expect((await startRun(deps)).why).toBe('recovered and verified')
-    expect(await everything(second)).toEqual(wanted)
+    expect(await dumpAllPartitions(second)).toEqual(wanted)
     expect(events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))).not.toContain('load-data')
   })
 
   it('does not call it verified, and goes on from there when it is resumed', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const first = await emptied()
-    const wanted = await everything(first)
-    const name = await backUp(first, store)
-    const second = open({ topics: [], revives: 'always' })
-    const { deps } = restoring(second, store, { ...once, name })
+    const wanted = await dumpAllPartitions(first)
+    const name = await backUpSimulation(first, store)
+    const second = openSimulation({ topics: [], revives: 'always' })
+    const { deps } = composeRestore(second, store, { ...once, name })
     const { restore } = deps.write
     const commitOffsets: typeof restore.commitOffsets = async (...args) => {
       await restore.commitOffsets(...args)
@@ -59,21 +59,21 @@ describe('a restore whose brokers die within a minute of it', () => {
     }
     const ended = await startRun({ ...deps, write: { ...deps.write, restore: { ...restore, commitOffsets } } })
     expect(ended).toMatchObject({ exit: expect.not.stringMatching(/^ok$/), why: expect.stringContaining('begins with empty records again') })
-    expect((await held(second, 'orders', 1))[0]).toBe('0 to 120')
+    expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
     const [id = ''] = second.store.list()
-    expect((await resumeRun({ ...restoring(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe('recovered and verified')
-    expect(await everything(second)).toEqual(wanted)
+    expect((await resumeRun({ ...composeRestore(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe('recovered and verified')
+    expect(await dumpAllPartitions(second)).toEqual(wanted)
   })
 
   it('keeps what others wrote there before the records of the backup', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const first = await emptied()
-    const name = await backUp(first, store)
+    const name = await backUpSimulation(first, store)
     // The same records, but what lies before them was never deleted here.
-    const second = open({ topics: [{ name: 'orders', partitions: 3, configs: {} }], revives: 'always' })
-    for (const partition of [0, 1, 2]) await produce(second, 'orders', partition, 0, 100 + partition * 20, 10)
-    const refused = await startRun(restoring(second, store, { ...once, name, topics: ['orders'] }).deps)
+    const second = openSimulation({ topics: [{ name: 'orders', partitions: 3, configs: {} }], revives: 'always' })
+    for (const partition of [0, 1, 2]) await produceSampleRecords(second, 'orders', partition, 0, 100 + partition * 20, 10)
+    const refused = await startRun(composeRestore(second, store, { ...once, name, topics: ['orders'] }).deps)
     expect(refused).toMatchObject({ exit: 'refused', why: expect.stringContaining('its records from offset 0 to 40 do not come from this backup') })
-    expect((await held(second, 'orders', 1))[0]).toBe('0 to 120')
+    expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
   })
 })

@@ -1,16 +1,16 @@
 // A restore that an older kdr began continues in this one: the old decision says nothing about retention that is held back.
 import { expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import type { Part, Resolution, Step } from '../../src/engine/step.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, everything, restoring, source } from './restores.ts'
-import { open } from './stage.ts'
+import type { RunbookPart, Step, StepResolution } from '../../src/engine/step.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster } from './restore-setup.ts'
 
-const asBefore = (part: Part): Part => {
+const asBefore = (part: RunbookPart): RunbookPart => {
   if (part.kind === 'phase') return { ...part, parts: part.parts.map(asBefore) }
   if (part.kind !== 'step' || part.id !== 'check-target') return part
   const resolve: Step['resolve'] = async (world) => {
-    const found = (await part.resolve(world)) as Resolution<{ readonly beyond?: unknown }>
+    const found = (await part.resolve(world)) as StepResolution<{ readonly beyond?: unknown }>
     if (!('target' in found)) return found
     const { beyond: _, ...target } = found.target
     return { target }
@@ -19,11 +19,11 @@ const asBefore = (part: Part): Part => {
 }
 
 it('goes on with a restore that an older kdr began', async () => {
-  const store = memoryStore()
-  const first = await source()
-  const name = await backUp(first, store)
-  const second = open({ topics: [] })
-  const { deps } = restoring(second, store, { name })
+  const store = createMemoryStore()
+  const first = await openSourceCluster()
+  const name = await backUpSimulation(first, store)
+  const second = openSimulation({ topics: [] })
+  const { deps } = composeRestore(second, store, { name })
   const older = { ...deps.scenario, steps: (options: typeof deps.options) => deps.scenario.steps(options).map(asBefore) }
   const produce = deps.write.restore.produceRaw
   let batches = 0
@@ -35,9 +35,9 @@ it('goes on with a restore that an older kdr began', async () => {
   await startRun({ ...deps, scenario: older, write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } } }).catch(() => {})
   const third = second.reboot()
   const [run = ''] = third.store.list()
-  const again = restoring(third, store, { name })
+  const again = composeRestore(third, store, { name })
   const result = await resumeRun({ ...again.deps, takeOver: run }, run)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   expect(again.events.filter((event) => event.type === 'note')).toEqual([])
-  expect(await everything(third)).toEqual(await everything(first))
+  expect(await dumpAllPartitions(third)).toEqual(await dumpAllPartitions(first))
 })

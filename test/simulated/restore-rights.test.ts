@@ -1,12 +1,12 @@
 // A restore without all permissions: kdr refuses it before it creates anything, and names each missing permission with its command.
 import { describe, expect, it } from 'vitest'
-import type { May } from '../../src/adapters/simulated/rights.ts'
+import type { SimAuthorizer } from '../../src/adapters/simulated/cluster.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, produce, restoring, signal, source, TOPICS } from './restores.ts'
-import { compose, open } from './stage.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, SOURCE_TOPICS, signal } from './restore-setup.ts'
 
 const ACLS = [
   { resourceType: 'TOPIC', resourceName: 'orders', patternType: 'LITERAL', principal: 'User:a', host: '*', operation: 'READ', permission: 'ALLOW' },
@@ -15,13 +15,13 @@ const ACLS = [
 const QUOTA = { entity: [{ type: 'user', name: 'a' }], values: { producer_byte_rate: 1 } }
 
 const backedUp = async () => {
-  const store = memoryStore()
-  const first = await source()
-  return { store, first, name: await backUp(first, store) }
+  const store = createMemoryStore()
+  const first = await openSourceCluster()
+  return { store, first, name: await backUpSimulation(first, store) }
 }
 
 const without =
-  (...denied: readonly string[]): May =>
+  (...denied: readonly string[]): SimAuthorizer =>
   (resource, name, operation) =>
     !denied.includes(`${operation} ${resource} ${name}`)
 
@@ -41,8 +41,8 @@ describe('a restore whose principal lacks a right', () => {
     ['READ GROUP billing', '', 'Read on group billing', '--operation Read --group billing'],
   ])('%s: is refused before anything is created', async (one, other, words, command) => {
     const { store, name } = await backedUp()
-    const second = open({ topics: [], rights: { may: without(one, other) } })
-    const result = await startRun(restoring(second, store, { name }).deps)
+    const second = openSimulation({ topics: [], rights: { may: without(one, other) } })
+    const result = await startRun(composeRestore(second, store, { name }).deps)
     expect(result.exit).toBe('refused')
     expect(result.why).toContain(`kdr (User:ANONYMOUS) lacks permissions that this restore needs: ${words}`)
     expect(result.hint).toContain(`--add --allow-principal User:ANONYMOUS ${command}`)
@@ -50,16 +50,16 @@ describe('a restore whose principal lacks a right', () => {
   })
 
   it('is refused what the cluster as a whole does not allow: ACLs and quotas', async () => {
-    const store = memoryStore()
-    const first = await source()
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
     const whole = {
       ...first.ports.backup,
       acls: async () => ({ known: true as const, value: ACLS, by: 'a' }),
       quotas: async () => ({ known: true as const, value: [QUOTA], by: 'a' }),
     }
-    const name = await backUp({ ...first, ports: { ...first.ports, backup: whole } }, store)
-    const second = open({ topics: [], rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') } })
-    const result = await startRun(restoring(second, store, { name }).deps)
+    const name = await backUpSimulation({ ...first, ports: { ...first.ports, backup: whole } }, store)
+    const second = openSimulation({ topics: [], rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') } })
+    const result = await startRun(composeRestore(second, store, { name }).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('Alter, AlterConfigs on the cluster'),
@@ -69,11 +69,11 @@ describe('a restore whose principal lacks a right', () => {
 
   it('needs no more than is left to do', async () => {
     const { store, name } = await backedUp()
-    const may: May = (_, __, operation) => ['DESCRIBE', 'DESCRIBE_CONFIGS', 'READ'].includes(operation)
-    const done = open({ topics: [] })
-    expect((await startRun(restoring(done, store, { name }).deps)).exit).toBe('ok')
-    const { deps } = restoring(done, store, { name })
-    const permits: KafkaRestoreReader['permits'] = async (topics, groups) => {
+    const may: SimAuthorizer = (_, __, operation) => ['DESCRIBE', 'DESCRIBE_CONFIGS', 'READ'].includes(operation)
+    const done = openSimulation({ topics: [] })
+    expect((await startRun(composeRestore(done, store, { name }).deps)).exit).toBe('ok')
+    const { deps } = composeRestore(done, store, { name })
+    const authorizedOperations: KafkaRestoreReader['authorizedOperations'] = async (topics, groups) => {
       const of = (resource: string, one: string) => ({
         known: true as const,
         by: 'a',
@@ -86,28 +86,28 @@ describe('a restore whose principal lacks a right', () => {
         groups: new Map(groups.map((one) => [one, of('GROUP', one)])),
       }
     }
-    const ports = { ...deps.ports, backup: { ...done.ports.backup, permits } }
+    const ports = { ...deps.ports, backup: { ...done.ports.backup, authorizedOperations } }
     expect((await startRun({ ...deps, ports })).why).toBe('recovered and verified')
   })
 
   it('needs Delete where topics are in the way', async () => {
     const { store, name } = await backedUp()
-    const second = open({ topics: TOPICS, rights: { may: without('DELETE TOPIC people') } })
-    await produce(second, 'people', 0, 1000, 5, 5)
-    const result = await startRun(restoring(second, store, { name, existing: 'recreate' }).deps)
+    const second = openSimulation({ topics: SOURCE_TOPICS, rights: { may: without('DELETE TOPIC people') } })
+    await produceSampleRecords(second, 'people', 0, 1000, 5, 5)
+    const result = await startRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('Delete on topic people') })
     expect(second.world.effects.filter(({ by, what }) => by === 'kdr' && what !== 'produce')).toEqual([])
   })
 
   it('is not refused if brokers do not report permissions, and says so', async () => {
     const { store, name } = await backedUp()
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
-    const mute: KafkaRestoreReader['permits'] = async (topics, groups) => {
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
+    const mute: KafkaRestoreReader['authorizedOperations'] = async (topics, groups) => {
       const why = unknown<never>('the broker does not say', 'Metadata')
       return { principal: null, cluster: why, topics: new Map(topics.map((one) => [one, why])), groups: new Map(groups.map((one) => [one, why])) }
     }
-    const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, permits: mute } } })
+    const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, authorizedOperations: mute } } })
     expect(result.why).toBe('recovered and verified')
     const [said] = events.flatMap((event) => (event.type === 'step.settled' && event.step === 'check-permissions' ? [event.detail] : []))
     expect(said).toMatch(/^no permission is known to be missing; kdr could not check .* on topic/)
@@ -116,10 +116,10 @@ describe('a restore whose principal lacks a right', () => {
   it('is refused topics that the cluster would not make, and those that are there and not shown', async () => {
     const { store, name } = await backedUp()
     const refusing = async (words: string) => {
-      const second = open({ topics: [] })
-      const { deps } = restoring(second, store, { name })
-      const judgeTopics: KafkaRestoreReader['judgeTopics'] = async () => new Map([['people', words]])
-      const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, judgeTopics } } })
+      const second = openSimulation({ topics: [] })
+      const { deps } = composeRestore(second, store, { name })
+      const validateTopics: KafkaRestoreReader['validateTopics'] = async () => new Map([['people', words]])
+      const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, validateTopics } } })
       expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
       return result
     }
@@ -133,15 +133,15 @@ describe('a restore whose principal lacks a right', () => {
 
   it('loads nothing where groups could not be seen that it is to restore', async () => {
     const { store, name } = await backedUp()
-    const second = open({ topics: [] })
-    const { deps } = restoring(second, store, { name })
+    const second = openSimulation({ topics: [] })
+    const { deps } = composeRestore(second, store, { name })
     const backup = { ...second.ports.backup, groupOffsets: async () => Promise.reject(new Error('groups may be hidden')) }
     const ports = { ...deps.ports, backup }
-    const { observe } = compose({ ...second, ports }).deps
+    const { observe } = composeRun({ ...second, ports }).deps
     const result = await startRun({ ...deps, ports, observe })
     expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('groups may be hidden'), hint: expect.stringContaining('--no-groups') })
     expect((await second.ports.backup.topics(null, signal)).topics).toEqual([])
-    const without_ = restoring(second, store, { name, groups: false })
+    const without_ = composeRestore(second, store, { name, groups: false })
     expect((await startRun({ ...without_.deps, ports, observe })).exit).toBe('ok')
   })
 })

@@ -1,24 +1,22 @@
 // Several kdr load one restore. Some of them die, never come, or come twice: each record is there once, in order.
 import { expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { openChain } from '../../src/backup/read/chain.ts'
-import { type Notes, sharedLoads } from '../../src/backup/restore/shards/notes.ts'
-import { Permit } from '../../src/backup/restore/shards/permit.ts'
-import { type Held, stopLoads, takeShard } from '../../src/backup/restore/shards/take-shard.ts'
+import { openBackupChain } from '../../src/backup/read/chain.ts'
+import { acquireRestoreShard, type HeldRestoreShard, LoadWriteLease, stopShardedLoads } from '../../src/backup/restore/shard-lease.ts'
+import { type LoadMarkerStore, listShardedLoads } from '../../src/backup/restore/shard-markers.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
-import type { Loaders } from '../../src/ports/loaders.ts'
-import type { ProcessMark } from '../../src/ports/processes.ts'
-import { restoreBackup } from '../../src/scenarios/restore-backup/runbook.ts'
-import { type Helped, helpLoad } from '../../src/steps/backups/help-load.ts'
-import { isLed } from '../../src/steps/backups/leader-watch.ts'
-import { clusterOf } from '../../src/steps/backups/stop-others.ts'
-import { observer } from '../../src/survey/observe.ts'
+import type { ProcessIdentity, RestoreWorkerPods } from '../../src/ports/workers.ts'
+import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
+import { readClusterId } from '../../src/steps/shards/coordinator.ts'
+import { hasLiveCoordinator } from '../../src/steps/shards/monitors.ts'
+import { type RestoreWorkerResult, runRestoreWorker } from '../../src/steps/shards/worker.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
-import { type MemoryStore, memoryStore } from '../helpers/memory-store.ts'
-import { backUp, held, produce, restoring, signal } from './restores.ts'
-import { open } from './stage.ts'
+import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, dumpPartition, produceSampleRecords, signal } from './restore-setup.ts'
 
 const OF = 4
 const PARTITIONS = 16
@@ -29,7 +27,7 @@ const TOPICS = [
 /** Slow, so that a kdr can be killed half-way: a partition in half a minute. */
 const RATE = 100
 
-const markOf = (pid: number): ProcessMark => ({ user: 'ada', host: `host-${pid}`, machine: `${pid}`, namespace: '', boot: '', pid, processStart: `${pid}` })
+const markOf = (pid: number): ProcessIdentity => ({ user: 'ada', host: `host-${pid}`, machine: `${pid}`, namespace: '', boot: '', pid, processStart: `${pid}` })
 
 /** A killed process writes no notes either. */
 const mortal = (store: BackupStore, isAlive: () => boolean): BackupStore =>
@@ -40,7 +38,7 @@ const mortal = (store: BackupStore, isAlive: () => boolean): BackupStore =>
     },
   })
 
-const notesOf = (store: BackupStore, pid: number): Notes => ({ store, processes: { own: markOf(pid), isGone: () => false } })
+const notesOf = (store: BackupStore, pid: number): LoadMarkerStore => ({ store, processes: { own: markOf(pid), isGone: () => false } })
 
 /** The leading kdr has begun to load. Virtual time runs as long as any code sleeps, so nothing may sleep while a run still opens its archives. */
 const begun = (store: MemoryStore): Promise<void> =>
@@ -54,7 +52,7 @@ const begun = (store: MemoryStore): Promise<void> =>
   })
 
 interface Helper {
-  readonly ended: Promise<Helped>
+  readonly ended: Promise<RestoreWorkerResult>
   readonly said: string[]
   /** The first records are loaded. */
   readonly loads: Promise<void>
@@ -63,7 +61,7 @@ interface Helper {
 
 let pids = 1
 
-const help = (simulation: Simulation, { store, archives }: Prepared, shard: number, of = OF, patience = hours(1), run: string | null = null): Helper => {
+const help = (simulation: Simulation, { store, archives }: Prepared, shard: number, of = OF, waitTimeout = hours(1), run: string | null = null): Helper => {
   const life = simulation.beside()
   const said: string[] = []
   let alive = true
@@ -77,30 +75,30 @@ const help = (simulation: Simulation, { store, archives }: Prepared, shard: numb
   }
   pids += 1
   const { ports } = life
-  const observe = observer(ports, { endpoints: life.endpoints, zookeeper: life.zookeeperServers, deadline: seconds(6) })
-  const notes = notesOf(
+  const observe = createSurveyTaker(ports, { endpoints: life.endpoints, zookeeper: life.zookeeperServers, deadline: seconds(6) })
+  const markers = notesOf(
     mortal(store, () => alive),
     pids,
   )
-  const ended = helpLoad(
+  const ended = runRestoreWorker(
     {
-      ports: { notes, clock: life.clock, cluster: (limit) => clusterOf(ports, limit) },
+      ports: { markers, clock: life.clock, cluster: (limit) => readClusterId(ports, limit) },
       shard,
       of,
       run,
-      ...(run === null ? {} : { led: async () => isLed(life.lock, await ports.platform.identity(signal), run) }),
+      ...(run === null ? {} : { hasCoordinator: async () => hasLiveCoordinator(life.lock, await ports.platform.identity(signal), run) }),
       bytesPerSecond: null,
-      patience,
-      differs: () => null,
-      worldOf: (topics) => ({
+      waitTimeout,
+      explainDifference: () => null,
+      createWorld: (topics) => ({
         ...ports,
         change: life.write,
-        stopping: signal,
-        tell: ({ measure }) => (measure?.done ?? 0) > 0 && loads(),
+        interruptSignal: signal,
+        reportProgress: ({ measure }) => (measure?.done ?? 0) > 0 && loads(),
         survey: (aspects = ['contents']) => observe(aspects, null, signal, undefined, topics),
       }),
       open: async () => ({ archives, lossy: null }),
-      say: (words) => {
+      report: (words) => {
         said.push(words)
         if (words.includes('has stopped')) kill()
       },
@@ -112,23 +110,26 @@ const help = (simulation: Simulation, { store, archives }: Prepared, shard: numb
 }
 
 const prepared = async () => {
-  const store = memoryStore()
-  const first = open({ topics: TOPICS, groups: [] })
-  for (let partition = 0; partition < PARTITIONS; partition += 1) await produce(first, 'orders', partition, 0, 10 + partition, 5)
-  await produce(first, '_schemas', 0, 0, 10, 5)
-  const name = await backUp(first, store)
-  return { store, first, name, archives: await openChain(store, name, null, signal), second: open({ topics: [], groups: [] }) }
+  const store = createMemoryStore()
+  const first = openSimulation({ topics: TOPICS, groups: [] })
+  for (let partition = 0; partition < PARTITIONS; partition += 1) await produceSampleRecords(first, 'orders', partition, 0, 10 + partition, 5)
+  await produceSampleRecords(first, '_schemas', 0, 0, 10, 5)
+  const name = await backUpSimulation(first, store)
+  return { store, first, name, archives: await openBackupChain(store, name, null, signal), second: openSimulation({ topics: [], groups: [] }) }
 }
 type Prepared = Awaited<ReturnType<typeof prepared>>
 
 const leading = (simulation: Simulation, { store, name, archives }: Prepared, shards: number, isAlive = () => true, bytesPerSecond = RATE) => {
-  const { deps, events } = restoring(simulation, store, { name, bytesPerSecond, shards })
-  const notes = notesOf(mortal(store, isAlive), 1)
-  return { deps: { ...deps, scenario: restoreBackup({ open: async () => ({ archives, lossy: null }) }, { notes, patience: minutes(5) }) }, events }
+  const { deps, events } = composeRestore(simulation, store, { name, bytesPerSecond, shards })
+  const markers = notesOf(mortal(store, isAlive), 1)
+  return {
+    deps: { ...deps, scenario: buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers, takeoverTimeout: minutes(5) }) },
+    events,
+  }
 }
 
 const records = (simulation: Simulation) =>
-  Promise.all([held(simulation, '_schemas', 0), ...Array.from({ length: PARTITIONS }, (_, at) => held(simulation, 'orders', at))])
+  Promise.all([dumpPartition(simulation, '_schemas', 0), ...Array.from({ length: PARTITIONS }, (_, at) => dumpPartition(simulation, 'orders', at))])
 
 const toldIn = (events: ReturnType<typeof leading>['events']): readonly string[] =>
   events.flatMap((event) => (event.type === 'step.progress' ? [event.detail] : []))
@@ -198,8 +199,8 @@ it('waits until the kdr of a restore that was given up must have stopped', async
 /** As another restore does before its first change. */
 const stopAll = async (simulation: Simulation, store: MemoryStore): Promise<void> => {
   const { clock, ports } = simulation.beside()
-  const shared = { notes: notesOf(store, 0), clock, cluster: (limit: AbortSignal) => clusterOf(ports, limit) }
-  await stopLoads(shared, await sharedLoads(shared.notes, (await shared.cluster(signal)) ?? '', signal), () => {}, signal)
+  const shared = { markers: notesOf(store, 0), clock, cluster: (limit: AbortSignal) => readClusterId(ports, limit) }
+  await stopShardedLoads(shared, await listShardedLoads(shared.markers, (await shared.cluster(signal)) ?? '', signal), () => {}, signal)
 }
 
 it('lets the leading kdr stop before another restore writes', async () => {
@@ -245,15 +246,15 @@ it('does not help a restore that has all its records, because its leading kdr ma
 })
 
 it('does not end the load that another kdr has taken over meanwhile', async () => {
-  const store = memoryStore()
-  const { clock } = open({ topics: [], groups: [] })
+  const store = createMemoryStore()
+  const { clock } = openSimulation({ topics: [], groups: [] })
   const id = 'restores/cluster.run-a1b2c3'
   store.objects.set(`${id}.plan.json`, Buffer.from('{}'))
   const load = { id, over: false, claims: new Map() }
-  const taking = async (pid: number): Promise<Held> => {
-    const ports = { notes: notesOf(store, pid), clock, cluster: async () => 'cluster' }
-    const permit = new Permit(load, 'cluster', ports)
-    return takeShard(permit, ports, 1, () => {}, signal).finally(() => permit.close())
+  const taking = async (pid: number): Promise<HeldRestoreShard> => {
+    const ports = { markers: notesOf(store, pid), clock, cluster: async () => 'cluster' }
+    const permit = new LoadWriteLease(load, 'cluster', ports)
+    return acquireRestoreShard(permit, ports, 1, () => {}, signal).finally(() => permit.close())
   }
   const slept = await taking(1)
   const leads = await taking(2)
@@ -286,7 +287,7 @@ it('lets pods load all records, the schemas too', async () => {
   const { store, first, name, second, archives } = all
   const pods: Helper[] = []
   let ended = 0
-  const loaders: Loaders = {
+  const loaders: RestoreWorkerPods = {
     workers: 2,
     namespace: 'kafka',
     command: '',
@@ -298,8 +299,8 @@ it('lets pods load all records, the schemas too', async () => {
     done: () => ended === 2,
     finished: async () => ended === 2,
   }
-  const { deps } = restoring(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
-  const scenario = restoreBackup({ open: async () => ({ archives, lossy: null }) }, { notes: notesOf(store, 1), patience: minutes(5), loaders })
+  const { deps } = composeRestore(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
+  const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders })
   expect((await startRun({ ...deps, scenario })).why).toBe('recovered and verified')
   expect(await records(second)).toEqual(await records(first))
   const shares = await Promise.all(pods.map((pod) => pod.ended))
@@ -310,11 +311,11 @@ it('lets pods load all records, the schemas too', async () => {
 it('starts no pods for a resumed restore that has replaced a topic and has all its records', async () => {
   const all = await prepared()
   const { store, first, name, archives } = all
-  const second = open({ topics: TOPICS, groups: [] })
-  await produce(second, 'orders', 0, 1000, 5, 5)
+  const second = openSimulation({ topics: TOPICS, groups: [] })
+  await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
   let starts = 0
-  const podsOf = (simulation: Simulation): Loaders => {
-    const pods: Promise<Helped>[] = []
+  const podsOf = (simulation: Simulation): RestoreWorkerPods => {
+    const pods: Promise<RestoreWorkerResult>[] = []
     let ended = false
     return {
       workers: 1,
@@ -330,9 +331,9 @@ it('starts no pods for a resumed restore that has replaced a topic and has all i
     }
   }
   const leadingPods = (simulation: Simulation) => {
-    const { deps } = restoring(simulation, store, { name, existing: 'recreate', pods: { workers: 1, image: null, secret: null, claim: null } })
-    const sharing = { notes: notesOf(store, 1), patience: minutes(5), loaders: podsOf(simulation) }
-    return { ...deps, scenario: restoreBackup({ open: async () => ({ archives, lossy: null }) }, sharing) }
+    const { deps } = composeRestore(simulation, store, { name, existing: 'recreate', pods: { workers: 1, image: null, secret: null, claim: null } })
+    const sharing = { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders: podsOf(simulation) }
+    return { ...deps, scenario: buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, sharing) }
   }
   const deps = leadingPods(second)
   const events: typeof deps.events = (event) => {
@@ -372,7 +373,7 @@ it('does not take records from pods, because the Job of a pod without its shard 
   const { store, name, second, archives } = all
   let helper: Helper | null = null
   let ended = false
-  const loaders: Loaders = {
+  const loaders: RestoreWorkerPods = {
     workers: 2,
     namespace: 'kafka',
     command: '',
@@ -386,8 +387,8 @@ it('does not take records from pods, because the Job of a pod without its shard 
     },
     finished: async () => false,
   }
-  const { deps } = restoring(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
-  const scenario = restoreBackup({ open: async () => ({ archives, lossy: null }) }, { notes: notesOf(store, 1), patience: minutes(5), loaders })
+  const { deps } = composeRestore(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
+  const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders })
   expect((await startRun({ ...deps, scenario })).why).toContain('the pods have failed')
   const { said, ended: helped } = helper as unknown as Helper
   await expect(helped).rejects.toMatchObject({ message: expect.stringContaining('waits for shard 1 of 2') })

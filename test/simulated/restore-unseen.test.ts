@@ -4,9 +4,9 @@ import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
-import { memoryStore } from '../helpers/memory-store.ts'
-import { backUp, everything, reportOf, restoring, signal, source, TOPICS } from './restores.ts'
-import { compose, open } from './stage.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, dumpAllPartitions, findRestoreReport, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
 
 /** Fetches of orders-0 end in this error, once `begun` says so. */
 const failing = (simulation: Simulation, error: string, begun = () => true): KafkaRestoreReader => ({
@@ -21,22 +21,22 @@ const failing = (simulation: Simulation, error: string, begun = () => true): Kaf
 
 describe('a restore that cannot see', () => {
   it('the contents of a topic deletes no record of it, for any answer about existing topics', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const before = await everything(first)
-    const { deps } = restoring(first, store, { name, existing: 'recreate' })
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const before = await dumpAllPartitions(first)
+    const { deps } = composeRestore(first, store, { name, existing: 'recreate' })
     const ports = { ...deps.ports, backup: failing(first, 'KAFKA_STORAGE_ERROR') }
     const result = await startRun({ ...deps, ports })
     expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('kdr could not read orders-0 at offset 99: KAFKA_STORAGE_ERROR') })
-    expect(await everything(first)).toEqual(before)
+    expect(await dumpAllPartitions(first)).toEqual(before)
   })
 
   it('a record of the cluster does not say that it compared it', async () => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const begun = () => events.some((event) => event.type === 'step.intent' && event.step === 'compare-records')
     const ports = { ...deps.ports, backup: failing(second, 'KAFKA_STORAGE_ERROR', begun) }
     const result = await startRun({ ...deps, ports })
@@ -45,10 +45,10 @@ describe('a restore that cannot see', () => {
   })
 
   it('takes nothing for absent that did not come', async () => {
-    const store = memoryStore()
-    const first = await source()
-    const name = await backUp(first, store)
-    const { deps } = restoring(first, store, { name, existing: 'recreate' })
+    const store = createMemoryStore()
+    const first = await openSourceCluster()
+    const name = await backUpSimulation(first, store)
+    const { deps } = composeRestore(first, store, { name, existing: 'recreate' })
     const nothing: KafkaRestoreReader['fetchRaw'] = async (at, offset, options, until) => {
       const fetched = await first.ports.backup.fetchRaw(at, offset, options, until)
       fetched.release()
@@ -59,10 +59,10 @@ describe('a restore that cannot see', () => {
   })
 
   it.each(['extents', 'settings'] as const)('%s does not compare, and says what it did not see', async (what) => {
-    const store = memoryStore()
-    const name = await backUp(await source(), store)
-    const second = open({ topics: [] })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(await openSourceCluster(), store)
+    const second = openSimulation({ topics: [] })
+    const { deps, events } = composeRestore(second, store, { name })
     const blind = () => events.some((event) => event.type === 'step.intent' && event.step === 'compare-records')
     const { kafka, backup } = second.ports
     const seeing = {
@@ -85,7 +85,7 @@ describe('a restore that cannot see', () => {
           ),
       },
     }
-    const { observe } = compose({ ...second, ports: seeing }).deps
+    const { observe } = composeRun({ ...second, ports: seeing }).deps
     const result = await startRun({ ...deps, ports: seeing, observe })
     expect(result).toMatchObject({ exit: 'unknown', why: expect.stringMatching(/orders-0, .* could not be read: kdr has compared nothing/) })
     expect(second.clock.monotonic()).toBeLessThan(3_600_000)
@@ -104,10 +104,10 @@ describe('a restore that cannot see', () => {
       operation: 'READ',
       permission: 'ALLOW',
     }
-    const store = memoryStore()
-    const name = await backUp(open({ topics: TOPICS, groups: [], rights: { acls: [acl] } }), store)
-    const second = open({ topics: [], rights: { acls: authorizer ? [] : null } })
-    const { deps, events } = restoring(second, store, { name })
+    const store = createMemoryStore()
+    const name = await backUpSimulation(openSimulation({ topics: SOURCE_TOPICS, groups: [], rights: { acls: [acl] } }), store)
+    const second = openSimulation({ topics: [], rights: { acls: authorizer ? [] : null } })
+    const { deps, events } = composeRestore(second, store, { name })
     const { kafka } = second.ports
     const configs: typeof kafka.configs = async (type, names, keys, until) => {
       const hidden = keys.filter((key) => who !== 'every broker' || key !== 'authorizer.class.name')
@@ -120,10 +120,10 @@ describe('a restore that cannot see', () => {
       )
     }
     const ports = { ...deps.ports, kafka: { ...kafka, configs } }
-    const { observe } = compose({ ...second, ports }).deps
+    const { observe } = composeRun({ ...second, ports }).deps
     expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
     const acls = await second.ports.backup.acls(signal)
     expect(acls.known && acls.value.length).toBe(created)
-    expect(reportOf(events)?.notRestored).toEqual(created === 1 ? [] : [{ what: '1 ACL', why: 'this cluster has no authorizer' }])
+    expect(findRestoreReport(events)?.notRestored).toEqual(created === 1 ? [] : [{ what: '1 ACL', why: 'this cluster has no authorizer' }])
   })
 })

@@ -4,17 +4,17 @@ import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import { compose, open, violations } from './stage.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }
 const SOLO = { name: 'solo', partitions: 3, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }
 
 const scaledAway = async (mode: 'zookeeper' | 'kraft', topics = [ORDERS, SOLO]): Promise<Simulation> => {
-  const simulation = open({ mode, set: true, topics })
-  const { members } = await compose(simulation).deps.observe(['members'], null, never)
+  const simulation = openSimulation({ mode, set: true, topics })
+  const { members } = await composeRun(simulation).deps.observe(['members'], null, never)
   const set = members.known ? members.value.find(({ name }) => name === 'kafka-2')?.workload : undefined
   if (set?.known !== true || set.value === null) throw new Error('kafka-2 has no StatefulSet')
   await simulation.write.platform.workloads?.scale(set.value, 2, never)
@@ -31,17 +31,17 @@ const done = ({ world }: Simulation) =>
 describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster, scaled away', (mode) => {
   it('is recovered by the command that kdr diagnose names, after a look at its disk', async () => {
     const simulation = await scaledAway(mode)
-    const { deps } = compose(simulation)
-    expect(diagnose(await deps.observe(ALL_ASPECTS, null, never))).toMatchObject({ next: expect.arrayContaining(['recover', 'single-broker']) })
+    const { deps } = composeRun(simulation)
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ next: expect.arrayContaining(['recover', 'single-broker']) })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(done(simulation).slice(0, 2)).toEqual(['look kafka-2', expect.stringMatching(/^(start|recreate) /)])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('is previewed to the last step without that look', async () => {
     const simulation = await scaledAway(mode)
-    const { deps, events } = compose(simulation)
+    const { deps, events } = composeRun(simulation)
     expect(await rehearse(deps)).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
     expect(done(simulation)).toEqual([])
@@ -49,7 +49,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
 
   it('is started without a look if others have every partition', async () => {
     const simulation = await scaledAway(mode, [ORDERS])
-    expect(await startRun(compose(simulation).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await startRun(composeRun(simulation).deps)).toMatchObject({ outcome: 'recovered' })
     expect(done(simulation).filter((effect) => effect.startsWith('look'))).toEqual([])
   })
 
@@ -57,7 +57,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
     const simulation = await scaledAway(mode)
     const { platform } = simulation.write
     const inspect = () => Promise.reject(new KdrError('kdr may not create pods', { code: 'forbidden' }))
-    const { deps, events } = compose(simulation, { write: { ...simulation.write, platform: { ...platform, inspect } } })
+    const { deps, events } = composeRun(simulation, { write: { ...simulation.write, platform: { ...platform, inspect } } })
     expect(await startRun(deps)).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
     const looked = events.find((event) => event.type === 'step.settled' && event.step === 'look-at-disks')
     expect(looked).toMatchObject({ detail: 'kafka-2: NOT READ (kdr may not create pods)' })
@@ -66,7 +66,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
   it('is not started if that look finds nothing on the disk', async () => {
     const simulation = await scaledAway(mode)
     await simulation.faults.inject('wipe-broker', { broker: 3 }, never)
-    const result = await startRun(compose(simulation).deps)
+    const result = await startRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
     expect(done(simulation).filter((effect) => effect.startsWith('start'))).toEqual([])
   })

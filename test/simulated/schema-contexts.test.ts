@@ -2,16 +2,16 @@
 // (KafkaSchemaRegistry.setMode, InMemoryCache.mode), and none is left in it.
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { importOrder, writeManifest } from '../../src/backup/format/schema-manifest.ts'
+import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { contextOf, type SchemaVersion } from '../../src/model/schemas.ts'
-import { schemaRegistry } from '../helpers/runbooks.ts'
-import { exported, openWithSchemas, served, URLS } from './schemas.ts'
-import { compose } from './stage.ts'
+import { getSubjectContext, type SchemaVersion } from '../../src/model/schema-registry.ts'
+import { registryRunbook } from '../helpers/runbooks.ts'
+import { composeRun } from './harness.ts'
+import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from './registry-setup.ts'
 
 const never = new AbortController().signal
-const [FIRST] = URLS
+const [FIRST] = REGISTRY_URLS
 const SHOP = ':.shop:'
 const BOOKS = ':.books:'
 
@@ -35,12 +35,12 @@ const withContexts = ({ ports, write }: Simulation): Simulation['write']['regist
     setMode: async (at, subject, mode, signal) => {
       if (subject !== null && mode === 'IMPORT' && (await modeOf(subject)) !== 'IMPORT') {
         const there = await ports.registry.subjects(at, { deleted: false }, signal)
-        if (there.some((each) => contextOf(each) === subject)) throw refused('Cannot import since found existing subjects')
+        if (there.some((each) => getSubjectContext(each) === subject)) throw refused('Cannot import since found existing subjects')
       }
       return write.registry.setMode(at, subject, mode, signal)
     },
     importVersion: async (at, version, signal) => {
-      const context = contextOf(version.subject)
+      const context = getSubjectContext(version.subject)
       if (context !== '' && (await modeOf(context)) !== 'IMPORT') throw refused(`Subject ${version.subject} is not in import mode`)
       return write.registry.importVersion(at, version, signal)
     },
@@ -54,24 +54,24 @@ describe('an import into several contexts', () => {
     ['that was cut short while modes were put back', { [SHOP]: 'READWRITE', [BOOKS]: 'IMPORT' }],
   ] as const)('%s ends with every version, and every context takes schemas again', async (_, left) => {
     const simulation = await openWithSchemas()
-    const { manifest } = await exported(simulation, false)
+    const { manifest } = await exportManifestFile(simulation, false)
     const whole = { ...manifest, versions: [...manifest.versions, inContext(SHOP, 71), inContext(BOOKS, 72)] }
-    const text = writeManifest(whole)
+    const text = serializeSchemaManifest(whole)
     simulation.files.set('contexts.json', text)
     const file = { path: 'contexts.json', sha256: await simulation.ports.files.digest(text) }
     await simulation.faults.inject('lose-schemas', {}, never)
     const registry = withContexts(simulation)
     if (left !== null) {
       for (const context of [null, SHOP, BOOKS]) await registry.setMode(FIRST, context, 'IMPORT', never)
-      for (const version of importOrder(whole.versions, file.path)) await registry.importVersion(FIRST, version, never)
+      for (const version of sortSchemasForImport(whole.versions, file.path)) await registry.importVersion(FIRST, version, never)
       await registry.deleteVersion(FIRST, 'retired', 1, never)
       await registry.setConfig(FIRST, 'customer', 'FULL', never)
       for (const [context, mode] of Object.entries(left)) await registry.setMode(FIRST, context, mode, never)
     }
-    const { deps } = compose(simulation, { scenario: schemaRegistry, schemas: file, write: { ...simulation.write, registry } })
+    const { deps } = composeRun(simulation, { scenario: registryRunbook, schemas: file, write: { ...simulation.write, registry } })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
-    expect(await served(simulation, FIRST)).toContain(`${SHOP}order-value 1 71`)
+    expect(await readServedVersions(simulation, FIRST)).toContain(`${SHOP}order-value 1 71`)
     for (const context of [null, SHOP, BOOKS]) expect(await simulation.ports.registry.mode(FIRST, context, never)).toBe('READWRITE')
   })
 })

@@ -1,11 +1,10 @@
 // kill -9 of kdr around every effect of a registry's recovery, in each of its branches.
-
 import type { Fault } from '../../src/ports/faults.ts'
-import { schemaRegistry } from '../helpers/runbooks.ts'
-import { ALL } from '../helpers/schemas.ts'
-import { describeKills, type KillCase } from './killing.ts'
-import { exported, openWithSchemas } from './schemas.ts'
-import { violations } from './stage.ts'
+import { registryRunbook } from '../helpers/runbooks.ts'
+import { SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
+import { listViolations } from './harness.ts'
+import { describeKills, type KillCase } from './kill-and-resume.ts'
+import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
 
 const never = new AbortController().signal
 /** Filled in again by every world, with the same content each time, because the seed is the same. */
@@ -13,7 +12,7 @@ const schemas = { path: '', sha256: '' }
 
 const broken = (faults: readonly Fault[], raw: boolean) => async () => {
   const simulation = await openWithSchemas()
-  Object.assign(schemas, (await exported(simulation, raw)).file)
+  Object.assign(schemas, (await exportManifestFile(simulation, raw)).file)
   for (const fault of faults) await simulation.faults.inject(fault, {}, never)
   return simulation
 }
@@ -21,11 +20,13 @@ const broken = (faults: readonly Fault[], raw: boolean) => async () => {
 const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): KillCase => ({
   name,
   broken: broken([fault].flat(), raw),
-  given: { scenario: schemaRegistry, schemas },
+  given: { scenario: registryRunbook, schemas },
   // No record of a canary schema may be left either, and every version has its id.
   invariants: (simulation) => [
-    ...violations(simulation),
-    ...simulation.world.registries().flatMap((versions, at) => (versions.join() === ALL.join() ? [] : [`registry${at + 1} serves ${versions.join(', ')}`])),
+    ...listViolations(simulation),
+    ...simulation.world
+      .registries()
+      .flatMap((versions, at) => (versions.join() === SAMPLE_VERSIONS.join() ? [] : [`registry${at + 1} serves ${versions.join(', ')}`])),
   ],
 })
 

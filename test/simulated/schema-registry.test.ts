@@ -1,36 +1,36 @@
 // The schema registry's list in the simulated world: every cause, every branch of the restore, every way of driving it.
 import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import { importOrder, writeManifest } from '../../src/backup/format/schema-manifest.ts'
+import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
 import { runDrill } from '../../src/drill/drill.ts'
-import { prepareSchemas } from '../../src/drill/schemas.ts'
-import { grantApprover } from '../../src/engine/gate.ts'
+import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
+import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import type { Effect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
-import { ALL_ASPECTS } from '../../src/model/survey.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
-import { diagnose } from '../../src/scenarios/diagnose.ts'
-import type { Options } from '../../src/scenarios/options.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { exportSchemas } from '../../src/survey/export-schemas.ts'
-import { observer } from '../../src/survey/observe.ts'
-import { schemaRegistry } from '../helpers/runbooks.ts'
-import { ALL, inWords } from '../helpers/schemas.ts'
-import { exported, openWithSchemas, served, URLS } from './schemas.ts'
-import { compose, open, violations } from './stage.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { registryRunbook } from '../helpers/runbooks.ts'
+import { formatSchemaVersions, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
+import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from './registry-setup.ts'
 
 const never = new AbortController().signal
-const [FIRST, SECOND] = URLS
+const [FIRST, SECOND] = REGISTRY_URLS
 
-const deps = (simulation: Simulation, given: Parameters<typeof compose>[1] = {}): RunDeps<Options> =>
-  compose(simulation, { scenario: schemaRegistry, ...given }).deps
+const deps = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}): RunDeps<RecoveryOptions> =>
+  composeRun(simulation, { scenario: registryRunbook, ...given }).deps
 
-const verdict = async (simulation: Simulation) => diagnose(await deps(simulation).observe(ALL_ASPECTS, null, never))
+const verdict = async (simulation: Simulation) => diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
 const kdr = (simulation: Simulation, ...what: readonly string[]) =>
   simulation.world.effects.filter((effect) => effect.by === 'kdr' && what.includes(effect.what)).map(({ what: word, target }) => `${word} ${target}`)
-const granting = (...allow: readonly Effect[]) => grantApprover({ allow, confirm: 'simulated', acceptLoss: [] }, 'simulated')
+const granting = (...allow: readonly Effect[]) => createGrantApprover({ allow, confirm: 'simulated', acceptLoss: [] }, 'simulated')
 
 describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster', (mode) => {
   it('is healthy while every instance answers and one leads', async () => {
@@ -46,8 +46,8 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     expect(await verdict(simulation)).toMatchObject({ verdict: 'schema-registry', next: expect.arrayContaining(['recover', 'schema-registry']) })
     expect(await startRun(deps(simulation))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(kdr(simulation, 'start', 'stop')).toEqual(broken.map((name) => `start ${name}`))
-    for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
-    expect(violations(simulation)).toEqual([])
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('waits until the group has settled, and is previewed and granted meanwhile', async () => {
@@ -62,27 +62,27 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
 
   it.each([true, false])('lose-schemas: restored with every id, raw records in the manifest: %s', async (raw) => {
     const simulation = await openWithSchemas({ mode })
-    const { file } = await exported(simulation, raw)
+    const { file } = await exportManifestFile(simulation, raw)
     await simulation.faults.inject('lose-schemas', {}, never)
-    expect(await served(simulation, FIRST)).toEqual([])
+    expect(await readServedVersions(simulation, FIRST)).toEqual([])
     // Only an export tells a registry that lost its schemas from a new one.
     expect(await verdict(simulation)).toMatchObject({ verdict: 'healthy', notSeen: [expect.stringContaining('whether schemas were lost')] })
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
-    for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
     expect(await simulation.ports.registry.config(SECOND, 'customer', never)).toBe('FULL')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
     expect(kdr(simulation, 'append').length > 0).toBe(raw)
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('previews every cause to the last step and touches nothing', async () => {
     for (const fault of ['kill-registry', 'stop-registry', 'lose-schemas'] as const) {
       const simulation = await openWithSchemas({ mode })
-      const { file } = await exported(simulation)
+      const { file } = await exportManifestFile(simulation)
       await simulation.faults.inject(fault, {}, never)
       const before = simulation.world.effects.length
-      const { deps: staged, events } = compose(simulation, { scenario: schemaRegistry, schemas: file })
+      const { deps: staged, events } = composeRun(simulation, { scenario: registryRunbook, schemas: file })
       const result = await rehearse(staged)
       expect(result, `${fault}: ${result.why}`).toMatchObject({ outcome: 'unverified', exit: 'ok' })
       expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
@@ -92,7 +92,7 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
 
   it('runs unattended on grants, and on nothing less', async () => {
     const simulation = await openWithSchemas({ mode })
-    const { file } = await exported(simulation)
+    const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject('lose-schemas', {}, never)
     const effects = simulation.world.effects.length
     for (const allow of [[], ['restart'], ['restart', 'change']] as const) {
@@ -110,9 +110,9 @@ describe('a registry that takes long to say everything', () => {
     const slow = { ...registry, list: async (...asked: Parameters<typeof registry.list>) => clock.sleep(20_000).then(() => registry.list(...asked)) }
     const ports = { ...simulation.ports, registry: slow }
     const settings = { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: 6000 }
-    const survey = await observer(ports, settings)([...ALL_ASPECTS, 'schemas'], null, never)
+    const survey = await createSurveyTaker(ports, settings)([...STANDARD_ASPECTS, 'schemas'], null, never)
     const view = survey.registry.known ? survey.registry.value : null
-    expect(view?.instances.map(({ held }) => held.known && held.value.length)).toEqual([ALL.length, ALL.length])
+    expect(view?.instances.map(({ held }) => held.known && held.value.length)).toEqual([SAMPLE_VERSIONS.length, SAMPLE_VERSIONS.length])
     expect(view?.stored.known).toBe(true)
     expect(survey.partitions.known && survey.brokers.known).toBe(true)
   })
@@ -120,7 +120,7 @@ describe('a registry that takes long to say everything', () => {
   it('and one that says nothing is not waited for', async () => {
     const simulation = await openWithSchemas({ faults: { hang: [{ call: 'registry.subjects', probability: 1 }] } })
     const start = simulation.clock.monotonic()
-    const survey = await compose(simulation).deps.observe([...ALL_ASPECTS, 'schemas'], null, never)
+    const survey = await composeRun(simulation).deps.observe([...STANDARD_ASPECTS, 'schemas'], null, never)
     expect(simulation.clock.monotonic() - start).toBeLessThan(10_000)
     const view = survey.registry.known ? survey.registry.value : null
     expect(view?.instances.map(({ reads, held }) => [reads.known, held.known])).toEqual([
@@ -133,15 +133,15 @@ describe('a registry that takes long to say everything', () => {
 it('is exported from its topic if no instance answers, which it says, and without records if the two differ', async () => {
   const simulation = await openWithSchemas()
   await simulation.faults.inject('stop-registry', {}, never)
-  const { manifest } = await exported(simulation)
-  expect(inWords(manifest.versions)).toEqual(ALL)
+  const { manifest } = await exportManifestFile(simulation)
+  expect(formatSchemaVersions(manifest.versions)).toEqual(SAMPLE_VERSIONS)
   expect(manifest.missing).toHaveLength(2)
-  expect(manifest.raw?.records.length).toBeGreaterThan(ALL.length)
+  expect(manifest.raw?.records.length).toBeGreaterThan(SAMPLE_VERSIONS.length)
   const apart = await openWithSchemas()
   const { registry } = apart.ports
   const more = { subject: 'elsewhere', version: 1, id: 99, type: 'AVRO', schema: '"int"', references: [] }
   const odd = { ...registry, list: async (...asked: Parameters<typeof registry.list>) => [...((await registry.list(...asked)) ?? []), more] }
-  const survey = await compose(apart).deps.observe(['members', 'registry'], null, never)
+  const survey = await composeRun(apart).deps.observe(['members', 'registry'], null, never)
   if (!survey.registry.known || survey.registry.value === null) throw new Error('there is no registry')
   const whole = await exportSchemas({ ...apart.ports, registry: odd }, survey.registry.value, null, never)
   expect([whole.raw, whole.missing]).toEqual([null, ['elsewhere 1 (id 99) is not in _schemas']])
@@ -149,12 +149,12 @@ it('is exported from its topic if no instance answers, which it says, and withou
 
 it.each([true, false])('decodes old records in a fresh cluster, raw records in the manifest: %s', async (raw) => {
   const old = await openWithSchemas()
-  const { manifest } = await exported(old, raw)
+  const { manifest } = await exportManifestFile(old, raw)
   const topics = [
     { name: '__kdr_orders', partitions: 3, configs: { 'min.insync.replicas': '2' } },
     { name: '__consumer_offsets', partitions: 5, configs: { 'min.insync.replicas': '2', 'cleanup.policy': 'compact' } },
   ]
-  const fresh = open({ seed: 9, registries: 2, topics })
+  const fresh = openSimulation({ seed: 9, registries: 2, topics })
   for (const partition of [1, 2]) {
     const at = { topic: '__kdr_orders', partition }
     const { records } = await old.ports.kafka.fetch(at, 0n, { maxBytes: 1 << 20, maxWait: 100 }, never)
@@ -162,12 +162,12 @@ it.each([true, false])('decodes old records in a fresh cluster, raw records in t
     await fresh.write.probe.produce(at, records, never)
   }
   expect(await fresh.ports.registry.byId(FIRST, 7, never)).toBeNull()
-  const text = writeManifest(manifest)
+  const text = serializeSchemaManifest(manifest)
   fresh.files.set('old.json', text)
-  const { deps: staged, events } = compose(fresh, { scenario: schemaRegistry, schemas: { path: 'old.json', sha256: await fresh.ports.files.digest(text) } })
+  const { deps: staged, events } = composeRun(fresh, { scenario: registryRunbook, schemas: { path: 'old.json', sha256: await fresh.ports.files.digest(text) } })
   const result = await startRun(staged)
   expect(result.outcome, result.why).toBe('recovered')
-  for (const url of URLS) expect(await served(fresh, url)).toEqual(ALL)
+  for (const url of REGISTRY_URLS) expect(await readServedVersions(fresh, url)).toEqual(SAMPLE_VERSIONS)
   expect(events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')).toMatchObject({
     detail: expect.stringContaining('records of 1 topics decode'),
   })
@@ -176,7 +176,7 @@ it.each([true, false])('decodes old records in a fresh cluster, raw records in t
 describe('a manifest that is older than the registry', () => {
   it('a version that was soft-deleted since is not lost, and does not stand in the way of a restart', async () => {
     const simulation = await openWithSchemas()
-    const { file, manifest } = await exported(simulation)
+    const { file, manifest } = await exportManifestFile(simulation)
     const alive = manifest.versions.filter(({ deleted }) => !deleted)
     const free = alive.find((one) => alive.every(({ references }) => references.every(({ subject }) => subject !== one.subject)))
     if (free === undefined) throw new Error('every version is referred to')
@@ -184,14 +184,14 @@ describe('a manifest that is older than the registry', () => {
     await simulation.faults.inject('kill-registry', {}, never)
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
-    for (const url of URLS) expect(await served(simulation, url)).toContain(`${free.subject} ${free.version} ${free.id} deleted`)
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toContain(`${free.subject} ${free.version} ${free.id} deleted`)
   })
 
   it('leaves no subject in mode IMPORT, and the registry in the mode it was exported in', async () => {
     const simulation = await openWithSchemas()
-    const { manifest } = await exported(simulation, false)
+    const { manifest } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
-    const text = writeManifest({ ...manifest, modes: { ...manifest.modes, '': 'READONLY', customer: 'IMPORT' } })
+    const text = serializeSchemaManifest({ ...manifest, modes: { ...manifest.modes, '': 'READONLY', customer: 'IMPORT' } })
     simulation.files.set('half.json', text)
     const file = { path: 'half.json', sha256: await simulation.ports.files.digest(text) }
     const result = await startRun(deps(simulation, { schemas: file }))
@@ -202,18 +202,18 @@ describe('a manifest that is older than the registry', () => {
 
 it('fills a topic that was deleted from the memory of its instances, as diagnose says', async () => {
   const simulation = await openWithSchemas()
-  for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
+  for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
   await simulation.write.restore.deleteTopics(['_schemas'], never)
-  const { instead } = diagnose(await deps(simulation).observe(ALL_ASPECTS, null, never))
+  const { instead } = diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
   expect(instead).toMatch(/kdr schemas export <file>.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas <file>/)
-  const { file } = await exported(simulation)
+  const { file } = await exportManifestFile(simulation)
   const topic = { name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }
   await simulation.write.restore.createTopics([topic], never)
   expect(await rehearse(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'ok' })
   const result = await startRun(deps(simulation, { schemas: file }))
   expect(result.outcome, result.why).toBe('recovered')
-  for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
-  expect(violations(simulation)).toEqual([])
+  for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
+  expect(listViolations(simulation)).toEqual([])
 })
 
 it('says that only a manifest shows whether schemas were lost', async () => {
@@ -223,38 +223,38 @@ it('says that only a manifest shows whether schemas were lost', async () => {
 })
 
 describe('an import that another run left half-way', () => {
-  it.each([0, 2, ALL.length])('is taken up by a new run after %i versions, and ends in READWRITE', async (count) => {
+  it.each([0, 2, SAMPLE_VERSIONS.length])('is taken up by a new run after %i versions, and ends in READWRITE', async (count) => {
     const simulation = await openWithSchemas()
-    const { file, manifest } = await exported(simulation, false)
+    const { file, manifest } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     const { registry } = simulation.write
     await registry.setMode(FIRST, null, 'IMPORT', never)
-    const order = importOrder(manifest.versions, file.path)
+    const order = sortSchemasForImport(manifest.versions, file.path)
     for (const version of order.slice(0, count)) await registry.importVersion(FIRST, version, never)
-    if (count === ALL.length) {
+    if (count === SAMPLE_VERSIONS.length) {
       await registry.deleteVersion(FIRST, 'retired', 1, never)
       await registry.setConfig(FIRST, 'customer', 'FULL', never)
       await registry.setConfig(FIRST, null, 'BACKWARD', never)
     }
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
-    for (const url of URLS) {
-      expect(await served(simulation, url)).toEqual(ALL)
+    for (const url of REGISTRY_URLS) {
+      expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
       expect(await simulation.ports.registry.mode(url, null, never)).toBe('READWRITE')
     }
   })
 })
 
 it('is drilled on schemas, records and a manifest of its own, and leaves no topic behind', async () => {
-  const simulation = open({ registries: 2 })
-  const { deps: staged, events } = compose(simulation, { scenario: schemaRegistry })
+  const simulation = openSimulation({ registries: 2 })
+  const { deps: staged, events } = composeRun(simulation, { scenario: registryRunbook })
   const keep = (name: string, text: string) => {
     simulation.files.set(name, text)
     return name
   }
-  const prepare = prepareSchemas(staged, keep)
+  const prepare = prepareDrillSchemas(staged, keep)
   const asked = { deps: staged, faults: simulation.faults, fault: 'lose-schemas', expects: { verdict: 'healthy' }, kafka: 'simulated' } as const
-  const report = await runDrill({ ...asked, prepare, tell: () => {}, before: [] })
+  const report = await runDrill({ ...asked, prepare, onPhase: () => {}, before: [] })
   expect(report).toMatchObject({ outcome: 'recovered', problems: [] })
   const proof = events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')
   expect(proof).toMatchObject({ detail: expect.stringContaining('records of 1 topics decode') })
@@ -280,15 +280,15 @@ describe('what a registry recovery refuses', () => {
   })
 
   it('is also refused by a guard, even if the list has a restart', async () => {
-    const { dependenciesHold } = await import('../../src/judgement/guards/registry-guards.ts')
+    const { registryDependencyGuard } = await import('../../src/judgement/guards/registry.ts')
     const simulation = await leaderless()
-    const now = await deps(simulation).observe([...ALL_ASPECTS, 'schemas'], null, never)
-    expect(dependenciesHold().check(now, {})).toMatchObject({ guard: 'KAFKA', force: null, protects: ['_schemas-0'] })
+    const now = await deps(simulation).observe([...STANDARD_ASPECTS, 'schemas'], null, never)
+    expect(registryDependencyGuard().check(now, {})).toMatchObject({ guard: 'KAFKA', force: null, protects: ['_schemas-0'] })
   })
 
   it('a registry that is not empty, even where schemas are lost', async () => {
     const simulation = await openWithSchemas()
-    const { file } = await exported(simulation, false)
+    const { file } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     await simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)
     const text = { type: 'AVRO', schema: '"string"', references: [] }
@@ -298,11 +298,11 @@ describe('what a registry recovery refuses', () => {
     const effects = simulation.world.effects.length
     expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'refused', hint: expect.stringContaining('42205') })
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await served(simulation, FIRST)).toEqual(['foreign 1 7'])
+    expect(await readServedVersions(simulation, FIRST)).toEqual(['foreign 1 7'])
   })
 
   it('the same URL advertised twice, with what to set', async () => {
-    const simulation = open({ registries: 2, sameUrl: true })
+    const simulation = openSimulation({ registries: 2, sameUrl: true })
     expect(await verdict(simulation)).toMatchObject({ verdict: 'schema-registry', because: expect.stringContaining('advertises') })
     const result = await startRun(deps(simulation))
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('host.name') })
@@ -311,7 +311,7 @@ describe('what a registry recovery refuses', () => {
 
   it('another manifest than the one the run began with', async () => {
     const simulation = await openWithSchemas()
-    const { file } = await exported(simulation)
+    const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject('lose-schemas', {}, never)
     simulation.files.set(file.path, `${simulation.files.get(file.path)} `)
     expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
@@ -324,7 +324,7 @@ describe('what a registry recovery refuses', () => {
 describe('an interrupted import', () => {
   it('and left behind is found, and the registry put back into mode READWRITE', async () => {
     const simulation = await openWithSchemas()
-    const { file, manifest } = await exported(simulation)
+    const { file, manifest } = await exportManifestFile(simulation)
     await simulation.faults.inject('lose-schemas', {}, never)
     await simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)
     for (const version of manifest.versions.filter(({ references }) => references.length === 0))
@@ -333,12 +333,12 @@ describe('an interrupted import', () => {
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
-    for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
   })
 
   it('still returns to mode READWRITE if another client has registered schemas meanwhile', async () => {
     const simulation = await openWithSchemas()
-    const { file } = await exported(simulation, false)
+    const { file } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     const { registry } = simulation.write
     let others = 1
@@ -348,7 +348,7 @@ describe('an interrupted import', () => {
         await registry.importVersion(at, { subject: 'foreign', version: 1, id: 99, deleted: false, type: 'AVRO', schema: '"string"', references: [] }, signal)
     }
     await startRun(deps(simulation, { schemas: file, write: { ...simulation.write, registry: { ...registry, importVersion } } }))
-    expect(await served(simulation, FIRST)).toContain('foreign 1 99')
+    expect(await readServedVersions(simulation, FIRST)).toContain('foreign 1 99')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
   })
 
@@ -356,7 +356,7 @@ describe('an interrupted import', () => {
     const simulation = await openWithSchemas()
     const { registry } = simulation.write
     await registry.setConfig(FIRST, null, 'FULL_TRANSITIVE', never)
-    const { file } = await exported(simulation, false)
+    const { file } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     let breaks = 1
     const setConfig: typeof registry.setConfig = async (at, subject, level, signal) => {
@@ -371,7 +371,7 @@ describe('an interrupted import', () => {
 
   it('is not begun where only some schemas are lost: a registry that is not empty would refuse it half-way', async () => {
     const simulation = await openWithSchemas()
-    const { file, manifest } = await exported(simulation, false)
+    const { file, manifest } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     const { registry } = simulation.write
     await registry.setMode(FIRST, null, 'IMPORT', never)
@@ -386,12 +386,12 @@ describe('an interrupted import', () => {
 describe('schema-registry on a platform that restarts every stopped node', () => {
   it.each<Fault>(['kill-registry', 'stop-registry', 'lose-schemas'])('%s', async (fault) => {
     const simulation = await openWithSchemas({ revives: 'always' })
-    const { file } = await exported(simulation)
+    const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject(fault, {}, never)
     const result = await startRun(deps(simulation, { schemas: file }))
     // The platform may have restarted a killed node before the first survey.
     if (result.outcome !== 'recovered') expect(result.why).toContain('nothing to recover')
-    for (const url of URLS) expect(await served(simulation, url)).toEqual(ALL)
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
     expect(kdr(simulation, 'start', 'stop', 'append')).toEqual([])
   })
 })

@@ -1,10 +1,9 @@
 // Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and no good news
 // is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
-
 import { describe, expect, it } from 'vitest'
-import { FOLDERS } from './clusters.ts'
-import { badNightOf, play } from './nights.ts'
-import { withoutDiskComparison, withoutSubtraction } from './unguarded.ts'
+import { drawChaosCase, runChaosCase } from './chaos.ts'
+import { FOLDER_INCIDENTS } from './incidents.ts'
+import { withoutDiskComparison, withoutLossCounting } from './mutants.ts'
 
 const ONE = process.env['KDR_SEED']
 const USUAL = 300
@@ -17,22 +16,22 @@ describe('bad nights', () => {
   const starts = Array.from({ length: Math.ceil(COUNT / TOGETHER) }, (_, at) => FIRST + at * TOGETHER)
   it.each(starts)('break no invariant from seed %i on', async (start) => {
     for (let seed = start; seed < Math.min(start + TOGETHER, FIRST + COUNT); seed += 1) {
-      const night = badNightOf(seed)
-      const { story, result, problems } = await play(night)
-      expect(problems, `seed ${seed}, ${night.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
+      const chaosCase = drawChaosCase(seed)
+      const { story, result, problems } = await runChaosCase(chaosCase)
+      expect(problems, `seed ${seed}, ${chaosCase.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
     }
   })
 })
 
 describe.each([
   ['the comparison of the disks', withoutDiskComparison, /acknowledged records are gone/],
-  ['the subtraction of the loss', withoutSubtraction, /false claim "Acknowledged records lost: 0"/],
+  ['the subtraction of the loss', withoutLossCounting, /false claim "Acknowledged records lost: 0"/],
 ])('a build without %s', (_, build, problem) => {
   it('is caught within the usual seeds', async () => {
     const found: string[] = []
     for (let seed = 1; seed <= USUAL && found.length === 0; seed += 1) {
-      const night = badNightOf(seed)
-      if (night.blows.some((blow) => FOLDERS.some((each) => each === blow))) found.push(...(await play(night, build)).problems)
+      const chaosCase = drawChaosCase(seed)
+      if (chaosCase.incidents.some((blow) => FOLDER_INCIDENTS.some((each) => each === blow))) found.push(...(await runChaosCase(chaosCase, build)).problems)
     }
     expect(found.join()).toMatch(problem)
   })

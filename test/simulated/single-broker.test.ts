@@ -4,7 +4,7 @@ import { runDrill } from '../../src/drill/drill.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
-import { compose, granting, open, violations } from './stage.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
@@ -12,30 +12,30 @@ const FAULTS: readonly Fault[] = ['kill-broker', 'hang-broker', 'wipe-broker', '
 
 describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   it.each(FAULTS)('%s under a ledger: diagnosed, recovered, nothing acknowledged lost', async (fault) => {
-    const simulation = open({ mode })
-    const { deps } = compose(simulation)
-    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, tell: () => {}, before: [] })
+    const simulation = openSimulation({ mode })
+    const { deps } = composeRun(simulation)
+    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, onPhase: () => {}, before: [] })
     expect(report.problems).toEqual([])
     expect(report.ledger.acknowledged).toBeGreaterThan(100)
     expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 }, diagnosis: { expected: 'single-broker', got: 'single-broker' } })
     expect(report.rtoSeconds).toBeLessThan(600)
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('gives the broker a new incarnation and full ISR everywhere', async () => {
-    const simulation = open({ mode })
+    const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
-    const result = await startRun(compose(simulation).deps)
+    const result = await startRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === replicas.length)).toBe(true)
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start')).toHaveLength(1)
   })
 
   it('previews itself to the last step and touches nothing', async () => {
-    const simulation = open({ mode })
+    const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     const before = simulation.world.effects.length
-    const { deps, events } = compose(simulation)
+    const { deps, events } = composeRun(simulation)
     const result = await rehearse(deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
@@ -44,58 +44,63 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   })
 
   it('runs unattended on grants, and on nothing less', async () => {
-    const simulation = open({ mode })
+    const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
-    const less = await startRun(compose(simulation, { approver: granting('simulated', 'restart') }).deps)
+    const less = await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') }).deps)
     expect(less).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow change') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await startRun(compose(simulation, { approver: granting('simulated', 'restart', 'change') }).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart', 'change') }).deps)).toMatchObject({
+      outcome: 'recovered',
+    })
   })
 
   it('refuses to guess, and refuses where there is nothing to do', async () => {
-    const simulation = open({ mode })
-    expect(await startRun(compose(simulation).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker is down') })
-    expect(await startRun(compose(simulation, { approver: granting('simulated') }).deps)).toMatchObject({
+    const simulation = openSimulation({ mode })
+    expect(await startRun(composeRun(simulation).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker is down') })
+    expect(await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated') }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker is down'),
     })
-    const { deps, events } = compose(simulation)
+    const { deps, events } = composeRun(simulation)
     expect(await rehearse(deps)).toMatchObject({ exit: 'refused' })
     expect(events.at(-2)).toMatchObject({ type: 'step.withheld', step: 'check-stability', why: expect.stringContaining('no preview') })
     await simulation.faults.inject('kill-two', {}, never)
-    expect(await startRun(compose(simulation).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('single-broker recovers one broker only') })
-    expect(await startRun(compose(simulation, { broker: 9 }).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker 9') })
+    expect(await startRun(composeRun(simulation).deps)).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('single-broker recovers one broker only'),
+    })
+    expect(await startRun(composeRun(simulation, { broker: 9 }).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker 9') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
   it('refuses to restart a live broker while another is down, and names the partitions', async () => {
-    const simulation = open({ mode })
+    const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
     await simulation.clock.sleep(20_000)
-    const result = await startRun(compose(simulation, { broker: 1 }).deps)
+    const result = await startRun(composeRun(simulation, { broker: 1 }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/min-isr.*orders-0/) })
   })
 
   it('never starts a blank disk that would be elected', async () => {
-    const simulation = open({ mode, topics: [{ name: 'solo', partitions: 2, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }] })
+    const simulation = openSimulation({ mode, topics: [{ name: 'solo', partitions: 2, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }] })
     await simulation.faults.inject('wipe-broker', { broker: 1 }, never)
-    const result = await startRun(compose(simulation).deps)
+    const result = await startRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('blank-disk') })
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start')).toEqual([])
   })
 
   it('says at the gate that a disk is blank', async () => {
-    const simulation = open({ mode })
+    const simulation = openSimulation({ mode })
     await simulation.faults.inject('wipe-broker', { broker: 2 }, never)
-    const { gates } = await rehearse(compose(simulation).deps)
+    const { gates } = await rehearse(composeRun(simulation).deps)
     expect(gates[0]).toMatchObject({ effect: 'change', text: expect.arrayContaining([expect.stringContaining('BLANK disk')]) })
   })
 
   it('repeats itself to the byte', async () => {
     const journal = async () => {
-      const simulation = open({ mode, seed: 42 })
-      const { deps } = compose(simulation)
-      await runDrill({ deps, faults: simulation.faults, fault: 'kill-broker', kafka: mode, tell: () => {}, before: [] })
+      const simulation = openSimulation({ mode, seed: 42 })
+      const { deps } = composeRun(simulation)
+      await runDrill({ deps, faults: simulation.faults, fault: 'kill-broker', kafka: mode, onPhase: () => {}, before: [] })
       return simulation.store
         .find(simulation.store.list()[0] ?? '')
         .read()
@@ -107,14 +112,14 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
 
 describe.each(MODES)('single-broker in a %s cluster whose platform starts again whatever ended', (mode) => {
   it.each(['kill-broker', 'hang-broker', 'stop-broker'] as const)('%s under a ledger: recovered, nothing acknowledged lost', async (fault) => {
-    const simulation = open({ mode, revives: 'always' })
-    const { deps } = compose(simulation)
-    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, tell: () => {}, before: [] })
+    const simulation = openSimulation({ mode, revives: 'always' })
+    const { deps } = composeRun(simulation)
+    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, onPhase: () => {}, before: [] })
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 } })
     // It is stopped where it hangs, and never started beside its platform.
     const done = simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what }) => what)
     expect(done.filter((what) => what === 'stop' || what === 'start')).toEqual(fault === 'hang-broker' ? ['stop'] : [])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 })

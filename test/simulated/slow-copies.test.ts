@@ -5,10 +5,10 @@ import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
-import { observer } from '../../src/survey/observe.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
-import { multiBroker, singleBroker } from '../helpers/runbooks.ts'
-import { compose, open, violations } from './stage.ts'
+import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }
@@ -27,10 +27,10 @@ const copying = (simulation: Simulation, perHour: number): Simulation['ports'] =
   return { ...simulation.ports, kafka: { ...kafka, offsets } }
 }
 
-const composed = (simulation: Simulation, perHour: number, given: Parameters<typeof compose>[1]) => {
+const composed = (simulation: Simulation, perHour: number, given: Parameters<typeof composeRun>[1]) => {
   const ports = copying(simulation, perHour)
-  const observe = observer(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) })
-  return compose(simulation, { ...given, observe, pace: PACE })
+  const observe = createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) })
+  return composeRun(simulation, { ...given, observe, pace: PACE })
 }
 
 const write = async (simulation: Simulation, count: number): Promise<void> => {
@@ -41,11 +41,11 @@ const write = async (simulation: Simulation, count: number): Promise<void> => {
 
 describe('a broker whose replicas take five hours to copy', () => {
   const run = async (perHour: number) => {
-    const simulation = open({ topics: [ORDERS], faults: { slowCatchUp: { by: hours(5), times: 3 } } })
+    const simulation = openSimulation({ topics: [ORDERS], faults: { slowCatchUp: { by: hours(5), times: 3 } } })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(seconds(30))
     await write(simulation, 40)
-    const { deps, events } = composed(simulation, perHour, { scenario: singleBroker })
+    const { deps, events } = composed(simulation, perHour, { scenario: singleBrokerRunbook })
     return { simulation, events, result: await startRun(deps) }
   }
 
@@ -53,7 +53,7 @@ describe('a broker whose replicas take five hours to copy', () => {
     const { simulation, result } = await run(6)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(result.rtoSeconds).toBeGreaterThan(hours(5) / 1000)
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('is given up after an hour in which nothing was copied', async () => {
@@ -73,12 +73,12 @@ describe("an operator's own reassignment", () => {
         [3, 1, 2],
       ],
     }
-    const simulation = open({ brokers: 5, topics: [orders], faults: { slowCatchUp: { by: minutes(40), times: 1 } } })
+    const simulation = openSimulation({ brokers: 5, topics: [orders], faults: { slowCatchUp: { by: minutes(40), times: 1 } } })
     await write(simulation, 3)
     await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: to }], never)
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.clock.sleep(seconds(30))
-    const { deps, events } = composed(simulation, 6, { scenario: multiBroker, gone: [4] })
+    const { deps, events } = composed(simulation, 6, { scenario: multiBrokerRunbook, gone: [4] })
     const result = await startRun(deps)
     const steps = events.flatMap((event) => (event.type === 'step.settled' || event.type === 'step.nothing' ? [`${event.type} ${event.step}`] : []))
     return { simulation, result, steps, replicas: simulation.world.partitions().map(({ replicas }) => replicas.join()) }
@@ -90,7 +90,7 @@ describe("an operator's own reassignment", () => {
     expect(steps).toEqual(expect.arrayContaining(['step.nothing cancel-moves', 'step.settled move-replicas']))
     expect(replicas[0]).toBe('1,2,5')
     expect(replicas.some((ids) => ids.includes('4'))).toBe(false)
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('that waits for the lost broker is cancelled', async () => {

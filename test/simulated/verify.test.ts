@@ -1,25 +1,25 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
-
 import { describe, expect, it } from 'vitest'
 import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { type Grade, overall } from '../../src/judgement/health/graded.ts'
-import type { Plain } from '../../src/model/evidence.ts'
+import { computeOverallGrade, type VerifyGrade } from '../../src/judgement/findings.ts'
+import type { PlainWord } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Connector } from '../../src/model/survey.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
-import { type PartReport, VERIFY_THRESHOLDS, type VerifyOptions } from '../../src/scenarios/verify/options.ts'
-import { verification } from '../../src/scenarios/verify/runbook.ts'
-import { observer } from '../../src/survey/observe.ts'
+import { DEFAULT_VERIFY_THRESHOLDS, type VerifyOptions, type VerifyPartReport } from '../../src/scenarios/verify/report.ts'
+import { buildVerifyRunbook } from '../../src/scenarios/verify/runbook.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, seconds } from '../../src/units.ts'
-import { produce, signal } from './restores.ts'
-import { exported, openWithSchemas } from './schemas.ts'
-import { compose, effectsWithoutIntent, open } from './stage.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, findEffectsWithoutIntent, openSimulation } from './harness.ts'
+import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
+import { produceSampleRecords, signal } from './restore-setup.ts'
 
 const OPTIONS: VerifyOptions = {
   parts: ['system', 'application', 'performance'],
-  thresholds: VERIFY_THRESHOLDS,
+  thresholds: DEFAULT_VERIFY_THRESHOLDS,
   platform: true,
   schemas: null,
   applications: [{ name: 'shop', health: ['http://shop/health'] }],
@@ -41,7 +41,7 @@ const stage = async (options: Partial<SimulationOptions> = {}): Promise<Simulati
     applications: [{ name: 'shop', topic: 'events' }],
     ...options,
   })
-  for (const partition of [0, 1, 2]) await produce(simulation, 'orders', partition, 0, 100, 10)
+  for (const partition of [0, 1, 2]) await produceSampleRecords(simulation, 'orders', partition, 0, 100, 10)
   await commit(simulation, [100n, 100n, 100n])
   await simulation.clock.sleep(hours(1))
   return simulation
@@ -56,9 +56,9 @@ const commit = (simulation: Simulation, offsets: readonly bigint[]): Promise<voi
 
 interface Verified {
   readonly result: RunResult
-  readonly parts: readonly PartReport[]
+  readonly parts: readonly VerifyPartReport[]
   /** The ids of the checks with this result. */
-  having(grade: Plain<Grade>): readonly string[]
+  having(grade: PlainWord<VerifyGrade>): readonly string[]
   detailOf(id: string): string
 }
 
@@ -72,14 +72,14 @@ const verify = async (simulation: Simulation, { options, ports: read, write }: C
   const ports = { ...simulation.ports, ...read }
   const { endpoints } = simulation
   const zookeeper = ports.coordination === null ? [] : simulation.zookeeperServers
-  const observe = observer(ports, { endpoints, zookeeper, deadline: seconds(6), connect: ports.connect === null ? [] : ['http://connect:8083'] })
-  const { deps, events } = compose(simulation, { ports, observe, write: { ...simulation.write, ...write } })
+  const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: seconds(6), connect: ports.connect === null ? [] : ['http://connect:8083'] })
+  const { deps, events } = composeRun(simulation, { ports, observe, write: { ...simulation.write, ...write } })
   const result = await startRun({
     ...deps,
-    scenario: verification(null, ports.kafka),
+    scenario: buildVerifyRunbook(null, ports.kafka),
     options: { ...OPTIONS, ...options },
   } as unknown as RunDeps<VerifyOptions>)
-  const parts = events.flatMap((event) => (event.type === 'step.settled' && event.step.startsWith('judge-') ? [event.target as PartReport] : []))
+  const parts = events.flatMap((event) => (event.type === 'step.settled' && event.step.startsWith('judge-') ? [event.target as VerifyPartReport] : []))
   const checks = parts.flatMap((part) => part.checks)
   return {
     result,
@@ -100,13 +100,13 @@ describe('kdr verify', () => {
     expect(detailOf('lag')).toContain('all caught up')
     expect(parts.flatMap(({ notChecked }) => notChecked.map(({ what }) => what))).toEqual(['Kafka Connect', 'Metrics of last week'])
     expect(parts.flatMap(({ checks }) => checks).filter(({ commands }) => commands.length === 0)).toEqual([])
-    expect(effectsWithoutIntent(simulation)).toEqual([])
+    expect(findEffectsWithoutIntent(simulation)).toEqual([])
   })
 
   it('fails for a partition that lacks a replica while every node runs', async () => {
     const simulation = await stage({ faults: { slowCatchUp: { by: hours(5), times: 1 } } })
     await simulation.faults.inject('stop-broker', { broker: 3 }, signal)
-    simulation.disasters.revive('kafka3')
+    getDisasters(simulation).revive('kafka3')
     await simulation.clock.sleep(hours(1))
     const { partitions } = await simulation.ports.kafka.metadata(signal)
     await simulation.write.kafka.electLeaders('preferred', [...partitions.rows()], signal)
@@ -133,7 +133,7 @@ describe('kdr verify', () => {
 
   it('fails for schemas with other ids than in the manifest', async () => {
     const simulation = await stage()
-    const { file, manifest } = await exported(simulation)
+    const { file, manifest } = await exportManifestFile(simulation)
     const shifted = { ...manifest, versions: manifest.versions.map((each) => ({ ...each, id: each.id + 1 })) }
     simulation.files.set(file.path, JSON.stringify(shifted))
     const schemas = { path: file.path, sha256: await simulation.ports.files.digest(JSON.stringify(shifted)) }
@@ -172,7 +172,7 @@ describe('kdr verify', () => {
     const { backup } = simulation.ports
     let end = 100
     const groupOffsets: typeof backup.groupOffsets = async (...asked) => {
-      await produce(simulation, 'orders', 0, end, 50, 10)
+      await produceSampleRecords(simulation, 'orders', 0, end, 50, 10)
       end += 50
       return backup.groupOffsets(...asked)
     }
@@ -223,12 +223,12 @@ describe('kdr verify', () => {
   })
 
   it('ends with exit 0 where there are no groups and no schemas, and passes no check of them', async () => {
-    const simulation = open({ mode: 'kraft', registries: 2 })
+    const simulation = openSimulation({ mode: 'kraft', registries: 2 })
     const { result, having } = await verify(simulation, { options: { applications: [], event: null } })
     expect(having('NOT_CHECKED')).toEqual(expect.arrayContaining(['registry-schemas', 'registry-proof', 'group-offsets', 'lag']))
     expect(result.exit).toBe('ok')
     const { parts } = await verify(simulation, { options: { parts: ['application'], applications: [], event: null } })
-    expect(overall(parts.flatMap(({ checks }) => checks))).toBe('INCONCLUSIVE')
+    expect(computeOverallGrade(parts.flatMap(({ checks }) => checks))).toBe('INCONCLUSIVE')
   })
 
   it('does not know the lag while topics may be hidden', async () => {
@@ -241,8 +241,8 @@ describe('kdr verify', () => {
   })
 
   it('fails for a controller that runs and takes no part in the quorum', async () => {
-    const simulation = open({ mode: 'kraft' })
-    simulation.disasters.cutOff('ctl1', true)
+    const simulation = openSimulation({ mode: 'kraft' })
+    getDisasters(simulation).cutOff('ctl1', true)
     await simulation.clock.sleep(seconds(30))
     const { having, detailOf } = await verify(simulation, { options: { parts: ['system'] } })
     expect(having('FAIL')).toEqual(['quorum'])

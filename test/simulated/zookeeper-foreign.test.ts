@@ -3,31 +3,31 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { observer } from '../../src/survey/observe.ts'
-import { zookeeper } from '../helpers/runbooks.ts'
-import { compose, granting, open } from './stage.ts'
-import { copied } from './zookeeper-copies.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
+import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 
 const touched = (simulation: Simulation) => simulation.world.effects.filter(({ by, what }) => by === 'kdr' && /^(?:start|stop|place)$/.test(what))
 
 const emptied = async () => {
-  const simulation = open()
+  const simulation = openSimulation()
   for (let partition = 0; partition < 6; partition += 1)
     await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from('kept') }], never)
-  const snapshot = await copied(simulation)
+  const snapshot = await copyZooKeeperData(simulation)
   await simulation.faults.inject('lose-zookeeper', {}, never)
   for (const name of ['zk1', 'zk2', 'zk3']) await simulation.write.platform.start({ name, uid: null }, never)
   await simulation.clock.sleep(20_000)
-  return { simulation, given: { scenario: zookeeper, snapshot } }
+  return { simulation, given: { scenario: quorumRunbook, snapshot } }
 }
 
 describe('a ZooKeeper that runs on, empty', () => {
   it('is stopped and emptied before the copy takes its place, and no broker is started meanwhile', async () => {
     const { simulation, given } = await emptied()
     const before = touched(simulation).length
-    await startRun(compose(simulation, given).deps)
+    await startRun(composeRun(simulation, given).deps)
     const acts = touched(simulation).slice(before)
     const names = ['zk1', 'zk2', 'zk3']
     expect(acts.slice(0, 11).map(({ what, target }) => `${what} ${target}`)).toEqual([
@@ -41,11 +41,11 @@ describe('a ZooKeeper that runs on, empty', () => {
   it('is shown in a dry run, and left alone without a grant or a copy', async () => {
     const { simulation, given } = await emptied()
     const before = touched(simulation)
-    const preview = await rehearse(compose(simulation, given).deps)
+    const preview = await rehearse(composeRun(simulation, given).deps)
     expect(preview, preview.why ?? '').toMatchObject({ exit: 'ok' })
-    const refused = await startRun(compose(simulation, { ...given, approver: granting('simulated', 'restart', 'change') }).deps)
+    const refused = await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated', 'restart', 'change') }).deps)
     expect(refused).toMatchObject({ exit: 'approvalMissing' })
-    const without = await startRun(compose(simulation, { scenario: zookeeper }).deps)
+    const without = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
     expect(without).toMatchObject({ exit: 'refused', hint: expect.stringContaining('--snapshot') })
     expect(touched(simulation)).toEqual(before)
   })
@@ -56,9 +56,9 @@ describe('a ZooKeeper that runs on, empty', () => {
     if (coordination === null) throw new Error('it has ZooKeeper')
     const unread = () => Promise.reject(new Error('no answer'))
     const ports = { ...simulation.ports, coordination: { ...coordination, get: unread, children: unread } }
-    const observe = observer(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: 6000 })
+    const observe = createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: 6000 })
     const before = touched(simulation)
-    const result = await startRun(compose(simulation, { ...given, ports, observe }).deps)
+    const result = await startRun(composeRun(simulation, { ...given, ports, observe }).deps)
     expect(result.exit).not.toBe('ok')
     expect(touched(simulation)).toEqual(before)
   })

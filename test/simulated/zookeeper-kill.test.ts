@@ -1,13 +1,13 @@
 // kill -9 of kdr around every effect of every branch of the quorum's recovery, then resume.
 import type { Fault } from '../../src/ports/faults.ts'
-import { zookeeper } from '../helpers/runbooks.ts'
-import { describeKills, type KillCase } from './killing.ts'
-import { open } from './stage.ts'
-import { copied } from './zookeeper-copies.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { openSimulation } from './harness.ts'
+import { describeKills, type KillCase } from './kill-and-resume.ts'
+import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 
-type Case = readonly [mode: 'zookeeper' | 'kraft', faults: readonly Fault[], outcome?: KillCase['outcome'], options?: Parameters<typeof open>[0]]
+type Case = readonly [mode: 'zookeeper' | 'kraft', faults: readonly Fault[], outcome?: KillCase['outcome'], options?: Parameters<typeof openSimulation>[0]]
 
 const CASES: readonly Case[] = [
   ['zookeeper', ['kill-zookeeper']],
@@ -25,10 +25,10 @@ const CASES: readonly Case[] = [
 describeKills(
   CASES.map(([mode, faults, outcome = 'recovered', options = {}]) => ({
     name: `zookeeper in ${mode} after ${faults.join(', ')}`,
-    given: { scenario: zookeeper },
+    given: { scenario: quorumRunbook },
     outcome,
     broken: async () => {
-      const simulation = open({ mode, ...options })
+      const simulation = openSimulation({ mode, ...options })
       for (const fault of faults) {
         // A broker that died while its quorum was held has been succeeded by then.
         if (fault.startsWith('wipe')) await simulation.clock.sleep(30_000)
@@ -45,10 +45,10 @@ const snapshot = { paths: [''], sha256: '' }
 describeKills([
   {
     name: 'zookeeper restored from a copy after lose-zookeeper',
-    given: { scenario: zookeeper, snapshot },
+    given: { scenario: quorumRunbook, snapshot },
     broken: async () => {
-      const simulation = open()
-      Object.assign(snapshot, await copied(simulation))
+      const simulation = openSimulation()
+      Object.assign(snapshot, await copyZooKeeperData(simulation))
       await simulation.faults.inject('lose-zookeeper', {}, never)
       return simulation
     },

@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { zookeeper } from '../helpers/runbooks.ts'
-import { compose, granting, open, violations } from './stage.ts'
-import { copied } from './zookeeper-copies.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 const LONG = 30_000
@@ -21,12 +21,12 @@ const write = async (simulation: Simulation, value: string): Promise<void> => {
 
 const prepared = async (): Promise<{
   readonly simulation: Simulation
-  readonly given: { readonly scenario: typeof zookeeper; readonly snapshot: Awaited<ReturnType<typeof copied>> }
+  readonly given: { readonly scenario: typeof quorumRunbook; readonly snapshot: Awaited<ReturnType<typeof copyZooKeeperData>> }
 }> => {
-  const simulation = open()
+  const simulation = openSimulation()
   await write(simulation, 'before')
-  const snapshot = await copied(simulation)
-  return { simulation, given: { scenario: zookeeper, snapshot } }
+  const snapshot = await copyZooKeeperData(simulation)
+  return { simulation, given: { scenario: quorumRunbook, snapshot } }
 }
 
 describe('ZooKeeper restored from a copy', () => {
@@ -34,7 +34,7 @@ describe('ZooKeeper restored from a copy', () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
     await write(simulation, 'while nobody governs')
-    const { deps, events } = compose(simulation, given)
+    const { deps, events } = composeRun(simulation, given)
     const result = await startRun(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(acts(simulation)).toEqual([
@@ -51,32 +51,32 @@ describe('ZooKeeper restored from a copy', () => {
     ])
     const files = events.flatMap((event) => (event.type === 'evidence.kept' ? [event.file] : []))
     expect(files).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('starts brokers in the ISR of the copy before those that joined it later', async () => {
     const { simulation, given } = await prepared()
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(LONG)
-    const later = await copied(simulation, '/simulated/later')
+    const later = await copyZooKeeperData(simulation, '/simulated/later')
     await write(simulation, 'without broker 1')
     await simulation.write.platform.start({ name: 'kafka1', uid: null }, never)
     await lose(simulation)
     const before = acts(simulation).length
-    const result = await startRun(compose(simulation, { ...given, snapshot: later }).deps)
+    const result = await startRun(composeRun(simulation, { ...given, snapshot: later }).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(
       acts(simulation)
         .slice(before)
         .filter((what) => what.startsWith('start kafka')),
     ).toEqual(['start kafka2', 'start kafka3', 'start kafka1'])
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('reaches the last step in a dry run, and changes nothing', async () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
-    const { deps, events } = compose(simulation, given)
+    const { deps, events } = composeRun(simulation, given)
     const result = await rehearse(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
@@ -86,7 +86,7 @@ describe('ZooKeeper restored from a copy', () => {
   it('does nothing without a grant: exit 4', async () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
-    expect(await startRun(compose(simulation, { ...given, approver: granting('simulated') }).deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated') }).deps)).toMatchObject({ exit: 'approvalMissing' })
     expect(acts(simulation)).toEqual([])
   })
 
@@ -96,7 +96,7 @@ describe('ZooKeeper restored from a copy', () => {
     await simulation.clock.sleep(LONG)
     await write(simulation, 'under other leaders')
     await lose(simulation)
-    const result = await startRun(compose(simulation, given).deps)
+    const result = await startRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('leaders were elected after the snapshot') })
     expect(acts(simulation)).toEqual([])
   })
@@ -106,21 +106,21 @@ describe('ZooKeeper restored from a copy', () => {
     await simulation.write.probe.createTopic('__kdr_canary_later', [[1, 2, 3]], {}, never)
     await simulation.clock.sleep(LONG)
     await lose(simulation)
-    const result = await startRun(compose(simulation, given).deps)
+    const result = await startRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('does not have this partition') })
     expect(acts(simulation)).toEqual([])
   })
 
   it('refuses a snapshot of another cluster, and one that has changed since this run began', async () => {
     const { simulation, given } = await prepared()
-    const other = open({ seed: 2 })
-    const alien = await copied(other)
+    const other = openSimulation({ seed: 2 })
+    const alien = await copyZooKeeperData(other)
     simulation.files.set('/simulated/alien', other.files.get(alien.paths[0] ?? '') ?? '')
     await lose(simulation)
     const snapshot = { ...alien, paths: ['/simulated/alien'] }
-    const result = await startRun(compose(simulation, { ...given, snapshot }).deps)
+    const result = await startRun(composeRun(simulation, { ...given, snapshot }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('the snapshot is from cluster') })
-    const changed = await startRun(compose(simulation, { ...given, snapshot: { ...given.snapshot, sha256: '00' } }).deps)
+    const changed = await startRun(composeRun(simulation, { ...given, snapshot: { ...given.snapshot, sha256: '00' } }).deps)
     expect(changed.why).toContain('has changed since this run began')
     expect(acts(simulation)).toEqual([])
   })
@@ -128,7 +128,7 @@ describe('ZooKeeper restored from a copy', () => {
   it('is not used where a member has its data', async () => {
     const { simulation, given } = await prepared()
     await simulation.faults.inject('wipe-zookeeper-majority', {}, never)
-    expect(await startRun(compose(simulation, given).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await startRun(composeRun(simulation, given).deps)).toMatchObject({ outcome: 'recovered' })
     expect(acts(simulation).filter((what) => what.startsWith('place'))).toEqual([])
   })
 })

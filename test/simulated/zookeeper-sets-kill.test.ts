@@ -1,9 +1,9 @@
 // kill -9 of kdr around every effect while an ensemble is restored from a copy where sets make brokers and ZooKeepers:
 // what it had seen of their disks died with it.
-import { zookeeper } from '../helpers/runbooks.ts'
-import { describeKills } from './killing.ts'
-import { open } from './stage.ts'
-import { copied } from './zookeeper-copies.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { openSimulation } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
+import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 
@@ -13,10 +13,10 @@ const snapshot = { paths: [''], sha256: '' }
 describeKills([
   {
     name: 'zookeeper restored from a copy after lose-zookeeper, made by sets',
-    given: { scenario: zookeeper, snapshot },
+    given: { scenario: quorumRunbook, snapshot },
     broken: async () => {
-      const simulation = open({ set: true, topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }] })
-      Object.assign(snapshot, await copied(simulation))
+      const simulation = openSimulation({ set: true, topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }] })
+      Object.assign(snapshot, await copyZooKeeperData(simulation))
       await simulation.faults.inject('lose-zookeeper', {}, never)
       return simulation
     },

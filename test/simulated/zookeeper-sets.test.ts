@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest'
 import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { zookeeper } from '../helpers/runbooks.ts'
-import { compose, granting, open, violations } from './stage.ts'
-import { copied } from './zookeeper-copies.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 const LONG = 30_000
@@ -31,11 +31,11 @@ const setOf = async (simulation: Simulation, member: string) => {
   return found.workload.value
 }
 
-const prepared = async (options: Parameters<typeof open>[0] = {}) => {
-  const simulation = open({ set: true, ...options })
+const prepared = async (options: Parameters<typeof openSimulation>[0] = {}) => {
+  const simulation = openSimulation({ set: true, ...options })
   await write(simulation, 'before')
-  const snapshot = await copied(simulation)
-  return { simulation, given: { scenario: zookeeper, snapshot } }
+  const snapshot = await copyZooKeeperData(simulation)
+  return { simulation, given: { scenario: quorumRunbook, snapshot } }
 }
 
 const RESTORED = [
@@ -59,17 +59,17 @@ const startsOf = (simulation: Simulation) => doneBy(simulation).filter((what) =>
 
 /** Out of sync when the copy was taken, and back since. */
 const behind = async (broker: number) => {
-  const simulation = open({ set: true })
+  const simulation = openSimulation({ set: true })
   await write(simulation, 'before')
   simulation.spoil(`kafka-${broker - 1}`, true)
   await simulation.faults.inject('kill-broker', { broker }, never)
   await simulation.clock.sleep(LONG)
-  const snapshot = await copied(simulation)
+  const snapshot = await copyZooKeeperData(simulation)
   await write(simulation, 'without it')
   simulation.spoil(`kafka-${broker - 1}`, false)
   await simulation.clock.sleep(4 * LONG)
   await lose(simulation)
-  return { simulation, given: { scenario: zookeeper, snapshot } }
+  return { simulation, given: { scenario: quorumRunbook, snapshot } }
 }
 
 describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers', () => {
@@ -77,14 +77,14 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     const { simulation, given } = await prepared()
     await lose(simulation)
     await write(simulation, 'while nobody governs')
-    const { deps, events } = compose(simulation, given)
+    const { deps, events } = composeRun(simulation, given)
     const result = await startRun(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(doneBy(simulation)).toEqual(RESTORED)
     const files = events.flatMap((event) => (event.type === 'evidence.kept' ? [event.file] : []))
     expect(files).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
     for (const member of ['kafka-0', 'zookeeper-0']) expect(await setOf(simulation, member)).toMatchObject({ first: 0, replicas: 3 })
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('scales away a ZooKeeper that runs on an empty disk, and sees that it is empty', async () => {
@@ -93,10 +93,10 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await simulation.write.platform.workloads?.scale(await setOf(simulation, 'zookeeper-0'), 1, never)
     await simulation.clock.sleep(LONG)
     const before = doneBy(simulation).length
-    const result = await startRun(compose(simulation, given).deps)
+    const result = await startRun(composeRun(simulation, given).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(doneBy(simulation).slice(before)).toEqual(expect.arrayContaining(['scale zookeeper', 'look zookeeper-0', 'place zookeeper-0']))
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it.each([
@@ -104,17 +104,17 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     [2, ['start kafka-0', 'start kafka-1', 'start kafka-2']],
   ])('starts brokers in the ISR of the copy first, as far as a single range of ordinals permits: broker %i was not in it', async (broker, starts) => {
     const { simulation, given } = await behind(broker)
-    const result = await startRun(compose(simulation, given).deps)
+    const result = await startRun(composeRun(simulation, given).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(startsOf(simulation)).toEqual(starts)
     expect(await setOf(simulation, 'kafka-0')).toMatchObject({ first: 0, replicas: 3 })
-    expect(violations(simulation)).toEqual([])
+    expect(listViolations(simulation)).toEqual([])
   })
 
   it('reaches the last step in a dry run, and changes nothing', async () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
-    const { deps, events } = compose(simulation, given)
+    const { deps, events } = composeRun(simulation, given)
     const result = await rehearse(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(events.filter((event) => event.type === 'step.started').at(-1)).toMatchObject({ step: 'check-stability' })
@@ -124,8 +124,8 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
   it('does nothing without a grant: exit 4', async () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
-    const approver = granting('simulated', 'restart', 'change')
-    expect(await startRun(compose(simulation, { ...given, approver }).deps)).toMatchObject({ exit: 'approvalMissing' })
+    const approver = makeGrantApprover('simulated', 'restart', 'change')
+    expect(await startRun(composeRun(simulation, { ...given, approver }).deps)).toMatchObject({ exit: 'approvalMissing' })
     expect(doneBy(simulation)).toEqual([])
   })
 
@@ -135,7 +135,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await simulation.clock.sleep(LONG)
     await write(simulation, 'under other leaders')
     await lose(simulation)
-    const result = await startRun(compose(simulation, given).deps)
+    const result = await startRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('leaders were elected after the snapshot') })
     expect(doneBy(simulation)).toEqual([])
   })

@@ -19,15 +19,16 @@ const LAYERS = [
   'survey',
   'ports',
   'model',
+  'collections',
   'errors',
   'units',
   'version',
 ]
 /** Beside them: what these import besides themselves. */
 const BESIDE: Readonly<Record<string, readonly string[]>> = {
-  config: ['model', 'errors', 'units'],
-  adapters: ['ports', 'model', 'errors', 'units', 'version'],
-  lab: ['adapters', 'ports', 'model', 'errors', 'units'],
+  config: ['model', 'collections', 'errors', 'units'],
+  adapters: ['ports', 'model', 'collections', 'errors', 'units', 'version'],
+  lab: ['adapters', 'ports', 'model', 'collections', 'errors', 'units'],
 }
 /** Only the wiring of the command line knows adapters and labs; it shares the types of the command line. */
 const ALSO: Readonly<Record<string, readonly string[]>> = { 'cli/wiring': ['adapters', 'lab', 'config'], cli: ['cli/wiring', 'config'] }

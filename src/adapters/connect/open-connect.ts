@@ -3,35 +3,38 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import type { Connector } from '../../model/survey.ts'
-import type { ConnectReader } from '../../ports/connect.ts'
-import { exchange, type HttpConnection } from '../http/exchange.ts'
+import type { ConnectReader } from '../../ports/services.ts'
+import { type HttpConnection, sendHttpRequest } from '../http/client.ts'
 
-const State = v.object({ state: v.string() })
-const Statuses = v.record(v.string(), v.object({ status: v.object({ connector: State, tasks: v.array(v.object({ id: v.number(), state: v.string() })) }) }))
+const StateSchema = v.object({ state: v.string() })
+const ConnectorStatusesSchema = v.record(
+  v.string(),
+  v.object({ status: v.object({ connector: StateSchema, tasks: v.array(v.object({ id: v.number(), state: v.string() })) }) }),
+)
 
-const odd = (url: string, what: string): KdrError => new KdrError(`Connect at ${url} ${what}`, { code: 'connect-odd-answer' })
+const oddAnswerError = (url: string, what: string): KdrError => new KdrError(`Connect at ${url} ${what}`, { code: 'connect-odd-answer' })
 
 /** KIP-465: every connector with its own state and the state of each task. Workers before 2.3 answer with names alone. */
-const parse = (url: string, body: string): readonly Connector[] => {
-  let read: unknown
+const parseConnectors = (url: string, body: string): readonly Connector[] => {
+  let json: unknown
   try {
-    read = JSON.parse(body)
+    json = JSON.parse(body)
   } catch {
-    throw odd(url, 'does not answer with JSON')
+    throw oddAnswerError(url, 'does not answer with JSON')
   }
-  const parsed = v.safeParse(Statuses, read)
-  if (!parsed.success) throw odd(url, 'does not report the states of its connectors (GET /connectors?expand=status, Kafka 2.3 and later)')
+  const parsed = v.safeParse(ConnectorStatusesSchema, json)
+  if (!parsed.success) throw oddAnswerError(url, 'does not report the states of its connectors (GET /connectors?expand=status, Kafka 2.3 and later)')
   return Object.entries(parsed.output).map(([name, { status }]) => ({ name, state: status.connector.state, tasks: status.tasks }))
 }
 
 /** Keeps no connection between requests. */
 export const openConnect = (connection: HttpConnection): ConnectReader => ({
   connectors: async (url, signal) => {
-    const question = { method: 'GET', path: '/connectors?expand=status', accept: 'application/json' } as const
-    const { status, text } = await exchange('connect', url, question, connection, signal)
+    const request = { method: 'GET', path: '/connectors?expand=status', accept: 'application/json' } as const
+    const { status, text } = await sendHttpRequest('connect', url, request, connection, signal)
     if (status === 401 || status === 403)
       throw new KdrError(`Connect at ${url} requires credentials (HTTP ${status})`, { code: 'connect-forbidden', hint: 'set clusters.<name>.connect.auth' })
-    if (status !== 200) throw odd(url, `answers HTTP ${status}`)
-    return parse(url, text)
+    if (status !== 200) throw oddAnswerError(url, `answers HTTP ${status}`)
+    return parseConnectors(url, text)
   },
 })

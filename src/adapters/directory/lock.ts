@@ -7,11 +7,10 @@ import { join } from 'node:path'
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { formatInstant } from '../../units.ts'
-import { systemProcesses } from '../system/processes.ts'
-import { errnoOf, inFolder } from './errors.ts'
-import { NO_LINKS } from './write-whole.ts'
+import { openSystemProcesses } from '../system/process-mark.ts'
+import { getSyscallErrorCode, NO_HARD_LINK_CODES, withDirectoryErrors } from './file-io.ts'
 
-const Holder = v.object({
+const DirectoryLockOwner = v.object({
   id: v.string(),
   holder: v.string(),
   user: v.string(),
@@ -23,16 +22,16 @@ const Holder = v.object({
   processStart: v.string(),
   since: v.number(),
 })
-type Holder = v.InferOutput<typeof Holder>
+type DirectoryLockOwner = v.InferOutput<typeof DirectoryLockOwner>
 
-const read = async (path: string): Promise<Holder | null> => {
-  const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
-    if (errnoOf(thrown) === 'ENOENT') return null
-    throw thrown
+const readLockFile = async (path: string): Promise<DirectoryLockOwner | null> => {
+  const text = await readFile(path, 'utf8').catch((error: unknown) => {
+    if (getSyscallErrorCode(error) === 'ENOENT') return null
+    throw error
   })
   if (text === null) return null
   try {
-    const parsed = v.safeParse(Holder, JSON.parse(text))
+    const parsed = v.safeParse(DirectoryLockOwner, JSON.parse(text))
     if (parsed.success) return parsed.output
   } catch {
     // Continues below: an unreadable lock is still a lock.
@@ -44,16 +43,16 @@ const read = async (path: string): Promise<Holder | null> => {
   })
 }
 
-const locked = (path: string, holder: Holder): KdrError =>
+const storeLockedError = (path: string, holder: DirectoryLockOwner): KdrError =>
   new KdrError(`the store is locked by ${holder.holder} (${holder.user}@${holder.host}, pid ${holder.pid}, since ${formatInstant(holder.since)})`, {
     code: 'store-locked',
     exit: 'locked',
     hint: `wait for it; once you are sure that it no longer runs, remove ${path}`,
   })
 
-const random = (): string => randomBytes(6).toString('hex')
+const createRandomId = (): string => randomBytes(6).toString('hex')
 
-const write = async (path: string, holder: Holder): Promise<void> => {
+const writeLockFile = async (path: string, holder: DirectoryLockOwner): Promise<void> => {
   const handle = await open(path, 'wx', 0o600)
   await handle.writeFile(JSON.stringify(holder)).finally(() => handle.close())
 }
@@ -62,61 +61,61 @@ const write = async (path: string, holder: Holder): Promise<void> => {
  * The file is whole when its name appears. Without hard links it may be seen half-written, but a half lock also makes others
  * refuse. Its temporary name has the ending of other temporary files, so that leftovers of a crash are removed with those.
  */
-const linkNew = async (path: string, holder: Holder): Promise<boolean> => {
-  const temporary = `${path}.partial-${random()}`
+const tryCreateLockFile = async (path: string, holder: DirectoryLockOwner): Promise<boolean> => {
+  const temporary = `${path}.partial-${createRandomId()}`
   try {
-    await write(temporary, holder)
-    await link(temporary, path).catch((thrown: unknown) => {
-      if (!NO_LINKS.has(errnoOf(thrown) ?? '')) throw thrown
-      return write(path, holder)
+    await writeLockFile(temporary, holder)
+    await link(temporary, path).catch((error: unknown) => {
+      if (!NO_HARD_LINK_CODES.has(getSyscallErrorCode(error) ?? '')) throw error
+      return writeLockFile(path, holder)
     })
     return true
-  } catch (thrown) {
-    if (errnoOf(thrown) === 'EEXIST') return false
-    throw thrown
+  } catch (error) {
+    if (getSyscallErrorCode(error) === 'EEXIST') return false
+    throw error
   } finally {
     await unlink(temporary).catch(() => {})
   }
 }
 
-/** Renames the old lock, which only one of several kdr can do. If it is not the lock that was judged, kdr puts it back. */
-const moveAside = async (path: string, judged: Holder): Promise<void> => {
-  const aside = `${path}.partial-${random()}`
+/** Renames the stale lock, which only one of several kdr processes can do. If the renamed file is another lock, kdr puts it back. */
+const removeStaleLock = async (path: string, stale: DirectoryLockOwner): Promise<void> => {
+  const aside = `${path}.partial-${createRandomId()}`
   try {
     await rename(path, aside)
-  } catch (thrown) {
-    if (errnoOf(thrown) === 'ENOENT') return
-    throw thrown
+  } catch (error) {
+    if (getSyscallErrorCode(error) === 'ENOENT') return
+    throw error
   }
   // A half-written lock also has an owner. Without hard links, kdr copies it back, and never over another lock.
-  const found = await read(aside).catch(() => null)
-  if (found?.id !== judged.id)
-    await link(aside, path).catch(async (thrown: unknown) => {
+  const found = await readLockFile(aside).catch(() => null)
+  if (found?.id !== stale.id)
+    await link(aside, path).catch(async (error: unknown) => {
       // Another kdr took the name in between: report the former holder, which may still run.
-      if (errnoOf(thrown) === 'EEXIST') throw locked(path, found ?? judged)
+      if (getSyscallErrorCode(error) === 'EEXIST') throw storeLockedError(path, found ?? stale)
       await copyFile(aside, path, constants.COPYFILE_EXCL)
     })
   await unlink(aside)
 }
 
-const take = async (path: string, mine: Holder): Promise<void> => {
-  const before = await read(path)
-  if (before !== null && !systemProcesses().isGone(before)) throw locked(path, before)
-  if (before !== null) await moveAside(path, before)
-  if (!(await linkNew(path, mine))) throw locked(path, (await read(path)) ?? before ?? mine)
+const acquireLockFile = async (path: string, owner: DirectoryLockOwner): Promise<void> => {
+  const before = await readLockFile(path)
+  if (before !== null && !openSystemProcesses().isGone(before)) throw storeLockedError(path, before)
+  if (before !== null) await removeStaleLock(path, before)
+  if (!(await tryCreateLockFile(path, owner))) throw storeLockedError(path, (await readLockFile(path)) ?? before ?? owner)
 }
 
 /**
  * Throws `store-locked` (exit 8) with the holder's name, `store-denied`, `store-full`. Needs no renewal:
  * the process itself proves that the lock is held.
  */
-export const lockFolder = async (folder: string, key: string, holder: string): Promise<{ release(): Promise<void> }> => {
+export const lockDirectoryStore = async (folder: string, key: string, holder: string): Promise<{ release(): Promise<void> }> => {
   const plain = /^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)
   const path = join(folder, `.kdr-${plain}.lock`)
-  const mine: Holder = { id: random(), holder, ...systemProcesses().own, since: Date.now() }
-  await inFolder(folder, 'lock', () => take(path, mine))
+  const owner: DirectoryLockOwner = { id: createRandomId(), holder, ...openSystemProcesses().own, since: Date.now() }
+  await withDirectoryErrors(folder, 'lock', () => acquireLockFile(path, owner))
   const release = async (): Promise<void> => {
-    if ((await read(path))?.id === mine.id) await unlink(path)
+    if ((await readLockFile(path))?.id === owner.id) await unlink(path)
   }
-  return { release: () => inFolder(folder, 'unlock', release) }
+  return { release: () => withDirectoryErrors(folder, 'unlock', release) }
 }

@@ -1,18 +1,100 @@
-// What the compose files say, and the containers made from them. Always by compose's own command: only
-// compose reads variables, profiles, several files and extensions correctly.
+// Reads the services of compose files and creates their containers. It always runs compose's own command: only
+// compose handles variables, profiles, several files and extensions correctly.
 import { execFile } from 'node:child_process'
 import { accessSync, constants, existsSync, statSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
-import { KdrError, wordsOf } from '../../errors.ts'
+import * as v from 'valibot'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import { shellWord } from '../../model/shell-word.ts'
-import { type WantedService, wantedOf } from './compose-model.ts'
-import type { Container } from './containers.ts'
+import { type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import type { DockerContainer } from './containers.ts'
+import type { DockerEnv } from './endpoint.ts'
 
-const CONFIG_FILES = 'com.docker.compose.project.config_files'
-const WORKING_DIR = 'com.docker.compose.project.working_dir'
-const ENVIRONMENT_FILES = 'com.docker.compose.project.environment_file'
+export interface ComposeService {
+  readonly service: string
+  /** The name that its container has or will get. */
+  readonly name: string
+  readonly env: NodeEnvironment
+  readonly image: string
+  readonly restart: string
+  readonly hostname: string | null
+  /** Entry point and command, where the files name them. */
+  readonly args: readonly string[]
+  /** How many containers the files ask for. */
+  readonly scale: number
+  /** The service's whole definition as JSON, with every variable filled in. */
+  readonly definition: string
+  /** The mount path, and the volume's name on the engine. */
+  readonly volumes: readonly { readonly path: string; readonly volume: string; readonly external: boolean }[]
+  /** By the network's name on the engine: the aliases given to it there, and a fixed address. */
+  readonly networks: ReadonlyMap<string, { readonly aliases: readonly string[]; readonly address: string | null }>
+}
+
+const EnvironmentSchema = v.optional(
+  v.nullable(v.union([v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))), v.array(v.string())])),
+)
+const NetworkSchema = v.nullable(v.object({ aliases: v.optional(v.nullable(v.array(v.string()))), ipv4_address: v.optional(v.string()) }))
+const ServiceSchema = v.object({
+  image: v.optional(v.string(), ''),
+  container_name: v.optional(v.string()),
+  hostname: v.optional(v.string()),
+  restart: v.optional(v.string(), 'no'),
+  environment: EnvironmentSchema,
+  entrypoint: v.optional(v.nullable(v.array(v.string()))),
+  command: v.optional(v.nullable(v.array(v.string()))),
+  volumes: v.optional(v.nullable(v.array(v.object({ type: v.string(), source: v.optional(v.string()), target: v.string() }))), []),
+  networks: v.optional(v.nullable(v.record(v.string(), NetworkSchema)), {}),
+  scale: v.optional(v.number()),
+  deploy: v.optional(v.nullable(v.object({ replicas: v.optional(v.nullable(v.number())) }))),
+})
+const NamedResourceSchema = v.optional(v.nullable(v.object({ name: v.optional(v.string()), external: v.optional(v.unknown()) })))
+const ComposeConfigSchema = v.object({
+  services: v.optional(v.record(v.string(), ServiceSchema), {}),
+  networks: v.optional(v.record(v.string(), NamedResourceSchema), {}),
+  volumes: v.optional(v.record(v.string(), NamedResourceSchema), {}),
+})
+
+/** Reads the output of `docker compose config --format json`. */
+const parseComposeConfig = (project: string, text: string): readonly ComposeService[] => {
+  const raw: { readonly services?: Readonly<Record<string, unknown>> } = JSON.parse(text)
+  const model = v.parse(ComposeConfigSchema, raw)
+  return Object.entries(model.services).flatMap(([service, each]) => {
+    const scale = each.scale ?? each.deploy?.replicas ?? 1
+    if (scale === 0) return []
+    const env = each.environment
+    const pairs = Array.isArray(env) ? env : Object.entries(env ?? {}).map(([key, value]) => `${key}=${value ?? ''}`)
+    const volumes = (each.volumes ?? []).flatMap(({ type, source, target }) => {
+      if (type !== 'volume' || source === undefined) return []
+      const named = model.volumes[source]
+      return [{ path: target, volume: named?.name ?? `${project}_${source}`, external: Boolean(named?.external) }]
+    })
+    const networks = Object.entries(each.networks ?? {}).map(([key, network]): [string, { aliases: readonly string[]; address: string | null }] => [
+      model.networks[key]?.name ?? `${project}_${key}`,
+      { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null },
+    ])
+    return [
+      {
+        service,
+        name: each.container_name ?? `${project}-${service}-1`,
+        env: parseNodeEnvironment(pairs),
+        image: each.image,
+        restart: each.restart,
+        hostname: each.hostname ?? null,
+        args: [...(each.entrypoint ?? []), ...(each.command ?? [])],
+        scale,
+        definition: JSON.stringify(raw.services?.[service]),
+        volumes,
+        networks: new Map(networks),
+      },
+    ]
+  })
+}
+
+const CONFIG_FILES_LABEL = 'com.docker.compose.project.config_files'
+const WORKING_DIR_LABEL = 'com.docker.compose.project.working_dir'
+const ENV_FILES_LABEL = 'com.docker.compose.project.environment_file'
 
 /** How compose is run for this project. */
 interface ComposeCall {
@@ -20,7 +102,7 @@ interface ComposeCall {
   readonly project: readonly string[]
 }
 
-const onPath = (program: string, path: string): string | null => {
+const findOnPath = (program: string, path: string): string | null => {
   for (const folder of path.split(delimiter)) {
     const file = join(folder, program)
     try {
@@ -33,50 +115,48 @@ const onPath = (program: string, path: string): string | null => {
   return null
 }
 
-const run = promisify(execFile)
+const execFileAsync = promisify(execFile)
 /** For reading files; a busy machine needs this long. */
-const CONFIG_DEADLINE = 20_000
+const CONFIG_TIMEOUT_MS = 20_000
 /** compose may pull an image first. */
-const UP_DEADLINE = 600_000
-
-type Env = Readonly<Record<string, string | undefined>>
+const UP_TIMEOUT_MS = 600_000
 
 /** `docker compose`, else `docker-compose`; KDR_DOCKER_COMPOSE names another. null: there is none. */
-export const findCommand = async (env: Env): Promise<readonly string[] | null> => {
-  const said = env['KDR_DOCKER_COMPOSE']
-  if (said) return [said]
+export const findComposeCommand = async (env: DockerEnv): Promise<readonly string[] | null> => {
+  const override = env['KDR_DOCKER_COMPOSE']
+  if (override) return [override]
   const path = env['PATH'] ?? ''
-  const docker = onPath('docker', path)
-  const plugin = docker === null ? null : await run(docker, ['compose', 'version'], { env: { ...env }, timeout: CONFIG_DEADLINE }).catch(() => null)
+  const docker = findOnPath('docker', path)
+  const plugin = docker === null ? null : await execFileAsync(docker, ['compose', 'version'], { env: { ...env }, timeout: CONFIG_TIMEOUT_MS }).catch(() => null)
   if (docker !== null && plugin !== null) return [docker, 'compose']
-  const standalone = onPath('docker-compose', path)
+  const standalone = findOnPath('docker-compose', path)
   return standalone === null ? null : [standalone]
 }
 
-const listed = (label: string | undefined): readonly string[] => (label ?? '').split(',').filter((file) => file !== '')
+const splitLabel = (label: string | undefined): readonly string[] => (label ?? '').split(',').filter((file) => file !== '')
 
 /** The files and folder that were given, else those that compose wrote on the containers' labels, if all of them exist here. */
-const filesOf = (files: readonly string[], containers: readonly Container[]): readonly string[] | null => {
+const buildFileArgs = (files: readonly string[], containers: readonly DockerContainer[]): readonly string[] | null => {
   if (files.length > 0) return files.every((file) => existsSync(file)) ? files.flatMap((file) => ['-f', file]) : null
-  const labels = containers.map((container) => container.labels).find((each) => each[CONFIG_FILES])
-  const written = listed(labels?.[CONFIG_FILES])
-  if (labels === undefined || written.length === 0 || !written.every((file) => existsSync(file))) return null
-  const folder = labels[WORKING_DIR]
-  const environments = listed(labels[ENVIRONMENT_FILES]).filter((file) => existsSync(file))
+  const labels = containers.map((container) => container.labels).find((each) => each[CONFIG_FILES_LABEL])
+  const labelled = splitLabel(labels?.[CONFIG_FILES_LABEL])
+  if (labels === undefined || labelled.length === 0 || !labelled.every((file) => existsSync(file))) return null
+  const folder = labels[WORKING_DIR_LABEL]
+  const environments = splitLabel(labels[ENV_FILES_LABEL]).filter((file) => existsSync(file))
   return [
     ...(folder === undefined ? [] : ['--project-directory', folder]),
     ...environments.flatMap((file) => ['--env-file', file]),
-    ...written.flatMap((file) => ['-f', file]),
+    ...labelled.flatMap((file) => ['-f', file]),
   ]
 }
 
-export interface Compose {
-  /** What the files ask for; unknown where this machine lacks the files or the compose command. Cached until a file changes. */
-  wanted(containers: readonly Container[], signal: AbortSignal): Promise<Known<readonly WantedService[]>>
+export interface ComposeClient {
+  /** The services that the files define; unknown where this machine lacks the files or the compose command. Cached until a file changes. */
+  readServices(containers: readonly DockerContainer[], signal: AbortSignal): Promise<Known<readonly ComposeService[]>>
   /** Creates and starts the missing containers of one service, and touches no other. Throws `compose-missing`, `start-failed`. */
-  up(service: string, containers: readonly Container[], signal: AbortSignal, scale?: number): Promise<void>
+  up(service: string, containers: readonly DockerContainer[], signal: AbortSignal, scale?: number): Promise<void>
   /** Creates containers with their networks and volumes, and starts none. Throws `compose-missing`, `start-failed`. */
-  create(services: readonly string[], containers: readonly Container[], signal: AbortSignal): Promise<void>
+  create(services: readonly string[], containers: readonly DockerContainer[], signal: AbortSignal): Promise<void>
 }
 
 interface ComposeSettings {
@@ -86,20 +166,20 @@ interface ComposeSettings {
   /** DOCKER_HOST for the command. */
   readonly host: string
   readonly certs: string | null
-  readonly env: Env
+  readonly env: DockerEnv
 }
 
 /** Runs no command until a method is called. */
-export const openCompose = ({ project, files, host, certs, env }: ComposeSettings): Compose => {
+export const openCompose = ({ project, files, host, certs, env }: ComposeSettings): ComposeClient => {
   const { DOCKER_CONTEXT: _, ...rest } = env
   const childEnv = { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
   let command: Promise<readonly string[] | null> | null = null
-  let kept: { readonly key: string; readonly wanted: readonly WantedService[] } | null = null
+  let cached: { readonly key: string; readonly wanted: readonly ComposeService[] } | null = null
 
-  const callOf = async (containers: readonly Container[]): Promise<ComposeCall | string> => {
-    const found = filesOf(files, containers)
+  const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
+    const found = buildFileArgs(files, containers)
     if (found === null) return files.length > 0 ? `${files.join(', ')} is not on this machine` : "the project's compose files are not on this machine"
-    command ??= findCommand(env)
+    command ??= findComposeCommand(env)
     const compose = await command
     return compose === null ? 'there is no compose command on this machine' : { command: compose, project: ['-p', project, ...found] }
   }
@@ -110,23 +190,23 @@ export const openCompose = ({ project, files, host, certs, env }: ComposeSetting
     timeout: number,
     signal: AbortSignal,
   ) => {
-    const { stdout } = await run(program, [...first, ...options, ...args], { env: childEnv, timeout, signal, maxBuffer: 64 << 20 })
+    const { stdout } = await execFileAsync(program, [...first, ...options, ...args], { env: childEnv, timeout, signal, maxBuffer: 64 << 20 })
     return stdout
   }
 
-  const make = async (args: readonly string[], what: string, containers: readonly Container[], signal: AbortSignal): Promise<void> => {
-    const call = await callOf(containers)
+  const composeUp = async (args: readonly string[], what: string, containers: readonly DockerContainer[], signal: AbortSignal): Promise<void> => {
+    const call = await resolveCall(containers)
     if (typeof call === 'string') {
       throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
         code: 'compose-missing',
-        hint: `where the files are: docker compose -p ${shellWord(project)} up ${args.map(shellWord).join(' ')}`,
+        hint: `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`,
       })
     }
     try {
-      await compose(call, ['up', ...args], UP_DEADLINE, signal)
+      await compose(call, ['up', ...args], UP_TIMEOUT_MS, signal)
     } catch (cause) {
       signal.throwIfAborted()
-      throw new KdrError(`cannot make a container for ${what}: ${lastWords(cause)}`, {
+      throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
         code: 'start-failed',
         hint: 'docker compose up shows the whole error',
         cause,
@@ -135,28 +215,28 @@ export const openCompose = ({ project, files, host, certs, env }: ComposeSetting
   }
 
   return {
-    wanted: async (containers, signal) => {
-      const call = await callOf(containers)
+    readServices: async (containers, signal) => {
+      const call = await resolveCall(containers)
       const by = 'docker compose config'
       if (typeof call === 'string') return unknown(call, by)
-      const key = JSON.stringify([call, call.project.filter((word) => existsSync(word)).map((file) => statSync(file).mtimeMs)])
-      if (kept?.key === key) return known(kept.wanted, by)
+      const key = JSON.stringify([call, call.project.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
+      if (cached?.key === key) return known(cached.wanted, by)
       try {
-        kept = { key, wanted: wantedOf(project, await compose(call, ['config', '--format', 'json'], CONFIG_DEADLINE, signal)) }
-        return known(kept.wanted, by)
-      } catch (thrown) {
+        cached = { key, wanted: parseComposeConfig(project, await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal)) }
+        return known(cached.wanted, by)
+      } catch (error) {
         signal.throwIfAborted()
-        return unknown(`the compose files could not be read: ${lastWords(thrown)}`, by)
+        return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, by)
       }
     },
     up: (service, containers, signal, scale = 1) =>
-      make(['-d', '--no-deps', '--no-recreate', ...(scale === 1 ? [] : ['--scale', `${service}=${scale}`]), service], service, containers, signal),
-    create: (services, containers, signal) => make(['--no-start', '--no-deps', ...services], services.join(', '), containers, signal),
+      composeUp(['-d', '--no-deps', '--no-recreate', ...(scale === 1 ? [] : ['--scale', `${service}=${scale}`]), service], service, containers, signal),
+    create: (services, containers, signal) => composeUp(['--no-start', '--no-deps', ...services], services.join(', '), containers, signal),
   }
 }
 
 /** The last line that a failed command wrote to stderr: the command line itself says nothing about the cause. */
-const lastWords = (thrown: unknown): string => {
-  const written = thrown instanceof Error && 'stderr' in thrown ? String(thrown.stderr).trim().split('\n').at(-1) : ''
-  return written || wordsOf(thrown)
+const lastStderrLine = (error: unknown): string => {
+  const line = error instanceof Error && 'stderr' in error ? String(error.stderr).trim().split('\n').at(-1) : ''
+  return line || errorMessage(error)
 }

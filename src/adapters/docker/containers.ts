@@ -1,25 +1,28 @@
-// The containers of one compose project as the engine shows them. They are selected by compose's own
-// labels, never by name: another project may also have a container called kafka-4.
+// The containers of a compose project: lists and inspects them, and runs commands in them. They are selected by
+// compose's own labels, never by name: another project may also have a container called kafka-4.
+import { readFile } from 'node:fs/promises'
 import type Docker from 'dockerode'
-import type { Role } from '../../model/member.ts'
-import { type Pending, tellPending } from '../../ports/pending.ts'
-import { type Instant, instantFrom } from '../../units.ts'
-import { type Environment, environmentOf, rolesOf } from '../nodes/configured.ts'
-import { type Engine, statusOf } from './engine.ts'
+import { KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { NodeRole } from '../../model/node.ts'
+import { type ExecResult, type PendingReason, setPendingReason } from '../../ports/platform.ts'
+import { type Instant, toInstantOrNull } from '../../units.ts'
+import { detectNodeRoles, hasKafkaRole, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import { type DockerEngine, demuxFrames, getEngineStatus, readStreamUpTo } from './engine.ts'
 
-export const PROJECT = 'com.docker.compose.project'
-const SERVICE = 'com.docker.compose.service'
+export const COMPOSE_PROJECT_LABEL = 'com.docker.compose.project'
+const COMPOSE_SERVICE_LABEL = 'com.docker.compose.service'
 /** `docker compose run` makes such containers; they are no nodes of the cluster. */
-export const ONE_OFF = 'com.docker.compose.oneoff'
+const COMPOSE_ONE_OFF_LABEL = 'com.docker.compose.oneoff'
 
-export interface Container {
+export interface DockerContainer {
   readonly id: string
   /** Without the slash. */
   readonly name: string
   readonly service: string
   readonly labels: Readonly<Record<string, string>>
-  readonly env: Environment
-  readonly roles: readonly Role[]
+  readonly env: NodeEnvironment
+  readonly roles: readonly NodeRole[]
   /** created, running, paused, restarting, removing, exited, dead. */
   readonly status: string
   /** Of the latest start; null before the first. */
@@ -30,50 +33,51 @@ export interface Container {
 }
 
 /** Go's zero time stands for never. */
-const instantOf = (text: string): Instant | null => (text.startsWith('0001-') ? null : instantFrom(text))
+const parseGoTime = (text: string): Instant | null => (text.startsWith('0001-') ? null : toInstantOrNull(text))
 
-const containerOf = (inspected: Docker.ContainerInspectInfo): Container => {
-  const env = environmentOf(inspected.Config.Env)
+const toContainer = (inspected: Docker.ContainerInspectInfo): DockerContainer => {
+  const env = parseNodeEnvironment(inspected.Config.Env)
   const labels = inspected.Config.Labels ?? {}
   return {
     id: inspected.Id,
     name: inspected.Name.replace(/^\//, ''),
-    service: labels[SERVICE] ?? '',
+    service: labels[COMPOSE_SERVICE_LABEL] ?? '',
     labels,
     env,
-    roles: rolesOf(env),
+    roles: detectNodeRoles(env),
     status: inspected.State.Status,
-    startedAt: instantOf(inspected.State.StartedAt),
-    finishedAt: instantOf(inspected.State.FinishedAt),
+    startedAt: parseGoTime(inspected.State.StartedAt),
+    finishedAt: parseGoTime(inspected.State.FinishedAt),
     inspected,
   }
 }
 
 /** Running or frozen: the container has a process. */
-export const lives = ({ status }: Container): boolean => status === 'running' || status === 'paused'
+export const hasProcess = ({ status }: DockerContainer): boolean => status === 'running' || status === 'paused'
 
-/** Names one incarnation: the engine's own start time, to the nanosecond, tells apart two starts of one container. */
-export const uidOf = (container: Container): string | null => (lives(container) ? `${container.id.slice(0, 12)}@${container.inspected.State.StartedAt}` : null)
+/** Identifies one start of a container: the engine's start time, in nanoseconds, differs for each. null: it has no process. */
+export const getContainerUid = (container: DockerContainer): string | null =>
+  hasProcess(container) ? `${container.id.slice(0, 12)}@${container.inspected.State.StartedAt}` : null
 
-export const networksOf = ({ inspected }: Container): readonly string[] => Object.keys(inspected.NetworkSettings.Networks ?? {})
+export const listContainerNetworks = ({ inspected }: DockerContainer): readonly string[] => Object.keys(inspected.NetworkSettings.Networks ?? {})
 
 /** null when the container is gone. */
-export const inspect = async (engine: Engine, id: string, signal: AbortSignal): Promise<Container | null> => {
+export const inspectContainer = async (engine: DockerEngine, id: string, signal: AbortSignal): Promise<DockerContainer | null> => {
   try {
-    return containerOf(
+    return toContainer(
       await engine.call(`look at container ${id.slice(0, 12)}`, signal, (abortSignal) => engine.docker.getContainer(id).inspect({ abortSignal })),
     )
-  } catch (thrown) {
-    if (statusOf(thrown) === 404) return null
-    throw thrown
+  } catch (error) {
+    if (getEngineStatus(error) === 404) return null
+    throw error
   }
 }
 
 /** While a command is starting in a container, the engine still lists the container, but `docker inspect` waits. */
-const silentAbout = (silent: readonly Docker.ContainerInfo[], of: number): Pending | null => {
-  // If no container was described, the engine itself may be slow.
-  if (silent.length === 0 || silent.length === of) return null
-  const names = silent.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
+const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: number): PendingReason | null => {
+  // If no container has answered, the engine itself may be slow.
+  if (pending.length === 0 || pending.length === total) return null
+  const names = pending.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
   return {
     what: `docker inspect of ${names} hangs`,
     hint: `a health check or docker exec may be stuck in ${names}. Wait for the timeout of the health check, then run kdr again`,
@@ -81,46 +85,117 @@ const silentAbout = (silent: readonly Docker.ContainerInfo[], of: number): Pendi
 }
 
 /** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
-export const containersOf = async (engine: Engine, project: string, signal: AbortSignal): Promise<readonly Container[]> => {
-  const filters = { label: [`${PROJECT}=${project}`] }
+export const listProjectContainers = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<readonly DockerContainer[]> => {
+  const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
   const listed = await engine.call(`list the containers of ${project}`, signal, (abortSignal) =>
     engine.docker.listContainers({ all: true, filters, abortSignal }),
   )
-  const ours = listed.filter(({ Labels }) => Labels[SERVICE] !== undefined && Labels[ONE_OFF]?.toLowerCase() !== 'true')
-  const silent = new Set(ours)
-  tellPending(signal, () => silentAbout([...silent], ours.length))
-  const seen = await Promise.all(
+  const ours = listed.filter(({ Labels }) => Labels[COMPOSE_SERVICE_LABEL] !== undefined && Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() !== 'true')
+  const pending = new Set(ours)
+  setPendingReason(signal, () => describeHungInspects([...pending], ours.length))
+  const inspected = await Promise.all(
     ours.map(async (each) => {
-      const container = await inspect(engine, each.Id, signal)
-      silent.delete(each)
+      const container = await inspectContainer(engine, each.Id, signal)
+      pending.delete(each)
       return container
     }),
   )
-  return seen.filter((container) => container !== null).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  return inspected.filter((container) => container !== null).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
 
 /** Containers with the same role; for a container whose role has no other, all other containers. */
-const peersOf = (container: Container, all: readonly Container[]): readonly Container[] => {
+const findPeers = (container: DockerContainer, all: readonly DockerContainer[]): readonly DockerContainer[] => {
   const others = all.filter(({ id }) => id !== container.id)
-  const alike = others.filter(({ roles }) => roles.some((role) => role !== 'service' && container.roles.includes(role)))
-  return alike.length > 0 ? alike : others
+  const sameRole = others.filter(({ roles }) => roles.some((role) => role !== 'service' && container.roles.includes(role)))
+  return sameRole.length > 0 ? sameRole : others
 }
 
 /** Modes that are no network of their own. */
-const NO_NETWORK = /^(?:none|host|bridge|default|container:.*|)$/
+const NO_NETWORK_MODE_PATTERN = /^(?:none|host|bridge|default|container:.*|)$/
 
 /** Networks that the container lacks: those of its peers, and the one it was created with, which the engine remembers. */
-export const missingNetworks = (container: Container, all: readonly Container[]): readonly string[] => {
+export const findMissingNetworks = (container: DockerContainer, all: readonly DockerContainer[]): readonly string[] => {
   const mode = container.inspected.HostConfig.NetworkMode ?? ''
-  if (NO_NETWORK.test(mode)) return []
-  const theirs = peersOf(container, all).flatMap(networksOf)
-  const own = networksOf(container)
-  return [...new Set([mode, ...theirs])].filter((name) => !NO_NETWORK.test(name) && !own.includes(name))
+  if (NO_NETWORK_MODE_PATTERN.test(mode)) return []
+  const peerNetworks = findPeers(container, all).flatMap(listContainerNetworks)
+  const own = listContainerNetworks(container)
+  return [...new Set([mode, ...peerNetworks])].filter((name) => !NO_NETWORK_MODE_PATTERN.test(name) && !own.includes(name))
 }
 
 /** The container is on none of its peers' networks: it runs, and no other container reaches it. */
-export const isCutOff = (container: Container, all: readonly Container[]): boolean => {
-  const missing = missingNetworks(container, all)
-  const theirs = new Set([container.inspected.HostConfig.NetworkMode ?? '', ...peersOf(container, all).flatMap(networksOf)])
-  return missing.length > 0 && !networksOf(container).some((name) => theirs.has(name))
+export const isCutOffFromPeers = (container: DockerContainer, all: readonly DockerContainer[]): boolean => {
+  const missing = findMissingNetworks(container, all)
+  const peerNetworks = new Set([container.inspected.HostConfig.NetworkMode ?? '', ...findPeers(container, all).flatMap(listContainerNetworks)])
+  return missing.length > 0 && !listContainerNetworks(container).some((name) => peerNetworks.has(name))
+}
+
+// Whether a container's process is stopped by SIGSTOP: the engine still calls it running. kdr can see
+// this only where the engine's processes run on this machine.
+
+/** Also false where kdr cannot see the process: then the engine's status, running, counts. */
+export const isContainerFrozen = async (engine: DockerEngine, { id, status, inspected }: DockerContainer, signal: AbortSignal): Promise<boolean> => {
+  const { Pid: pid } = inspected.State
+  if (status !== 'running' || pid <= 0 || !(await engine.info(signal)).reachesContainers) return false
+  try {
+    // In another PID namespace, this id belongs to another process: only the control group proves that
+    // the process is this container's.
+    const [stat, groups] = await Promise.all([readFile(`/proc/${pid}/stat`, 'utf8'), readFile(`/proc/${pid}/cgroup`, 'utf8')])
+    return groups.includes(id) && stat.slice(stat.lastIndexOf(')') + 2).startsWith('T')
+  } catch {
+    return false
+  }
+}
+
+/** Output beyond this is dropped. */
+const MAX_EXEC_OUTPUT_BYTES = 16 << 20
+
+/**
+ * Asks the engine for the exit code after the output has ended. Throws `outcome-unknown` (exit unknown) when
+ * the command was started and its end was not seen; before the start, throws what `Engine.call` throws.
+ */
+export const execInContainer = async (engine: DockerEngine, container: DockerContainer, argv: readonly string[], signal: AbortSignal): Promise<ExecResult> => {
+  const what = `run ${argv[0] ?? 'nothing'} in ${container.name}`
+  const exec = await engine.call(what, signal, (abortSignal) =>
+    engine.docker.getContainer(container.id).exec({ Cmd: [...argv], AttachStdout: true, AttachStderr: true, abortSignal }),
+  )
+  try {
+    const stream = await engine.call(what, signal, (abortSignal) => exec.start({ hijack: false, stdin: false, abortSignal }))
+    const output = await engine.call(what, signal, () => readStreamUpTo(stream, MAX_EXEC_OUTPUT_BYTES))
+    const end = await engine.call(what, signal, (abortSignal) => exec.inspect({ abortSignal }))
+    if (end.Running || end.ExitCode === null) throw new Error('its output ended, and it still runs')
+    const { stdout, stderr } = demuxFrames(output)
+    return { code: end.ExitCode, stdout: stdout.toString('utf8'), stderr: stderr.toString('utf8') }
+  } catch (cause) {
+    signal.throwIfAborted()
+    const message = cause instanceof Error ? cause.message : String(cause)
+    throw new KdrError(`cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${message}`, {
+      code: 'outcome-unknown',
+      exit: 'unknown',
+      hint: `see whether it still runs: docker top ${shellQuote(container.name)}`,
+      cause,
+    })
+  }
+}
+
+// Finds the compose projects that run Kafka, from container metadata alone: it connects to no broker.
+
+interface KafkaComposeProject {
+  readonly project: string
+  /** Containers of brokers and controllers, running or not. */
+  readonly containers: number
+}
+
+/** Throws what `Engine.call` throws. */
+export const findKafkaProjects = async (engine: DockerEngine, signal: AbortSignal): Promise<readonly KafkaComposeProject[]> => {
+  const listed = await engine.call('list the compose projects', signal, (abortSignal) =>
+    engine.docker.listContainers({ all: true, filters: { label: [COMPOSE_PROJECT_LABEL] }, abortSignal }),
+  )
+  const nodes = listed.filter(({ Labels }) => Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() !== 'true')
+  const inspected = await Promise.all(nodes.map(({ Id }) => inspectContainer(engine, Id, signal)))
+  const projects = new Map<string, number>()
+  for (const container of inspected) {
+    const project = container?.labels[COMPOSE_PROJECT_LABEL]
+    if (project !== undefined && hasKafkaRole(container?.roles ?? [])) projects.set(project, (projects.get(project) ?? 0) + 1)
+  }
+  return [...projects].map(([project, containers]) => ({ project, containers })).sort((a, b) => a.project.localeCompare(b.project))
 }

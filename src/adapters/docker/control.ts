@@ -1,20 +1,28 @@
-// Stops, starts and reconnects containers. Right before each change, kdr checks that the container is
-// still the incarnation that it saw.
+// Stops, starts and reconnects containers, and waits until they serve. Right before each change, kdr checks that the
+// container has not restarted since the survey.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { KdrError, wordsOf } from '../../errors.ts'
-import { shellWord } from '../../model/shell-word.ts'
-import type { MemberRef } from '../../ports/platform.ts'
-import { formatDuration, type Millis, seconds } from '../../units.ts'
-import type { WantedService } from './compose-model.ts'
-import { type Container, inspect, lives, missingNetworks, uidOf } from './containers.ts'
-import { type Engine, statusOf } from './engine.ts'
-import { isFrozen } from './frozen.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { NodeRef } from '../../ports/platform.ts'
+import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import type { ComposeService } from './compose.ts'
+import {
+  type DockerContainer,
+  findMissingNetworks,
+  getContainerUid,
+  hasProcess,
+  inspectContainer,
+  isContainerFrozen,
+  listProjectContainers,
+} from './containers.ts'
+import { type DockerEngine, getEngineStatus } from './engine.ts'
+import { readContainerLog } from './logs.ts'
 
-const POLL: Millis = 100
+const POLL_INTERVAL_MS: Millis = 100
 /** From SIGKILL to the end of the process: the kernel needs longer only where a disk hangs. */
-const KILL_DEADLINE: Millis = seconds(30)
+const KILL_TIMEOUT_MS: Millis = seconds(30)
 
-const changed = (ref: MemberRef, now: string | null): KdrError =>
+const nodeChangedError = (ref: NodeRef, now: string | null): KdrError =>
   new KdrError(`${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`, {
     code: 'member-changed',
     exit: 'refused',
@@ -26,31 +34,36 @@ const changed = (ref: MemberRef, now: string | null): KdrError =>
  * faster. Throws `member-changed` unless the container is as `ref` says. A container that did not run before
  * and is gone now is returned as it was seen: the engine will refuse the change. null: there was no container.
  */
-export const still = async (engine: Engine, ref: MemberRef, seen: Container | null, signal: AbortSignal): Promise<Container | null> => {
-  const container = seen === null ? null : await inspect(engine, seen.id, signal)
-  const now = container === null ? null : uidOf(container)
-  if (now !== ref.uid) throw changed(ref, now)
-  return container ?? seen
+export const recheckContainer = async (
+  engine: DockerEngine,
+  ref: NodeRef,
+  surveyed: DockerContainer | null,
+  signal: AbortSignal,
+): Promise<DockerContainer | null> => {
+  const container = surveyed === null ? null : await inspectContainer(engine, surveyed.id, signal)
+  const now = container === null ? null : getContainerUid(container)
+  if (now !== ref.uid) throw nodeChangedError(ref, now)
+  return container ?? surveyed
 }
 
 /** Accepts the status that means "already done": 304 for start and stop, 409 for kill. */
-const unless = async (already: number, act: Promise<unknown>): Promise<void> => {
+const ignoreStatus = async (status: number, request: Promise<unknown>): Promise<void> => {
   try {
-    await act
-  } catch (thrown) {
-    if (statusOf(thrown) !== already) throw thrown
+    await request
+  } catch (error) {
+    if (getEngineStatus(error) !== status) throw error
   }
 }
 
-const untilGone = async (engine: Engine, container: Container, signal: AbortSignal): Promise<void> => {
-  const uid = uidOf(container)
-  for (const end = performance.now() + KILL_DEADLINE; performance.now() < end; await sleep(POLL, undefined, { signal })) {
-    const now = await inspect(engine, container.id, signal)
-    if (now === null || uidOf(now) !== uid) return
+const waitForExit = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {
+  const uid = getContainerUid(container)
+  for (const deadline = performance.now() + KILL_TIMEOUT_MS; performance.now() < deadline; await sleep(POLL_INTERVAL_MS, undefined, { signal })) {
+    const now = await inspectContainer(engine, container.id, signal)
+    if (now === null || getContainerUid(now) !== uid) return
   }
-  throw new KdrError(`${container.name} still runs ${formatDuration(KILL_DEADLINE)} after Docker was told to stop it`, {
+  throw new KdrError(`${container.name} still runs ${formatDuration(KILL_TIMEOUT_MS)} after Docker was told to stop it`, {
     code: 'not-stopped',
-    hint: `its process hangs in the kernel, most likely on its disk: docker inspect ${shellWord(container.name)}`,
+    hint: `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`,
   })
 }
 
@@ -59,35 +72,35 @@ const untilGone = async (engine: Engine, container: Container, signal: AbortSign
  * SIGSTOP) gets SIGKILL at once: Docker would wake it first, and a broker that was frozen for longer than its session would act
  * for a moment as a leader that it no longer is. An aborted signal ends the wait, not the stop. Throws `not-stopped`.
  */
-export const stopContainer = async (engine: Engine, container: Container, grace: Millis, signal: AbortSignal): Promise<void> => {
-  const box = engine.docker.getContainer(container.id)
+export const stopContainer = async (engine: DockerEngine, container: DockerContainer, grace: Millis, signal: AbortSignal): Promise<void> => {
+  const handle = engine.docker.getContainer(container.id)
   const what = `stop ${container.name}`
-  if (container.status === 'paused' || (await isFrozen(engine, container, signal))) {
-    await unless(
+  if (container.status === 'paused' || (await isContainerFrozen(engine, container, signal))) {
+    await ignoreStatus(
       409,
-      engine.call(what, signal, (abortSignal) => box.kill({ signal: 'SIGKILL', abortSignal })),
+      engine.call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal })),
     )
-    return untilGone(engine, container, signal)
+    return waitForExit(engine, container, signal)
   }
-  if (!lives(container) && container.status !== 'restarting') return
+  if (!hasProcess(container) && container.status !== 'restarting') return
   const t = Math.max(1, Math.ceil(grace / 1000))
-  await unless(
+  await ignoreStatus(
     304,
-    engine.call(what, signal, (abortSignal) => box.stop({ t, abortSignal })),
+    engine.call(what, signal, (abortSignal) => handle.stop({ t, abortSignal })),
   )
-  if (lives(container)) await untilGone(engine, container, signal)
+  if (hasProcess(container)) await waitForExit(engine, container, signal)
 }
 
-/** Throws `member-changed` if the container runs by now; `start-failed` with the engine's own words. */
-export const startContainer = async (engine: Engine, ref: MemberRef, container: Container, signal: AbortSignal): Promise<void> => {
-  if (lives(container)) throw changed(ref, uidOf(container))
+/** Throws `member-changed` if the container runs by now; `start-failed` with the engine's own message. */
+export const startContainer = async (engine: DockerEngine, ref: NodeRef, container: DockerContainer, signal: AbortSignal): Promise<void> => {
+  if (hasProcess(container)) throw nodeChangedError(ref, getContainerUid(container))
   const start = engine.call(`start ${container.name}`, signal, (abortSignal) => engine.docker.getContainer(container.id).start({ abortSignal }))
-  await unless(304, start).catch((cause: unknown) => {
+  await ignoreStatus(304, start).catch((cause: unknown) => {
     signal.throwIfAborted()
-    if (statusOf(cause) === null) throw cause
-    throw new KdrError(wordsOf(cause), {
+    if (getEngineStatus(cause) === null) throw cause
+    throw new KdrError(errorMessage(cause), {
       code: 'start-failed',
-      hint: `docker logs ${shellWord(container.name)}; docker inspect ${shellWord(container.name)}`,
+      hint: `docker logs ${shellQuote(container.name)}; docker inspect ${shellQuote(container.name)}`,
       cause,
     })
   })
@@ -98,14 +111,14 @@ export const startContainer = async (engine: Engine, ref: MemberRef, container: 
  * forgets aliases when a container is disconnected. Throws `docker-refused`.
  */
 export const reconnectContainer = async (
-  engine: Engine,
-  container: Container,
-  all: readonly Container[],
-  wanted: WantedService | undefined,
+  engine: DockerEngine,
+  container: DockerContainer,
+  all: readonly DockerContainer[],
+  definition: ComposeService | undefined,
   signal: AbortSignal,
 ): Promise<void> => {
-  for (const name of missingNetworks(container, all)) {
-    const given = wanted?.networks.get(name)
+  for (const name of findMissingNetworks(container, all)) {
+    const given = definition?.networks.get(name)
     const aliases = [...new Set([container.service, container.name, ...(given?.aliases ?? [])])]
     const address = given?.address ?? null
     const options = {
@@ -113,11 +126,64 @@ export const reconnectContainer = async (
       EndpointConfig: { Aliases: aliases, ...(address === null ? {} : { IPAMConfig: { IPv4Address: address } }) },
     }
     // 403: already connected.
-    await unless(
+    await ignoreStatus(
       403,
       engine.call(`connect ${container.name} to ${name}`, signal, (abortSignal) =>
         engine.docker.getNetwork(name).connect({ ...options, abortSignal } as object),
       ),
     )
+  }
+}
+
+// Waiting after a start. If a container exits, the wait fails at once and shows the container's last log lines.
+
+/** A busy laptop with two cores takes 1 min; four times that is a failure. */
+const READY_TIMEOUT_MS = minutes(4)
+const READY_POLL_INTERVAL_MS = 300
+const EXIT_CHECK_INTERVAL_MS = seconds(3)
+/** A service may end once or twice while Kafka does not serve yet. */
+const MAX_RESTARTS = 3
+const LOG_TAIL_LINES = 8
+
+interface ComposeProjectRef {
+  readonly engine: DockerEngine
+  readonly project: string
+}
+
+const listServiceContainers = async (
+  { engine, project }: ComposeProjectRef,
+  services: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly DockerContainer[]> => (await listProjectContainers(engine, project, signal)).filter(({ service }) => services.includes(service))
+
+const formatLogTail = async ({ engine }: ComposeProjectRef, container: DockerContainer | undefined, signal: AbortSignal): Promise<string> => {
+  if (container === undefined) return ''
+  const lines = [true, false].map((previous) => readContainerLog(engine, container, { tail: LOG_TAIL_LINES, previous }, signal).catch(() => []))
+  const tail = (await Promise.all(lines)).flat().slice(-LOG_TAIL_LINES)
+  return tail.length === 0 ? '; its log is empty' : `; the last lines of its log:\n${tail.join('\n')}`
+}
+
+const hasFailedToStart = ({ status, inspected }: DockerContainer): boolean => status === 'exited' || status === 'dead' || inspected.RestartCount >= MAX_RESTARTS
+
+/** Throws `start-failed`, with the last log lines of the first container that ended. */
+export const waitForComposeServices = async (
+  project: ComposeProjectRef,
+  services: readonly string[],
+  serves: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const deadline = performance.now() + READY_TIMEOUT_MS
+  for (let checkedAt = performance.now(); !(await serves()); await sleep(READY_POLL_INTERVAL_MS, undefined, { signal })) {
+    const now = performance.now()
+    if (now - checkedAt < EXIT_CHECK_INTERVAL_MS && now < deadline) continue
+    checkedAt = now
+    const containers = await listServiceContainers(project, services, signal)
+    const exited = containers.find(hasFailedToStart)
+    if (exited === undefined && now < deadline) continue
+    const message =
+      exited === undefined
+        ? `${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`
+        : `${exited.service} exits right after each start`
+    throw new KdrError(`${message}${await formatLogTail(project, exited ?? containers[0], signal)}`, { code: 'start-failed' })
   }
 }

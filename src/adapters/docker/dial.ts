@@ -1,40 +1,125 @@
-// How kdr reaches the containers: it turns a name as advertised inside the project into an address that
-// this machine can dial. That address changes with every start of a container.
+// Connects to containers by their advertised `host:port`: at the published port on the engine's host, or at the
+// container's own address where this machine reaches it. That address changes with every start of a container.
+import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { Intake } from '../../ports/platform.ts'
-import { type Address, lateSocket } from '../system/late-socket.ts'
-import { type Container, containersOf } from './containers.ts'
-import type { Engine } from './engine.ts'
-import { type Route, routeTo } from './route.ts'
+import type { ReceiveBuffer } from '../../ports/platform.ts'
+import { isLoopbackHost, WILDCARD_HOSTS } from '../nodes/environment.ts'
+import { createDeferredSocket, type SocketAddress } from '../system/streams.ts'
+import { type DockerContainer, hasProcess, listProjectContainers } from './containers.ts'
+import type { DockerEndpoint } from './endpoint.ts'
+import type { DockerEngine } from './engine.ts'
 
-/** In ms: a survey dials every endpoint several times within a second. Later the address may belong to another container. */
-const KEPT_FOR = 1000
+/** `refused`: proof that no program listens there. `unreachable`: no route from this machine, which proves nothing. */
+type ContainerRoute = SocketAddress | { readonly refused: string } | { readonly unreachable: string }
 
-const failing = (code: string, words: string): Error => Object.assign(new Error(words), { code })
+interface RouteContext {
+  readonly endpoint: DockerEndpoint
+  readonly reachesContainers: boolean
+  /** Names of services without a container. */
+  readonly absent: readonly string[]
+}
+
+/** Every name that other containers may use for this one. */
+const listDnsNames = ({ id, name, service, inspected }: DockerContainer): readonly string[] => {
+  const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] => (Array.isArray(Aliases) ? Aliases : []))
+  const { Hostname: hostname, Domainname: domain } = inspected.Config
+  return [name, service, id.slice(0, 12), hostname, `${hostname}.${domain}`, ...aliases].map((each) => each.toLowerCase())
+}
+
+const listIpAddresses = ({ inspected }: DockerContainer): readonly string[] =>
+  Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ IPAddress, GlobalIPv6Address }) => [IPAddress, GlobalIPv6Address].filter((each) => each))
+
+/** Prefers the container with this very name to others of its service, and a running container to a stopped one. */
+const findContainerByHost = (host: string, all: readonly DockerContainer[]): DockerContainer | undefined => {
+  const name = host.toLowerCase().replace(/\.$/, '')
+  const matching = all.filter((container) => (isIP(host) === 0 ? listDnsNames(container) : listIpAddresses(container)).includes(name))
+  const rank = (container: DockerContainer) => (container.name.toLowerCase() === name ? 0 : 2) + (hasProcess(container) ? 0 : 1)
+  return [...matching].sort((a, b) => rank(a) - rank(b))[0]
+}
+
+const routeToPublishedPort = (container: DockerContainer, port: number, { endpoint }: RouteContext): ContainerRoute | null => {
+  const bindings = container.inspected.NetworkSettings.Ports?.[`${port}/tcp`] ?? []
+  const remote = endpoint.kind !== 'socket'
+  const reachable = bindings.find(({ HostIp }) => !remote || !isLoopbackHost(HostIp))
+  if (reachable === undefined) {
+    const [only] = bindings
+    return only === undefined
+      ? null
+      : { unreachable: `${container.name} publishes ${port} on the loopback of ${endpoint.hostname} only (${only.HostIp}:${only.HostPort})` }
+  }
+  const { HostIp: ip, HostPort: hostPort } = reachable
+  return { host: WILDCARD_HOSTS.has(ip) || isLoopbackHost(ip) ? endpoint.hostname : ip, port: Number(hostPort) }
+}
+
+const routeToContainer = (container: DockerContainer, port: number, context: RouteContext): ContainerRoute => {
+  if (!hasProcess(container)) return { refused: `${container.name} does not run (${container.status})` }
+  if (container.inspected.HostConfig.NetworkMode === 'host') return { host: context.endpoint.hostname, port }
+  const route = routeToPublishedPort(container, port, context)
+  if (route !== null) return route
+  const [address] = listIpAddresses(container)
+  if (address === undefined) return { unreachable: `${container.name} is on no network` }
+  if (context.reachesContainers) return { host: address, port }
+  return { unreachable: `${container.name} does not publish port ${port}, and its own address cannot be reached from here` }
+}
+
+/** The container that publishes this port on the engine's host. */
+const findPortPublisher = (port: number, all: readonly DockerContainer[]): DockerContainer | undefined =>
+  all.find((container) => Object.values(container.inspected.HostConfig.PortBindings ?? {}).some((bindings) => hasPort(bindings, port)))
+
+const hasPort = (bindings: unknown, port: number): boolean =>
+  Array.isArray(bindings) && bindings.some((binding: { readonly HostPort?: string }) => binding.HostPort === String(port))
+
+const routeToEngineHost = (port: number, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
+  const publisher = findPortPublisher(port, all)
+  if (publisher === undefined) return { host: context.endpoint.hostname, port }
+  // A port's publisher is known even when it does not run. Then no other program may answer in its place.
+  if (!hasProcess(publisher)) return { refused: `${publisher.name} does not run (${publisher.status})` }
+  const inside = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) => hasPort(bindings, port))
+  if (inside === undefined) return { unreachable: `${publisher.name} no longer publishes port ${port}: it is on no network` }
+  return routeToPublishedPort(publisher, Number.parseInt(inside[0], 10), context) ?? { host: context.endpoint.hostname, port }
+}
+
+/** Pure. A name that belongs to no container and is no loopback name is dialled as it stands. */
+export const resolveContainerRoute = ({ host, port }: SocketAddress, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
+  const container = findContainerByHost(host, all)
+  if (container !== undefined) return routeToContainer(container, port, context)
+  if (context.absent.includes(host)) return { refused: `${host} has no container` }
+  return isLoopbackHost(host) ? routeToEngineHost(port, all, context) : { host, port }
+}
+
+/** A survey dials every endpoint several times within a second. Later the address may belong to another container. */
+const ROUTE_CACHE_TTL_MS = 1000
+
+const createSocketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
 
 /**
- * Connections to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` are
- * the names of services that had no container at the last look: kdr does not look them up in DNS.
+ * Connects to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` returns the names of services that had no container in the
+ * last snapshot: kdr does not look them up in DNS.
  */
-export const dialer = (engine: Engine, project: string, absent: () => readonly string[]): ((host: string, port: number, intake?: Intake) => Duplex) => {
-  let kept: { readonly at: number; readonly all: readonly Container[] } | null = null
+export const createDockerDialer = (
+  engine: DockerEngine,
+  project: string,
+  absent: () => readonly string[],
+): ((host: string, port: number, intake?: ReceiveBuffer) => Duplex) => {
+  let cache: { readonly at: number; readonly all: readonly DockerContainer[] } | null = null
 
-  const look = async (signal: AbortSignal): Promise<readonly Container[]> => {
+  const refresh = async (signal: AbortSignal): Promise<readonly DockerContainer[]> => {
     const at = performance.now()
-    const all = await containersOf(engine, project, signal)
-    kept = { at, all }
+    const all = await listProjectContainers(engine, project, signal)
+    cache = { at, all }
     return all
   }
 
-  const find = async (wanted: Address, signal: AbortSignal): Promise<Address> => {
+  const find = async (address: SocketAddress, signal: AbortSignal): Promise<SocketAddress> => {
     const { reachesContainers } = await engine.info(signal)
-    const routeAmong = (all: readonly Container[]): Route => routeTo(wanted, all, { endpoint: engine.endpoint, reachesContainers, absent: absent() })
-    const known = kept !== null && performance.now() - kept.at < KEPT_FOR ? routeAmong(kept.all) : null
+    const routeAmong = (all: readonly DockerContainer[]): ContainerRoute =>
+      resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent() })
+    const cachedRoute = cache !== null && performance.now() - cache.at < ROUTE_CACHE_TTL_MS ? routeAmong(cache.all) : null
     // Only a found route is taken from the cache: a container that was missing may be back.
-    const route = known !== null && 'host' in known ? known : routeAmong(await look(signal))
-    if ('refused' in route) throw failing('ECONNREFUSED', `${wanted.host}:${wanted.port}: ${route.refused}`)
-    if ('unreachable' in route) throw failing('EHOSTUNREACH', `${wanted.host}:${wanted.port}: ${route.unreachable}`)
+    const route = cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await refresh(signal))
+    if ('refused' in route) throw createSocketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
+    if ('unreachable' in route) throw createSocketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
     return route
   }
-  return (host, port, intake) => lateSocket((signal) => find({ host, port }, signal), intake)
+  return (host, port, intake) => createDeferredSocket((signal) => find({ host, port }, signal), intake)
 }

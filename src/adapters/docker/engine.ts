@@ -1,19 +1,52 @@
-// The connection to one Docker engine. Opening it connects to nothing, every call ends with its caller's
-// signal, and the engine's errors are translated here.
+// The connection to one Docker engine, also over ssh, and the format of its output streams. Opening it connects to
+// nothing, every call ends with its caller's signal, and the engine's errors are translated here.
+import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import type { Agent } from 'node:http'
+import { Agent } from 'node:http'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
+import type { Duplex } from 'node:stream'
 import type Docker from 'dockerode'
-import { KdrError, wordsOf } from '../../errors.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import type { Instant } from '../../units.ts'
-import type { Endpoint } from './endpoint.ts'
-import { sshAgent } from './ssh.ts'
+import { createChildDuplex } from '../system/streams.ts'
+import type { DockerEndpoint } from './endpoint.ts'
+
+// Reaches an engine over ssh as docker itself does: through the ssh command, so that its known hosts,
+// keys and ~/.ssh/config apply. (docker-modem's built-in client accepts any host key.)
+
+/**
+ * ssh takes ssh://user@host:port. A path after the port is the engine's socket on that host, as for a
+ * rootless engine (docker/cli, connhelper); a shell there reads it.
+ */
+export const buildDialStdioArgs = (host: string): readonly string[] => {
+  const [, target = host, socket = ''] = /^(ssh:\/\/[^/]+)(\/.*)?$/.exec(host) ?? []
+  const engine = socket.length > 1 ? ['--host', shellQuote(`unix://${decodeURIComponent(socket)}`)] : []
+  return ['-o', 'BatchMode=yes', '-T', '--', target, 'docker', ...engine, 'system', 'dial-stdio']
+}
+
+/** One connection: `docker system dial-stdio` on the other side connects it to that engine's socket. */
+const openSshStream = ({ host }: DockerEndpoint): Duplex => {
+  const child = spawn('ssh', [...buildDialStdioArgs(host)], { stdio: ['pipe', 'pipe', 'pipe'] })
+  const { stream, stderrTail } = createChildDuplex(child)
+  const fail = (why: string) => stream.destroy(Object.assign(new Error(why), { code: 'ECONNREFUSED' }))
+  child.stdin.on('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
+  child.once('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
+  child.once('exit', (code) => {
+    if (code !== 0) fail(`ssh ended with ${code ?? 'a signal'}: ${stderrTail().slice(-400).trim()}`)
+  })
+  // Methods that http calls on a socket and a pipe lacks.
+  const noop = () => stream
+  return Object.assign(stream, { setKeepAlive: noop, setNoDelay: noop, setTimeout: noop, ref: noop, unref: noop, destroySoon: () => stream.end() })
+}
+
+const createSshAgent = (endpoint: DockerEndpoint): Agent => Object.assign(new Agent(), { createConnection: () => openSshStream(endpoint) })
 
 const require = createRequire(import.meta.url)
 
 /** What kdr needs of the engine's description of itself. */
-interface EngineInfo {
+interface DockerEngineInfo {
   /** Does not change while the engine exists. */
   readonly id: string
   readonly name: string
@@ -24,11 +57,11 @@ interface EngineInfo {
   readonly reachesContainers: boolean
 }
 
-export interface Engine {
+export interface DockerEngine {
   readonly docker: Docker
-  readonly endpoint: Endpoint
+  readonly endpoint: DockerEndpoint
   /** Cached after the first call. */
-  info(signal: AbortSignal): Promise<EngineInfo>
+  info(signal: AbortSignal): Promise<DockerEngineInfo>
   /** The engine's own clock: its host may be another machine. */
   now(signal: AbortSignal): Promise<Instant>
   /** Runs one request; `what` completes "cannot …". Throws the signal's reason, `docker-unreachable`, `docker-refused`. */
@@ -37,46 +70,58 @@ export interface Engine {
 }
 
 /** HTTP status of a refused request; null for anything else. */
-export const statusOf = (thrown: unknown): number | null => {
-  const cause = thrown instanceof KdrError ? thrown.cause : thrown
+export const getEngineStatus = (error: unknown): number | null => {
+  const cause = error instanceof KdrError ? error.cause : error
   const status = cause instanceof Error && 'statusCode' in cause ? cause.statusCode : null
   return typeof status === 'number' ? status : null
 }
 
-const NOT_THERE = ['ECONNREFUSED', 'ENOENT', 'EACCES', 'EPERM', 'ENOTFOUND', 'EHOSTUNREACH', 'ENETUNREACH', 'ETIMEDOUT', 'ECONNRESET', 'EPIPE', 'EAI_AGAIN']
+const UNREACHABLE_CODES = [
+  'ECONNREFUSED',
+  'ENOENT',
+  'EACCES',
+  'EPERM',
+  'ENOTFOUND',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'ETIMEDOUT',
+  'ECONNRESET',
+  'EPIPE',
+  'EAI_AGAIN',
+]
 
-const hintOf = (code: unknown, { host, by }: Endpoint): string => {
+const formatUnreachableHint = (code: unknown, { host, by }: DockerEndpoint): string => {
   if (code === 'EACCES' || code === 'EPERM') return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
   return `check that the engine runs and that ${by} names the right one: docker info`
 }
 
-const translate = (what: string, thrown: unknown, endpoint: Endpoint): KdrError => {
-  const code = thrown instanceof Error && 'code' in thrown ? thrown.code : undefined
-  if (statusOf(thrown) === null && typeof code === 'string' && NOT_THERE.includes(code)) {
-    return new KdrError(`cannot ${what}: the Docker engine at ${endpoint.host} does not answer (${endpoint.kind === 'ssh' ? wordsOf(thrown) : code})`, {
+const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): KdrError => {
+  const code = error instanceof Error && 'code' in error ? error.code : undefined
+  if (getEngineStatus(error) === null && typeof code === 'string' && UNREACHABLE_CODES.includes(code)) {
+    return new KdrError(`cannot ${what}: the Docker engine at ${endpoint.host} does not answer (${endpoint.kind === 'ssh' ? errorMessage(error) : code})`, {
       code: 'docker-unreachable',
-      hint: hintOf(code, endpoint),
-      cause: thrown,
+      hint: formatUnreachableHint(code, endpoint),
+      cause: error,
     })
   }
-  // docker-modem puts "(HTTP code 404) no such container - " before the engine's own words.
-  const words = wordsOf(thrown)
+  // docker-modem puts "(HTTP code 404) no such container - " before the engine's own message.
+  const message = errorMessage(error)
     .replace(/^\(HTTP code \d+\) [^-]*- /, '')
     .trim()
-  return new KdrError(`cannot ${what}: ${words}`, { code: 'docker-refused', cause: thrown })
+  return new KdrError(`cannot ${what}: ${message}`, { code: 'docker-refused', cause: error })
 }
 
-const connectionOf = (endpoint: Endpoint, agent: Agent | null): Docker.DockerOptions => {
+const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Docker.DockerOptions => {
   // docker-modem takes every missing option from the environment: `undefined` switches that off.
-  const nothing = { ca: undefined, cert: undefined, key: undefined, username: undefined, timeout: undefined, host: undefined, port: undefined }
-  if (endpoint.socket !== null) return { ...nothing, socketPath: endpoint.socket, protocol: 'http' }
+  const unset = { ca: undefined, cert: undefined, key: undefined, username: undefined, timeout: undefined, host: undefined, port: undefined }
+  if (endpoint.socket !== null) return { ...unset, socketPath: endpoint.socket, protocol: 'http' }
   const { hostname, port, certs } = endpoint
-  const at = { ...nothing, socketPath: undefined, host: hostname.includes(':') ? `[${hostname}]` : hostname }
-  if (agent !== null) return { ...at, port: 80, protocol: 'http', ...({ agent, pathPrefix: '/' } as object) }
-  if (certs === null) return { ...at, port: port ?? undefined, protocol: 'http', ...({ pathPrefix: '/' } as object) }
+  const target = { ...unset, socketPath: undefined, host: hostname.includes(':') ? `[${hostname}]` : hostname }
+  if (agent !== null) return { ...target, port: 80, protocol: 'http', ...({ agent, pathPrefix: '/' } as object) }
+  if (certs === null) return { ...target, port: port ?? undefined, protocol: 'http', ...({ pathPrefix: '/' } as object) }
   const pem = (name: string) => readFileSync(join(certs, name))
   return {
-    ...at,
+    ...target,
     port: port ?? undefined,
     protocol: 'https',
     ca: pem('ca.pem'),
@@ -86,13 +131,13 @@ const connectionOf = (endpoint: Endpoint, agent: Agent | null): Docker.DockerOpt
   }
 }
 
-const client = (endpoint: Endpoint, agent: Agent | null): Docker => {
+const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => {
   try {
     // Loaded only when needed: dockerode with its ssh takes longer to load than the rest of kdr.
     const Client: typeof Docker = require('dockerode')
-    return new Client(connectionOf(endpoint, agent))
+    return new Client(buildClientOptions(endpoint, agent))
   } catch (cause) {
-    throw new KdrError(`cannot prepare the connection to the Docker engine at ${endpoint.host}: ${wordsOf(cause)}`, {
+    throw new KdrError(`cannot prepare the connection to the Docker engine at ${endpoint.host}: ${errorMessage(cause)}`, {
       code: 'docker-endpoint-invalid',
       exit: 'usage',
       hint: `look at ${endpoint.by}${endpoint.certs === null ? '' : ` and the certificates in ${endpoint.certs}`}`,
@@ -101,8 +146,8 @@ const client = (endpoint: Endpoint, agent: Agent | null): Docker => {
   }
 }
 
-/** Part of `docker info`, which the types leave open. */
-interface Told {
+/** The fields of `docker info` that kdr reads: dockerode's types do not declare them. */
+interface DockerInfoResponse {
   readonly ID?: string
   readonly SystemTime?: string
   readonly Name: string
@@ -112,35 +157,36 @@ interface Told {
   readonly SecurityOptions?: readonly string[] | null
 }
 
-const ask = (docker: Docker, abortSignal: AbortSignal): Promise<Told> =>
-  (docker.info.bind(docker) as unknown as (options: { readonly abortSignal: AbortSignal }) => Promise<Told>)({ abortSignal })
+const requestInfo = (docker: Docker, abortSignal: AbortSignal): Promise<DockerInfoResponse> =>
+  (docker.info.bind(docker) as unknown as (options: { readonly abortSignal: AbortSignal }) => Promise<DockerInfoResponse>)({ abortSignal })
 
 /** Podman invents a new id for every answer: there its name and its root folder identify it. */
-const idOf = ({ ID, Name, DockerRootDir = '' }: Told, again: Told): string => (ID && ID === again.ID ? ID : `${Name}:${DockerRootDir}`)
+const computeEngineId = ({ ID, Name, DockerRootDir = '' }: DockerInfoResponse, second: DockerInfoResponse): string =>
+  ID && ID === second.ID ? ID : `${Name}:${DockerRootDir}`
 
-const infoOf = (info: Told, again: Told, endpoint: Endpoint): EngineInfo => {
+const toEngineInfo = (info: DockerInfoResponse, second: DockerInfoResponse, endpoint: DockerEndpoint): DockerEngineInfo => {
   const options = info.SecurityOptions ?? []
   const local = endpoint.kind === 'socket' && process.platform === 'linux' && info.OSType === 'linux'
   return {
-    id: idOf(info, again),
+    id: computeEngineId(info, second),
     name: info.Name,
     reachesContainers: local && !/Docker Desktop/i.test(info.OperatingSystem ?? '') && !options.some((option) => option.includes('rootless')),
   }
 }
 
 /** Throws `docker-endpoint-invalid` (exit usage). Connects to nothing. */
-export const openEngine = (endpoint: Endpoint): Engine => {
-  const agent = endpoint.kind === 'ssh' ? sshAgent(endpoint) : null
-  const docker = client(endpoint, agent)
-  let info: EngineInfo | null = null
-  const call = async <T>(what: string, signal: AbortSignal, ask: (abortSignal: AbortSignal) => Promise<T>): Promise<T> => {
+export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
+  const agent = endpoint.kind === 'ssh' ? createSshAgent(endpoint) : null
+  const docker = createClient(endpoint, agent)
+  let info: DockerEngineInfo | null = null
+  const call = async <T>(what: string, signal: AbortSignal, request: (abortSignal: AbortSignal) => Promise<T>): Promise<T> => {
     signal.throwIfAborted()
     try {
       // A signal of its own for every request: http adds a listener each time, and Node warns of more than ten.
-      return await ask(AbortSignal.any([signal]))
-    } catch (thrown) {
+      return await request(AbortSignal.any([signal]))
+    } catch (error) {
       signal.throwIfAborted()
-      throw translate(what, thrown, endpoint)
+      throw toEngineError(what, error, endpoint)
     }
   }
   return {
@@ -149,17 +195,63 @@ export const openEngine = (endpoint: Endpoint): Engine => {
     call,
     info: async (signal) => {
       if (info === null) {
-        const who = () => call('read the id of the engine', signal, (abortSignal) => ask(docker, abortSignal))
-        const [first, again] = await Promise.all([who(), who()])
-        info = infoOf(first, again, endpoint)
+        const readInfo = () => call('read the id of the engine', signal, (abortSignal) => requestInfo(docker, abortSignal))
+        const [first, second] = await Promise.all([readInfo(), readInfo()])
+        info = toEngineInfo(first, second, endpoint)
       }
       return info
     },
     now: async (signal) => {
-      const { SystemTime } = await call('ask the engine for its time', signal, (abortSignal) => ask(docker, abortSignal))
+      const { SystemTime } = await call('ask the engine for its time', signal, (abortSignal) => requestInfo(docker, abortSignal))
       const now = Date.parse(SystemTime ?? '')
       return Number.isNaN(now) ? Date.now() : now
     },
     close: () => agent?.destroy(),
   }
+}
+
+// Reads Docker's multiplexed streams, which put every piece of output in its own frame. This is a loop
+// because dockerode's demuxStream recurses and overflows the stack at some thousand frames in a chunk.
+
+/** One byte for the stream (0 input, 1 output, 2 errors), three zeros, four of length, big-endian (ContainerAttach). */
+const FRAME_HEADER_BYTES = 8
+
+interface DemuxedOutput {
+  readonly stdout: Buffer
+  readonly stderr: Buffer
+  /** Both streams, in the order they were written. */
+  readonly both: Buffer
+}
+
+/** Of a last frame that was cut off, it returns the part that is there. */
+export const demuxFrames = (framed: Buffer): DemuxedOutput => {
+  const out: Buffer[] = []
+  const err: Buffer[] = []
+  const both: Buffer[] = []
+  for (let at = 0; at + FRAME_HEADER_BYTES <= framed.length; ) {
+    const length = framed.readUInt32BE(at + 4)
+    const content = framed.subarray(at + FRAME_HEADER_BYTES, at + FRAME_HEADER_BYTES + length)
+    ;(framed[at] === 2 ? err : out).push(content)
+    both.push(content)
+    at += FRAME_HEADER_BYTES + length
+  }
+  return { stdout: Buffer.concat(out), stderr: Buffer.concat(err), both: Buffer.concat(both) }
+}
+
+/** Without the line ends, and without an empty last line. */
+export const splitOutputLines = (text: string): readonly string[] => {
+  const lines = text.split(/\r?\n/)
+  if (lines.at(-1) === '') lines.pop()
+  return lines
+}
+
+/** Reads the whole stream and returns its first `limit` bytes. */
+export const readStreamUpTo = async (stream: AsyncIterable<Uint8Array>, limit: number): Promise<Buffer> => {
+  const chunks: Uint8Array[] = []
+  let length = 0
+  for await (const chunk of stream) {
+    if (length < limit) chunks.push(chunk)
+    length += chunk.length
+  }
+  return Buffer.concat(chunks).subarray(0, limit)
 }

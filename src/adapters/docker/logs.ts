@@ -1,70 +1,190 @@
-// A container's log, split by start: Docker keeps one log over all starts of a container.
+// The history of a container: its exit status, the engine's past events, and its log, split by start.
+import { constants } from 'node:os'
 import type { Readable } from 'node:stream'
+import type { NodeExitStatus } from '../../model/node.ts'
+import type { PlatformReader } from '../../ports/platform.ts'
 import type { Instant } from '../../units.ts'
-import { type Container, lives } from './containers.ts'
-import type { Engine } from './engine.ts'
-import { turnsOf } from './events.ts'
-import { collect, linesOf, unframe } from './frames.ts'
+import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
+import { type DockerEngine, demuxFrames, readStreamUpTo, splitOutputLines } from './engine.ts'
+
+const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
+
+/** The engine reports a death by signal n as 128+n; Java exits with the same code after a graceful stop (143). */
+export const toContainerExitStatus = (code: number, oomKilled: boolean): NodeExitStatus => ({
+  code,
+  signal: code > 128 ? (SIGNAL_NAMES.get(code - 128) ?? null) : null,
+  oomKilled,
+})
+
+// The engine's past events. It keeps only the last 256 (moby, daemon/events), which health checks can
+// fill within a minute: a missing event may still have happened.
+
+type DockerPlatformEvents = Awaited<ReturnType<PlatformReader['events']>>
+
+interface EngineEvent {
+  readonly type: string
+  readonly action: string
+  readonly id: string
+  readonly attributes: Readonly<Record<string, string>>
+  readonly at: Instant
+}
+
+/** 256 events are some hundred KiB. */
+const MAX_EVENTS_BYTES = 8 << 20
+
+const asRecord = (value: unknown): Readonly<Record<string, unknown>> => (typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {})
+
+const parseEvent = (line: string): EngineEvent => {
+  const event = asRecord(JSON.parse(line))
+  const actor = asRecord(event['Actor'])
+  const attributes = Object.entries(asRecord(actor['Attributes'])).map(([key, value]): [string, string] => [key, String(value)])
+  return {
+    type: String(event['Type']),
+    action: String(event['Action']),
+    id: String(actor['ID'] ?? ''),
+    attributes: Object.fromEntries(attributes),
+    at: Number(event['timeNano'] ?? 0) / 1e6,
+  }
+}
+
+/** Filters by type, because a label filter drops events of networks and volumes. `until` makes the stream end. */
+const readEvents = async (
+  engine: DockerEngine,
+  since: Instant,
+  types: readonly string[],
+  container: string | null,
+  signal: AbortSignal,
+): Promise<readonly EngineEvent[]> => {
+  const now = await engine.now(signal)
+  const filters = { type: types, ...(container === null ? {} : { container: [container] }) }
+  const options = { since: Math.max(0, since / 1000), until: now / 1000, filters: JSON.stringify(filters) }
+  const text = await engine.call('read what happened', signal, async (abortSignal) =>
+    readStreamUpTo((await engine.docker.getEvents({ ...options, abortSignal })) as Readable, MAX_EVENTS_BYTES),
+  )
+  return text
+    .toString('utf8')
+    .split('\n')
+    .filter((line) => line.trim() !== '')
+    .map(parseEvent)
+}
+
+/** Reading a container also causes such events, and they say nothing about the container's state. */
+const NOISE_ACTION_PATTERN = /^(?:exec_|health_status|archive-path|top$|resize$|attach$|detach$|copy$|extract-to-dir$)/
+
+const describeEvent = ({ type, action, attributes }: EngineEvent): string => {
+  const name = type === 'container' ? '' : `${type} `
+  const about = type === 'network' ? ` ${attributes['name'] ?? ''}` : ''
+  const code =
+    action === 'die' ? ` (exit code ${attributes['exitCode'] ?? 'unknown'})` : action === 'kill' ? ` (signal ${attributes['signal'] ?? 'unknown'})` : ''
+  return `${name}${action}${about}${code}`.trim()
+}
+
+/** Events of the project's containers, and of their networks and volumes. `volumes` are the names of the project's volumes. */
+export const listProjectEvents = async (
+  engine: DockerEngine,
+  project: string,
+  containers: readonly DockerContainer[],
+  volumes: readonly string[],
+  since: Instant,
+  signal: AbortSignal,
+): Promise<DockerPlatformEvents> => {
+  const events = (await readEvents(engine, since, ['container', 'network', 'volume'], null, signal)).filter(({ action }) => !NOISE_ACTION_PATTERN.test(action))
+  // The names of containers that are gone by now come from their own events.
+  const names = new Map(containers.map(({ id, name }) => [id, name]))
+  for (const { type, id, attributes } of events)
+    if (type === 'container' && attributes[COMPOSE_PROJECT_LABEL] === project) names.set(id, attributes['name'] ?? id.slice(0, 12))
+  return events.flatMap((event): DockerPlatformEvents => {
+    const { type, id, attributes, at } = event
+    const member = names.get(type === 'container' ? id : (attributes['container'] ?? '')) ?? null
+    if (member === null && !(type === 'volume' && volumes.includes(id))) return []
+    return [{ at, member, what: type === 'volume' ? `${describeEvent(event)} ${id}` : describeEvent(event) }]
+  })
+}
+
+/** When the container started or ended, as far back as the engine remembers. */
+const listEventTimes = async (engine: DockerEngine, { id }: DockerContainer, eventAction: 'start' | 'die', signal: AbortSignal): Promise<readonly Instant[]> =>
+  (await readEvents(engine, 0, ['container'], id, signal)).filter(({ action }) => action === eventAction).map(({ at }) => at)
+
+/** How the previous run ended, by the engine's events; null where the engine has dropped that event. */
+export const findPreviousExit = async (engine: DockerEngine, { id, startedAt }: DockerContainer, signal: AbortSignal): Promise<NodeExitStatus | null> => {
+  const before = (await readEvents(engine, 0, ['container'], id, signal)).filter(({ at }) => startedAt !== null && at < startedAt)
+  const died = before.findLastIndex(({ action }) => action === 'die')
+  const code = Number(before[died]?.attributes['exitCode'] ?? Number.NaN)
+  if (!Number.isInteger(code)) return null
+  const start = before.slice(0, died).findLastIndex(({ action }) => action === 'start')
+  return toContainerExitStatus(
+    code,
+    before.slice(start + 1, died + 1).some(({ action }) => action === 'oom'),
+  )
+}
+
+// A container's log, split by start: Docker keeps one log over all starts of a container.
 
 /** The engine waits this long before a restart (restartmanager: 100 ms); the old run's last lines arrive within it. */
-const SLACK = 100
-/** In bytes: kdr keeps no more of a log in memory. */
-const LIMIT = 64 << 20
+const RESTART_DELAY_MS = 100
+/** kdr keeps no more of a log in memory. */
+const MAX_LOG_BYTES = 64 << 20
 
-interface Line {
+interface ContainerLogLine {
   readonly at: Instant
   readonly text: string
 }
 
 /** Calls docker-modem directly: dockerode's `logs` returns a stream only when following, and parses lines that look like JSON. */
-const dialLogs = (engine: Engine, container: Container, tail: number, abortSignal: AbortSignal): Promise<Readable> =>
+const openLogStream = (engine: DockerEngine, container: DockerContainer, tail: number, abortSignal: AbortSignal): Promise<Readable> =>
   new Promise((resolve, reject) => {
     const statusCodes = { 200: true, 404: 'no such container', 500: 'server error', 501: 'not implemented' }
     const options = { stdout: true, stderr: true, timestamps: true, tail }
     const request = { path: `/containers/${container.id}/logs?`, method: 'GET', isStream: true, abortSignal, statusCodes, options }
-    engine.docker.modem.dial(request, (failed, stream) => (failed === null ? resolve(stream as Readable) : reject(failed)))
+    engine.docker.modem.dial(request, (error, stream) => (error === null ? resolve(stream as Readable) : reject(error)))
   })
 
 /** The last `tail` lines, each with the time at which the engine received it. */
-const read = async (engine: Engine, container: Container, tail: number, signal: AbortSignal): Promise<readonly Line[]> => {
+const readLogLines = async (engine: DockerEngine, container: DockerContainer, tail: number, signal: AbortSignal): Promise<readonly ContainerLogLine[]> => {
   const raw = await engine.call(`read the log of ${container.name}`, signal, async (abortSignal) =>
-    collect(await dialLogs(engine, container, tail, abortSignal), LIMIT),
+    readStreamUpTo(await openLogStream(engine, container, tail, abortSignal), MAX_LOG_BYTES),
   )
   // Output of a terminal has no frames.
-  const text = container.inspected.Config.Tty ? raw : unframe(raw).both
-  return linesOf(text.toString('utf8')).map((line) => {
+  const text = container.inspected.Config.Tty ? raw : demuxFrames(raw).both
+  return splitOutputLines(text.toString('utf8')).map((line) => {
     const space = line.indexOf(' ')
     return { at: Date.parse(line.slice(0, space < 0 ? line.length : space)), text: space < 0 ? '' : line.slice(space + 1) }
   })
 }
 
-/** Each try reads GROWTH times as many lines, up to MOST: a log may hold months. */
-const GROWTH = 4
-const MOST = 200_000
+/** Each attempt reads this many times more lines, up to `MAX_TAIL_LINES`: a log may hold months. */
+const TAIL_GROWTH_FACTOR = 4
+const MAX_TAIL_LINES = 200_000
 
 /** The last `tail` lines before `end`. The engine counts from the log's end, so kdr asks for more until it has enough. */
-const linesBefore = async (engine: Engine, container: Container, end: Instant, tail: number, signal: AbortSignal): Promise<readonly Line[]> => {
-  for (let asked = tail * GROWTH; ; asked *= GROWTH) {
-    const lines = await read(engine, container, Math.min(asked, MOST), signal)
+const readLinesBefore = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  end: Instant,
+  tail: number,
+  signal: AbortSignal,
+): Promise<readonly ContainerLogLine[]> => {
+  for (let requested = tail * TAIL_GROWTH_FACTOR; ; requested *= TAIL_GROWTH_FACTOR) {
+    const lines = await readLogLines(engine, container, Math.min(requested, MAX_TAIL_LINES), signal)
     const older = lines.filter(({ at }) => at < end)
-    if (older.length >= tail || lines.length < asked || asked >= MOST) return older.slice(-tail)
+    if (older.length >= tail || lines.length < requested || requested >= MAX_TAIL_LINES) return older.slice(-tail)
   }
 }
 
 /**
- * From when on lines belong to the start noted at `start`. The engine notes a start after the process has begun
- * to run, on a busy machine long after. So the end of the run before is the better limit, where it is known.
+ * The time from which log lines belong to the start at `start`. The engine records a start after the process has begun to run, on a busy machine long after. So
+ * the end of the previous run is the better boundary, where it is known.
  */
-export const beginOf = (start: Instant, ends: readonly Instant[]): Instant => {
+export const computeLogBoundary = (start: Instant, ends: readonly Instant[]): Instant => {
   const end = Math.max(...ends.filter((at) => at < start))
-  return end === Number.NEGATIVE_INFINITY ? start - SLACK : end + Math.min(SLACK, (start - end) / 2)
+  return end === Number.NEGATIVE_INFINITY ? start - RESTART_DELAY_MS : end + Math.min(RESTART_DELAY_MS, (start - end) / 2)
 }
 
-/** For a running container, the engine shows its last end; for a stopped one, only events tell earlier ends. */
-const endsOf = async (engine: Engine, container: Container, signal: AbortSignal): Promise<readonly Instant[]> => {
+/** For a running container, the engine shows its last exit. For a stopped one, only events show earlier exits. */
+const listExitTimes = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly Instant[]> => {
   const { startedAt, finishedAt } = container
   if (startedAt !== null && finishedAt !== null && finishedAt < startedAt) return [finishedAt]
-  return lives(container) ? [] : turnsOf(engine, container, 'die', signal)
+  return hasProcess(container) ? [] : listEventTimes(engine, container, 'die', signal)
 }
 
 /**
@@ -72,21 +192,21 @@ const endsOf = async (engine: Engine, container: Container, signal: AbortSignal)
  * before that. The engine remembers only 256 events (moby, daemon/events). Where the event of that start
  * is lost, the lines may begin with those of yet earlier starts.
  */
-export const logOf = async (
-  engine: Engine,
-  container: Container,
+export const readContainerLog = async (
+  engine: DockerEngine,
+  container: DockerContainer,
   { tail, previous }: { readonly tail: number; readonly previous: boolean },
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
   if (tail <= 0 || container.startedAt === null) return []
-  const start = beginOf(container.startedAt, await endsOf(engine, container, signal))
+  const start = computeLogBoundary(container.startedAt, await listExitTimes(engine, container, signal))
   if (!previous) {
-    const lines = await read(engine, container, tail, signal)
+    const lines = await readLogLines(engine, container, tail, signal)
     return lines.flatMap(({ at, text }) => (at < start ? [] : [text]))
   }
-  const lines = await linesBefore(engine, container, start, tail, signal)
+  const lines = await readLinesBefore(engine, container, start, tail, signal)
   if (lines.length === 0) return []
-  const [starts, ends] = await Promise.all([turnsOf(engine, container, 'start', signal), turnsOf(engine, container, 'die', signal)])
-  const before = beginOf(Math.max(...starts.filter((at) => at < start)), ends)
+  const [starts, ends] = await Promise.all([listEventTimes(engine, container, 'start', signal), listEventTimes(engine, container, 'die', signal)])
+  const before = computeLogBoundary(Math.max(...starts.filter((at) => at < start)), ends)
   return lines.flatMap(({ at, text }) => (at < before ? [] : [text]))
 }

@@ -1,31 +1,96 @@
-// The platform port over one compose project of a Docker engine.
-
+// The platform port over one compose project of a Docker engine, with the docker commands that an operator would type.
 import { KdrError } from '../../errors.ts'
-import { TOOL_ENVIRONMENT } from '../../model/kafka-tools.ts'
-import type { ExitStatus } from '../../model/member.ts'
-import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { absentServices } from './absent.ts'
-import { applicationsOf, type Ground, holdApplication, releaseApplication } from './applications.ts'
-import { commandsOf, type LastLook, typing } from './commands.ts'
-import { type Compose, openCompose } from './compose.ts'
-import { type Container, containersOf } from './containers.ts'
-import { reconnectContainer, startContainer, still, stopContainer } from './control.ts'
-import { dataOf, placeOn, replicasOf } from './data.ts'
-import { deploy } from './deploy.ts'
-import { deploymentOf } from './deployment.ts'
-import { dialer } from './dial.ts'
-import { diskReader } from './disk.ts'
-import { resolveEndpoint } from './endpoint.ts'
-import { openEngine } from './engine.ts'
-import { eventsOf } from './events.ts'
-import { runInside } from './exec.ts'
-import { logOf } from './logs.ts'
-import { looseVolumesOf } from './loose-volumes.ts'
-import { membersOf } from './members.ts'
-import { precautionsOf } from './precautions.ts'
-import { openRoom } from './room.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import type { NodeExitStatus } from '../../model/node.ts'
+import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { listNodeAddresses } from '../nodes/environment.ts'
+import { type DockerRebuildContext, holdDockerApplication, listDockerApplications, releaseDockerApplication } from './applications.ts'
+import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
+import { COMPOSE_PROJECT_LABEL, type DockerContainer, execInContainer, findMissingNetworks, listProjectContainers } from './containers.ts'
+import { recheckContainer, reconnectContainer, startContainer, stopContainer } from './control.ts'
+import { copyContainerData, openDockerDiskSpace, placeFilesInContainer, readContainerReplicas } from './data-dirs.ts'
+import { createDockerDialer } from './dial.ts'
+import { resolveDockerEndpoint } from './endpoint.ts'
+import { openDockerEngine } from './engine.ts'
+import { listProjectEvents, readContainerLog } from './logs.ts'
+import { findAbsentServices, listDockerNodes, listDockerPrecautions } from './nodes.ts'
+import { deployComposeCluster, findLooseDockerVolumes, readComposeDeployment } from './rebuild.ts'
+import { createContainerDiskReader } from './volumes.ts'
 
-export interface DockerSettings {
+/** From the last snapshot. Commands take container and network names from it; before the first snapshot, they have only the names that the caller gave. */
+interface LastContainerList {
+  readonly all: readonly DockerContainer[]
+  readonly absent: readonly ComposeService[]
+}
+
+interface DockerCommandSettings {
+  readonly project: string
+  /** As given for this cluster; null: the shell's own environment names the engine. */
+  readonly host: string | null
+  readonly context: string | null
+  readonly files: readonly string[]
+}
+
+/** Confluent's tools carry no .sh; Apache's image, recognised by its command, keeps them outside its PATH. */
+const resolveToolPath = (tool: string, broker: DockerContainer | undefined): string => {
+  if (broker?.env.has('BITNAMI_APP_NAME')) return `${tool}.sh`
+  return broker?.inspected.Config.Cmd?.includes('/etc/kafka/docker/run') ? `/opt/kafka/bin/${tool}.sh` : tool
+}
+
+const buildToolArgs = (tool: string, args: readonly string[], bootstrap: string, zookeeper: string): readonly string[] => {
+  if (tool === 'zookeeper-shell') return /:\d+/.test(args[0] ?? '') ? args : [zookeeper, ...args]
+  return addBootstrapArgs(tool, args, bootstrap)
+}
+
+/** Whole seconds, as `docker stop` takes them. */
+const toWholeSeconds = (grace: number): number => Math.max(1, Math.ceil(grace / 1000))
+
+/** Returns a function that formats a docker command line for this engine. */
+export const createDockerFormatter = ({ host, context }: Pick<DockerCommandSettings, 'host' | 'context'>): ((...argv: readonly string[]) => string) => {
+  const docker = ['docker', ...(host === null ? [] : ['--host', host]), ...(context === null ? [] : ['--context', context])]
+  return (...argv) => [...docker, ...argv].map(shellQuote).join(' ')
+}
+
+const buildDockerCommands = ({ project, host, context, files }: DockerCommandSettings, last: () => LastContainerList): PlatformCommands => {
+  const line = createDockerFormatter({ host, context })
+  const compose = (service: string) =>
+    line('compose', '-p', project, ...files.flatMap((file) => ['-f', file]), 'up', '-d', '--no-deps', '--no-recreate', service)
+  const stop = (nodeName: string, grace: number) => line('stop', '--time', String(toWholeSeconds(grace)), nodeName)
+  const start = (nodeName: string) => {
+    const absent = last().absent.find(({ name }) => name === nodeName)
+    return absent === undefined ? line('start', nodeName) : compose(absent.service)
+  }
+  const listRunning = (role: 'broker' | 'zookeeper') => last().all.filter(({ roles, status }) => roles.includes(role) && status === 'running')
+  return {
+    list: () => line('ps', '--all', '--filter', `label=${COMPOSE_PROJECT_LABEL}=${project}`),
+    logs: (nodeName) => line('logs', '--tail', '200', nodeName),
+    stop,
+    start,
+    restart: (nodeName, grace) => `${stop(nodeName, grace)} && ${start(nodeName)}`,
+    reconnect: (nodeName) => {
+      const { all } = last()
+      const container = all.find(({ name }) => name === nodeName)
+      const missing = container === undefined ? [] : findMissingNetworks(container, all)
+      const aliases = ['--alias', container?.service ?? nodeName, '--alias', nodeName]
+      return (missing.length > 0 ? missing : [`${project}_default`]).map((network) => line('network', 'connect', ...aliases, network, nodeName)).join('; ')
+    },
+    // The images' own entrypoints format an empty disk.
+    format: () => null,
+    kafka: (tool, args, input) => {
+      const [broker] = listRunning('broker')
+      const bootstrap = broker === undefined ? '<broker>:9092' : (listNodeAddresses(broker.env, broker.roles, broker.service)[0] ?? `${broker.service}:9092`)
+      const zookeeper = listRunning('zookeeper')
+        .flatMap(({ env, roles, service }) => listNodeAddresses(env, roles, service))
+        .join(',')
+      const command = [resolveToolPath(tool, broker), ...buildToolArgs(tool, args, bootstrap, zookeeper)]
+      const exec = line('exec', ...(input === undefined ? [] : ['-i']), broker?.name ?? 'BROKER', ...KAFKA_TOOL_ENV_PREFIX)
+      return pipeToolInput(`${exec} ${command.map(shellQuote).join(' ')}`, input)
+    },
+  }
+}
+
+interface DockerSettings {
   /** The cluster's name in the configuration. */
   readonly cluster: string
   /** Compose's project name, as in its labels; containers may have other names. */
@@ -38,8 +103,8 @@ export interface DockerSettings {
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-interface Found extends LastLook {
-  readonly container: Container | null
+interface ContainerLookup extends LastContainerList {
+  readonly container: DockerContainer | null
 }
 
 /**
@@ -48,14 +113,14 @@ interface Found extends LastLook {
  * proves nothing), `docker-refused`, `no-such-project` and `no-such-member` (exit usage).
  */
 export const openDocker = ({ cluster, project, host, context, files, env }: DockerSettings): PlatformReader & PlatformWriter => {
-  const engine = openEngine(resolveEndpoint({ host, context }, env))
-  const composes = new Map<string, Compose>()
+  const engine = openDockerEngine(resolveDockerEndpoint({ host, context }, env))
+  const composes = new Map<string, ComposeClient>()
   /** For the files of another deployment, where given, else for a project's own files. */
-  const composeOf = (of: string, others: readonly string[]): Compose => {
-    const key = JSON.stringify([of, others])
+  const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
+    const key = JSON.stringify([projectName, others])
     const settings = {
-      project: of,
-      files: others.length === 0 && of === project ? files : others,
+      project: projectName,
+      files: others.length === 0 && projectName === project ? files : others,
       host: engine.endpoint.host,
       certs: engine.endpoint.certs,
       env,
@@ -64,16 +129,16 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
     composes.set(key, found)
     return found
   }
-  const compose = composeOf(project, [])
-  const disk = diskReader(engine)
-  const exits = new Map<string, ExitStatus>()
-  let last: LastLook = { all: [], absent: [] }
+  const compose = getCompose(project, [])
+  const disk = createContainerDiskReader(engine)
+  const exits = new Map<string, NodeExitStatus>()
+  let last: LastContainerList = { all: [], absent: [] }
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => [name, service, ...(hostname === null ? [] : [hostname])])
-  const dial = dialer(engine, project, absentNames)
+  const dial = createDockerDialer(engine, project, absentNames)
 
-  const look = async (signal: AbortSignal) => {
-    const [node, all] = await Promise.all([engine.info(signal), containersOf(engine, project, signal)])
-    const wanted = await compose.wanted(all, signal)
+  const readSnapshot = async (signal: AbortSignal) => {
+    const [node, all] = await Promise.all([engine.info(signal), listProjectContainers(engine, project, signal)])
+    const wanted = await compose.readServices(all, signal)
     if (all.length === 0 && !wanted.known) {
       throw new KdrError(
         `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, and kdr cannot read its compose files: ${wanted.why}`,
@@ -84,18 +149,18 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
         },
       )
     }
-    last = { all, absent: absentServices(wanted, all) }
+    last = { all, absent: findAbsentServices(wanted, all) }
     return { engine, node, all, wanted, disk, exits }
   }
 
-  const ground: Ground = { engine, project, look, composeOf }
+  const rebuildContext: DockerRebuildContext = { engine, project, readSnapshot, getCompose }
 
-  /** Asks the engine alone where it has the container: the compose command takes seconds, and the container may change. */
-  const find = async (name: string, signal: AbortSignal): Promise<Found> => {
-    const present = await containersOf(engine, project, signal)
-    const there = present.find((each) => each.name === name)
-    if (there !== undefined) return { container: there, all: present, absent: [] }
-    const { all } = await look(signal)
+  /** Asks only the engine if it has the container: the compose command takes seconds, and the container may change meanwhile. */
+  const find = async (name: string, signal: AbortSignal): Promise<ContainerLookup> => {
+    const present = await listProjectContainers(engine, project, signal)
+    const existing = present.find((each) => each.name === name)
+    if (existing !== undefined) return { container: existing, all: present, absent: [] }
+    const { all } = await readSnapshot(signal)
     const { absent } = last
     const container = all.find((each) => each.name === name) ?? null
     if (container !== null || absent.some((each) => each.name === name)) return { container, all, absent }
@@ -108,59 +173,59 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
 
   return {
     kind: 'docker',
-    commands: commandsOf({ project, host, context, files }, () => last),
+    commands: buildDockerCommands({ project, host, context, files }, () => last),
     identity: async (signal) => ({ platform: 'docker', cluster, identity: `compose project ${project} on engine ${(await engine.info(signal)).id}` }),
-    members: async (signal) => membersOf(await look(signal), signal),
-    logs: async (member, options, signal) => {
-      const { container } = await find(member, signal)
+    members: async (signal) => listDockerNodes(await readSnapshot(signal), signal),
+    logs: async (nodeName, options, signal) => {
+      const { container } = await find(nodeName, signal)
       // Docker removes the log with the container.
-      return container === null ? [] : logOf(engine, container, options, signal)
+      return container === null ? [] : readContainerLog(engine, container, options, signal)
     },
-    data: async (member, signal) => {
-      const { container } = await find(member, signal)
-      if (container === null) throw new KdrError(`${member} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
-      return dataOf(engine, container, signal)
+    archiveDataDirs: async (nodeName, signal) => {
+      const { container } = await find(nodeName, signal)
+      if (container === null) throw new KdrError(`${nodeName} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
+      return copyContainerData(engine, container, signal)
     },
-    replicas: async (member, signal) => {
-      const { container } = await find(member, signal)
-      if (container === null) throw new KdrError(`${member} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
-      return replicasOf(engine, container, signal)
+    replicas: async (nodeName, signal) => {
+      const { container } = await find(nodeName, signal)
+      if (container === null) throw new KdrError(`${nodeName} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
+      return readContainerReplicas(engine, container, signal)
     },
     events: async (since, signal) => {
-      const { all, wanted } = await look(signal)
+      const { all, wanted } = await readSnapshot(signal)
       const mounted = all.flatMap(({ inspected }) => inspected.Mounts.flatMap(({ Name }) => Name ?? []))
       const volumes = wanted.known ? wanted.value.flatMap((service) => service.volumes.map(({ volume }) => volume)) : []
-      return eventsOf(engine, project, all, [...mounted, ...volumes], since, signal)
+      return listProjectEvents(engine, project, all, [...mounted, ...volumes], since, signal)
     },
     dial,
-    precautions: async (signal) => precautionsOf(await containersOf(engine, project, signal), typing({ host, context })),
+    precautions: async (signal) => listDockerPrecautions(await listProjectContainers(engine, project, signal), createDockerFormatter({ host, context })),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => engine.close(),
     stop: async (ref, { grace }, signal) => {
       const { container } = await find(ref.name, signal)
-      const now = await still(engine, ref, container, signal)
-      if (now !== null) await stopContainer(engine, now, grace, signal)
+      const current = await recheckContainer(engine, ref, container, signal)
+      if (current !== null) await stopContainer(engine, current, grace, signal)
     },
     start: async (ref, signal) => {
       const { container, all, absent } = await find(ref.name, signal)
-      const now = await still(engine, ref, container, signal)
-      if (now !== null) return startContainer(engine, ref, now, signal)
+      const current = await recheckContainer(engine, ref, container, signal)
+      if (current !== null) return startContainer(engine, ref, current, signal)
       await compose.up(absent.find(({ name }) => name === ref.name)?.service ?? ref.name, all, signal)
     },
     reconnect: async (ref, signal) => {
       const { container, all } = await find(ref.name, signal)
-      const wanted = await compose.wanted(all, signal)
-      const own = wanted.known ? wanted.value.find(({ service }) => service === container?.service) : undefined
-      const now = await still(engine, ref, container, signal)
-      if (now === null) throw notThere(ref.name, 'it has no container')
-      await reconnectContainer(engine, now, all, own, signal)
+      const wanted = await compose.readServices(all, signal)
+      const definition = wanted.known ? wanted.value.find(({ service }) => service === container?.service) : undefined
+      const current = await recheckContainer(engine, ref, container, signal)
+      if (current === null) throw notRunningError(ref.name, 'it has no container')
+      await reconnectContainer(engine, current, all, definition, signal)
     },
     exec: async (ref, argv, signal) => {
       const { container } = await find(ref.name, signal)
-      const now = await still(engine, ref, container, signal)
-      if (now?.status !== 'running') throw notThere(ref.name, 'it does not run')
-      return runInside(engine, now, [...TOOL_ENVIRONMENT, ...argv], signal)
+      const current = await recheckContainer(engine, ref, container, signal)
+      if (current?.status !== 'running') throw notRunningError(ref.name, 'it does not run')
+      return execInContainer(engine, current, [...KAFKA_TOOL_ENV_PREFIX, ...argv], signal)
     },
     inspect: async ({ name }, _, signal) => {
       await find(name, signal)
@@ -169,26 +234,26 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
         exit: 'usage',
       })
     },
-    place: async (ref, files, signal) => {
+    installZooKeeperData: async (ref, files, signal) => {
       const { container } = await find(ref.name, signal)
-      const now = await still(engine, ref, container, signal)
-      if (now === null) throw notThere(ref.name, 'it has no container')
-      return placeOn(engine, now, files, signal)
+      const current = await recheckContainer(engine, ref, container, signal)
+      if (current === null) throw notRunningError(ref.name, 'it has no container')
+      return placeFilesInContainer(engine, current, files, signal)
     },
-    ...openRoom(engine, async (name, signal) => (await find(name, signal)).container),
+    ...openDockerDiskSpace(engine, async (name, signal) => (await find(name, signal)).container),
     workloads: null,
     rebuild: {
-      applications: (named, signal) => applicationsOf(ground, named, signal),
-      looseVolumes: (signal) => looseVolumesOf(ground, signal),
-      plan: async (others, signal) => (await deploymentOf(ground, others, signal)).plan,
+      applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
+      looseVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
+      plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
     },
     builder: {
-      hold: (application, signal) => holdApplication(ground, application, signal),
-      release: (application, replicas, signal) => releaseApplication(ground, application, replicas, signal),
-      deploy: (others, plan, signal) => deploy(ground, others, plan, signal),
+      hold: (application, signal) => holdDockerApplication(rebuildContext, application, signal),
+      release: (application, replicas, signal) => releaseDockerApplication(rebuildContext, application, replicas, signal),
+      deploy: (others, plan, signal) => deployComposeCluster(rebuildContext, others, plan, signal),
     },
   }
 }
 
-const notThere = (name: string, why: string): KdrError =>
+const notRunningError = (name: string, why: string): KdrError =>
   new KdrError(`${name} cannot be used for this: ${why}`, { code: 'member-not-running', exit: 'refused' })

@@ -1,15 +1,17 @@
-// What systemd and /proc say of the Kafka services on one host: their state, their process, and the settings that they run with.
-import type { Facts } from './answers.ts'
-import { DONE, factsOf, SAY } from './answers.ts'
-import type { Ssh } from './ssh.ts'
+// Reads the Kafka services of one host from systemd and /proc: their state, their process and their settings.
+import { type Known, known, unknown } from '../../model/known.ts'
+import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
+import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'
+import { parseServerProperties } from '../process/volumes.ts'
+import { type HostFacts, parseHostFacts, SCRIPT_EPILOGUE, SCRIPT_PROLOGUE, type SshClient } from './ssh.ts'
 
 /** A service of systemd, with its file of settings. */
-export interface Unit {
+export interface SystemdUnit {
   readonly host: string
   /** `kafka.service` */
   readonly name: string
   /** Properties of `systemctl show`. */
-  readonly shown: ReadonlyMap<string, string>
+  readonly properties: ReadonlyMap<string, string>
   /** Its Java process; null if none runs. */
   readonly process: { readonly pid: number; readonly state: string; readonly args: readonly string[] } | null
   /** Its settings file; null: neither the process nor the service names one. */
@@ -23,38 +25,38 @@ export interface HostUnits {
   readonly hostname: string
   /** Seconds since 1970. */
   readonly booted: number
-  readonly units: readonly Unit[]
+  readonly units: readonly SystemdUnit[]
 }
 
 /** Never the whole file: it may have passwords. */
-const KEYS =
+const SETTING_KEYS_PATTERN =
   'process\\.roles|node\\.id|broker\\.id|log\\.dirs?|metadata\\.log\\.dir|listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*|' +
   'zookeeper\\.connect|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms|min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable|' +
   'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+|host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)|' +
   'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port'
 
-const SHOWN = [
+const UNIT_PROPERTIES = [
   ...['Id', 'LoadState', 'ActiveState', 'SubState', 'Result', 'MainPID', 'InvocationID', 'NRestarts', 'Restart', 'UnitFileState'],
   ...['ExecMainCode', 'ExecMainStatus', 'ExecMainStartTimestampMonotonic', 'ControlGroup', 'WorkingDirectory', 'ExecStart'],
   ...['TimeoutStopUSec', 'MemoryMax'],
 ]
 
 /** The names that packages and playbooks give their services. kdr leaves out a service whose settings are not Kafka's. */
-const USUAL = 'kafka*|confluent-*|zookeeper*|schema-registry*|apache-kafka*'
-const JAVA = "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
+const DEFAULT_UNIT_GLOBS = 'kafka*|confluent-*|zookeeper*|schema-registry*|apache-kafka*'
+const MAIN_CLASS_GLOBS = "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
 
 /**
  * A service may start Java through a script, so the process is searched in its whole control group. The settings file is the
  * first word of the command line that ends as one, without options such as -Dlog4j.configuration. Services that systemd has not loaded
  * are found by their files: list-unit-files takes seconds.
  */
-const LOOK = `${SAY}
+const READ_UNITS_SCRIPT = `${SCRIPT_PROLOGUE}
 hostname -f 2> /dev/null | say name; hostname | say name2
 while read -r k v; do [ "$k" = btime ] && echo "$v" | say booted; done < /proc/stat
 [ $# -gt 0 ] || set -- $( { systemctl list-units --all --type=service --plain --no-legend --no-pager; ls /etc/systemd/system /usr/lib/systemd/system /lib/systemd/system 2> /dev/null; } |
-  while read -r n _; do case $n in *@.service) ;; *.service) case $n in ${USUAL}) echo "$n" ;; esac ;; esac; done | sort -u)
+  while read -r n _; do case $n in *@.service) ;; *.service) case $n in ${DEFAULT_UNIT_GLOBS}) echo "$n" ;; esac ;; esac; done | sort -u)
 for n in "$@"; do
-  s=$(systemctl show "$n" --no-pager -p ${SHOWN.join(',')}) || continue
+  s=$(systemctl show "$n" --no-pager -p ${UNIT_PROPERTIES.join(',')}) || continue
   case $s in *LoadState=not-found*) continue ;; esac
   echo "$s" | say "show:$n"
   g=; m=; w=; x=; j=
@@ -64,7 +66,7 @@ for n in "$@"; do
 $s
 KDR
   for p in $([ -n "$g" ] && cat "/sys/fs/cgroup/systemd$g/cgroup.procs" "/sys/fs/cgroup/unified$g/cgroup.procs" "/sys/fs/cgroup$g/cgroup.procs" 2> /dev/null) $m; do
-    case $(tr '\\0' ' ' < "/proc/$p/cmdline" 2> /dev/null) in ${JAVA}) j=$p; break ;; esac
+    case $(tr '\\0' ' ' < "/proc/$p/cmdline" 2> /dev/null) in ${MAIN_CLASS_GLOBS}) j=$p; break ;; esac
   done
   if [ -n "$j" ]; then
     echo "$j" | say "pid:$n"
@@ -75,32 +77,78 @@ KDR
   f=$( { [ -n "$j" ] && tr '\\0' '\\n' < "/proc/$j/cmdline"; echo "$x" | tr " ;'\\"" '\\n\\n\\n\\n'; } | grep -E '^[^-=][^=]*\\.(properties|cfg|conf)$' | head -n 1)
   case $f in '') continue ;; /*) ;; *) f=$w/$f ;; esac
   echo "$f" | say "file:$n"
-  c=$(cat "$f") && echo "$c" | grep -E '^[[:space:]]*(${KEYS})[[:space:]]*[=:]' | say "conf:$n"
+  c=$(cat "$f") && echo "$c" | grep -E '^[[:space:]]*(${SETTING_KEYS_PATTERN})[[:space:]]*[=:]' | say "conf:$n"
 done
-${DONE}`
+${SCRIPT_EPILOGUE}`
 
-const linesOf = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')
+const splitLines = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')
 
-const unitOf = (host: string, name: string, facts: Facts): Unit => {
-  const pairs = linesOf(facts.get(`show:${name}`)).map((line): [string, string] => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)])
+const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
+  const pairs = splitLines(facts.get(`show:${name}`)).map((line): [string, string] => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)])
   const pid = Number(facts.get(`pid:${name}`) ?? 0)
   return {
     host,
     name,
-    shown: new Map(pairs),
-    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: linesOf(facts.get(`args:${name}`)) },
+    properties: new Map(pairs),
+    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitLines(facts.get(`args:${name}`)) },
     file: facts.get(`file:${name}`)?.trim() || null,
     settings: facts.get(`conf:${name}`) ?? null,
   }
 }
 
-/** `named`: the services to look at; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`. */
-export const unitsOn = async (ssh: Ssh, host: string, named: readonly string[], signal: AbortSignal): Promise<HostUnits> => {
-  const facts = factsOf(host, await ssh.run(host, ['sh', '-c', LOOK, 'kdr', ...named], signal))
+/** `named`: the services to read; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`. */
+export const readHostUnits = async (ssh: SshClient, host: string, named: readonly string[], signal: AbortSignal): Promise<HostUnits> => {
+  const facts = parseHostFacts(host, await ssh.run(host, ['sh', '-c', READ_UNITS_SCRIPT, 'kdr', ...named], signal))
   const names = [...facts.keys()].flatMap((key) => (key.startsWith('show:') ? key.slice(5) : []))
   return {
     hostname: (facts.get('name') ?? '').trim() || (facts.get('name2') ?? '').trim() || host,
     booted: Number(facts.get('booted') ?? 0),
-    units: names.map((name) => unitOf(host, name, facts)),
+    units: names.map((name) => parseUnit(host, name, facts)),
   }
+}
+
+// All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema Registry have for the same keys.
+
+/** `--override key=value` on the command line wins over the file (kafka.Kafka). */
+const parseOverrides = (args: readonly string[]): readonly (readonly [string, string])[] =>
+  args.flatMap((arg, at) => {
+    const text = arg === '--override' ? (args[at + 1] ?? '') : arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
+    const equals = text.indexOf('=')
+    return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
+  })
+
+export const parseUnitProperties = ({ settings, process }: SystemdUnit): ReadonlyMap<string, string> =>
+  new Map([...parseServerProperties(settings ?? ''), ...parseOverrides(process?.args ?? [])])
+
+const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = { dataDir: 'ZOO_DATA_DIR', dataLogDir: 'ZOO_DATA_LOG_DIR', clientPort: 'ZOOKEEPER_CLIENT_PORT' }
+
+const getVariablePrefix = (properties: ReadonlyMap<string, string>): string => {
+  if ([...properties.keys()].some((key) => key.startsWith('kafkastore.'))) return 'SCHEMA_REGISTRY'
+  return properties.has('config.storage.topic') ? 'CONNECT' : 'KAFKA'
+}
+
+/** Where Kafka keeps its data, and listens, if the file does not say it. */
+const KAFKA_DEFAULTS = { KAFKA_LOG_DIRS: '/tmp/kafka-logs', KAFKA_LISTENERS: 'PLAINTEXT://:9092' }
+
+export const toImageVariables = (properties: ReadonlyMap<string, string>): NodeEnvironment => {
+  if (properties.has('dataDir'))
+    return new Map([...properties].flatMap(([key, value]) => (ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]])))
+  const prefix = getVariablePrefix(properties)
+  const variables = new Map([...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]))
+  if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
+  const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: KAFKA_DEFAULTS.KAFKA_LOG_DIRS }
+  return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: KAFKA_DEFAULTS.KAFKA_LISTENERS }), ...variables])
+}
+
+/** As the images have it in one variable: server.1=host:2888:3888 server.2=… */
+const formatServerList = (properties: ReadonlyMap<string, string>): string | undefined =>
+  [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
+
+export const getUnitSettings = ({ file, settings }: SystemdUnit, roles: readonly NodeRole[], properties: ReadonlyMap<string, string>): Known<NodeSettings> => {
+  if (file === null) return unknown('neither its process nor its service names a settings file', 'systemctl show')
+  if (settings === null) return unknown('this login may not read it', file)
+  return known(
+    collectNodeSettings(roles, (key) => (key === 'servers' ? formatServerList(properties) : properties.get(key))),
+    file,
+  )
 }

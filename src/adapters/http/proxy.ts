@@ -1,41 +1,118 @@
-// Which proxy leads to the API server: the kubeconfig's own, else the one of the environment, as in
-// every client of Kubernetes (net/http ProxyFromEnvironment).
+// Requests that leave through the proxy of the environment (HTTPS_PROXY, HTTP_PROXY, NO_PROXY). kdr chooses the proxy
+// as every Kubernetes client does (net/http ProxyFromEnvironment); a kubeconfig's own proxy comes first.
+import { type IncomingHttpHeaders, request as plain } from 'node:http'
+import { type RequestOptions, request as secure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
+import { errorMessage, KdrError, TransientError } from '../../errors.ts'
+import type { Millis } from '../../units.ts'
 
-type Environment = Readonly<Record<string, string | undefined>>
+type ProxyEnv = Readonly<Record<string, string | undefined>>
 
-const either = (env: Environment, name: string): string | undefined => env[name] || env[name.toLowerCase()] || undefined
+const getVariable = (env: ProxyEnv, name: string): string | undefined => env[name] || env[name.toLowerCase()] || undefined
 
-const LOCAL = /^(?:localhost|127(?:\.\d+){3}|\[?::1\]?)$/i
+const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|\[?::1\]?)$/i
 
 /** Matches one entry of NO_PROXY: `*`, an address, a network, or a host with all names below it; each may have a port. */
-const covers = (entry: string, host: string, port: string): boolean => {
-  const [, name = entry, only] = /^(.*):(\d+)$/.exec(entry) ?? []
-  if (only !== undefined && isIP(entry) === 0 && only !== port) return false
-  const wanted = (isIP(entry) === 0 ? name : entry).replace(/^\[|\]$/g, '').replace(/^\*\./, '.')
-  if (wanted === '*' || wanted === host) return true
-  const [network = '', bits] = wanted.split('/')
-  const [family, own] = [isIP(network), isIP(host)]
+const matchesNoProxyEntry = (entry: string, host: string, port: string): boolean => {
+  const [, name = entry, entryPort] = /^(.*):(\d+)$/.exec(entry) ?? []
+  if (entryPort !== undefined && isIP(entry) === 0 && entryPort !== port) return false
+  const pattern = (isIP(entry) === 0 ? name : entry).replace(/^\[|\]$/g, '').replace(/^\*\./, '.')
+  if (pattern === '*' || pattern === host) return true
+  const [network = '', bits] = pattern.split('/')
+  const [family, hostFamily] = [isIP(network), isIP(host)]
   if (family !== 0) {
-    if (!/^\d+$/.test(bits ?? '') || Number(bits) > (family === 6 ? 128 : 32) || family !== own) return false
+    if (!/^\d+$/.test(bits ?? '') || Number(bits) > (family === 6 ? 128 : 32) || family !== hostFamily) return false
     const list = new BlockList()
     list.addSubnet(network, Number(bits), family === 6 ? 'ipv6' : 'ipv4')
-    return list.check(host, own === 6 ? 'ipv6' : 'ipv4')
+    return list.check(host, hostFamily === 6 ? 'ipv6' : 'ipv4')
   }
-  return host.endsWith(wanted.startsWith('.') ? wanted : `.${wanted}`)
+  return host.endsWith(pattern.startsWith('.') ? pattern : `.${pattern}`)
 }
 
 /** null: no proxy, connect directly. */
-export const proxyFor = (server: string, env: Environment): string | null => {
+export const resolveProxyUrl = (server: string, env: ProxyEnv): string | null => {
   const { protocol, hostname, port } = new URL(server)
   const host = hostname.replace(/^\[|\]$/g, '').toLowerCase()
-  const proxy = either(env, protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY')
-  if (proxy === undefined || LOCAL.test(host)) return null
-  const except = (either(env, 'NO_PROXY') ?? '')
+  const proxy = getVariable(env, protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY')
+  if (proxy === undefined || LOOPBACK_PATTERN.test(host)) return null
+  const except = (getVariable(env, 'NO_PROXY') ?? '')
     .toLowerCase()
     .split(/[\s,]+/)
     .filter(Boolean)
   const at = port || (protocol === 'https:' ? '443' : '80')
-  if (except.some((entry) => covers(entry, host, at))) return null
+  if (except.some((entry) => matchesNoProxyEntry(entry, host, at))) return null
   return /^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`
+}
+
+// Sends one request to a service on the internet, through the proxy of the environment if there is one.
+
+interface HttpPostRequest {
+  readonly url: string
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string
+  /** PEM; null: the system's authorities. */
+  readonly ca?: string | null
+}
+
+interface HttpPostOptions {
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly signal: AbortSignal
+  /** The error code for all failures. */
+  readonly code: string
+}
+
+/** No such service answers with more. */
+const MAX_RESPONSE_CHARS = 1 << 20
+
+const withProxyAgent = async (url: URL, env: HttpPostOptions['env'], options: RequestOptions): Promise<RequestOptions> => {
+  const proxy = resolveProxyUrl(url.href, env)
+  if (proxy === null) return options
+  const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
+  return { ...options, agent: url.protocol === 'https:' ? new HttpsProxyAgent({ proxy }) : new HttpProxyAgent({ proxy }) }
+}
+
+const isTransientStatus = (status: number): boolean => status === 408 || status === 429 || status >= 500
+
+/** `Retry-After` is a number of seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, if it sends that. */
+const parseRetryAfter = ({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders): Millis | null => {
+  const length = /^\d+(\.\d+)?$/.test(value) ? Number(value) * 1000 : Date.parse(value) - (Date.parse(date) || Date.now())
+  return length > 0 ? length : null
+}
+
+/**
+ * The text of an answer with 2xx. Throws a `TransientError` for 408, 429, 5xx and network errors. Errors name only the host: the rest of such a URL is
+ * often a secret.
+ */
+export const postViaProxy = async ({ url: at, headers, body, ca = null }: HttpPostRequest, { env, signal, code }: HttpPostOptions): Promise<string> => {
+  const url = new URL(at)
+  const failed = (why: string, cause: unknown): KdrError => new TransientError(`${url.host} ${why}`, { code, cause })
+  const options: RequestOptions = {
+    method: 'POST',
+    headers: { ...headers, 'content-length': Buffer.byteLength(body) },
+    signal,
+    ...(await withProxyAgent(url, env, ca === null ? {} : { ca })),
+  }
+  return new Promise<string>((resolve, reject) => {
+    const request = (url.protocol === 'https:' ? secure : plain)(url, options, (response) => {
+      const { statusCode = 0 } = response
+      let responseText = ''
+      response.setEncoding('utf8')
+      response.on('error', (cause) => reject(failed(`cut its answer short: ${errorMessage(cause)}`, cause)))
+      response.on('data', (text: string) => {
+        responseText += text
+        if (responseText.length > MAX_RESPONSE_CHARS) request.destroy(new Error('its answer is endless'))
+      })
+      response.on('end', () => {
+        if (statusCode >= 200 && statusCode < 300) return resolve(responseText)
+        const message = `${url.host} answered ${statusCode}${responseText.trim() === '' ? '' : `: ${responseText.trim().slice(0, 300)}`}`
+        reject(
+          isTransientStatus(statusCode)
+            ? new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) })
+            : new KdrError(message, { code }),
+        )
+      })
+    })
+    request.on('error', (cause) => reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${errorMessage(cause)}`, cause)))
+    request.end(body)
+  })
 }

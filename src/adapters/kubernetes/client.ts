@@ -20,14 +20,14 @@ import {
   type RequestContext,
   ServerConfiguration,
 } from '@kubernetes/client-node'
-import { KdrError, wordsOf } from '../../errors.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import { VERSION } from '../../version.ts'
-import type { KubeconfigChoice } from './login/files.ts'
-import { loadKubeconfig } from './login/kubeconfig.ts'
-import { whenAsked } from './patience.ts'
+import { loadKubeconfig } from './kubeconfig.ts'
+import type { KubeconfigChoice } from './kubeconfig-files.ts'
+import { honourRetryAfter } from './retry.ts'
 
-/** A request in RBAC's words: `delete` `pods` `kafka-2`. */
-export interface Ask {
+/** A request in the terms of RBAC: `delete` `pods` `kafka-2`. */
+export interface KubeAction {
   readonly verb: string
   /** `pods`, `statefulsets.apps/scale`. */
   readonly resource: string
@@ -36,7 +36,7 @@ export interface Ask {
   readonly namespace?: string | null
 }
 
-interface JsonRequest {
+interface KubeJsonRequest {
   readonly method: 'GET' | 'POST' | 'PATCH'
   readonly path: string
   readonly query?: Readonly<Record<string, string>>
@@ -51,7 +51,7 @@ export interface KubeClient {
    * For the same code: runs `work`, and once more after a new login if `work` rejects with an
    * ApiException of 401. Rejects with the signal's reason once that is aborted.
    */
-  loggedIn<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T>
+  withLogin<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T>
   readonly core: CoreV1Api
   readonly apps: AppsV1Api
   readonly policy: PolicyV1Api
@@ -72,15 +72,15 @@ export interface KubeClient {
    * once it is aborted; else throws `forbidden`, `not-found`, `conflict`, `gone`, `invalid`,
    * `too-many-requests`, `kubernetes-unreachable` or `kubernetes-error`, whose `cause` is the ApiException.
    */
-  call<T>(signal: AbortSignal, ask: Ask, fn: (options: ConfigurationOptions) => Promise<T>): Promise<T>
-  /** Like `call`, but past the library's models: the body is sent as it is, and the answer is plain JSON. */
-  request<T>(signal: AbortSignal, ask: Ask, request: JsonRequest): Promise<T>
+  call<T>(signal: AbortSignal, action: KubeAction, fn: (options: ConfigurationOptions) => Promise<T>): Promise<T>
+  /** Like `call`, but bypasses the library's models: the body is sent as it is, and the response is plain JSON. */
+  request<T>(signal: AbortSignal, action: KubeAction, request: KubeJsonRequest): Promise<T>
   close(): void
 }
 
 /** The Status that the API server sent with an error; null where it sent none. */
-export const statusBody = (thrown: unknown): Readonly<Record<string, unknown>> | null => {
-  const exception = thrown instanceof KdrError ? thrown.cause : thrown
+export const getKubeStatusBody = (error: unknown): Readonly<Record<string, unknown>> | null => {
+  const exception = error instanceof KdrError ? error.cause : error
   if (!(exception instanceof ApiException)) return null
   try {
     const body: unknown = typeof exception.body === 'string' ? JSON.parse(exception.body) : exception.body
@@ -90,7 +90,7 @@ export const statusBody = (thrown: unknown): Readonly<Record<string, unknown>> |
   }
 }
 
-const CODES: Readonly<Record<number, string>> = {
+const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = {
   401: 'forbidden',
   403: 'forbidden',
   404: 'not-found',
@@ -100,58 +100,62 @@ const CODES: Readonly<Record<number, string>> = {
   429: 'too-many-requests',
 }
 
-const HINTS: Readonly<Record<string, string>> = {
+const HINT_BY_ERROR_CODE: Readonly<Record<string, string>> = {
   forbidden: 'kdr doctor prints the Role that is missing',
   conflict: 'it has changed meanwhile: run the same command again',
   'too-many-requests': 'wait a minute, then run the same command again',
 }
 
-/** For a 401: no Role helps against that. */
-export const NOT_ACCEPTED = {
+/** For a 401: no Role can fix that. */
+export const KUBE_UNAUTHORIZED = {
   words: 'the API server does not accept the credentials of the kubeconfig (401)',
   hint: 'log in again, and try kubectl auth whoami',
 }
 
-const wordsOfAsk = ({ verb, resource, name, namespace }: Ask, own: string): string => {
-  const where = namespace === null ? '' : ` in namespace ${namespace ?? own}`
+const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNamespace: string): string => {
+  const where = namespace === null ? '' : ` in namespace ${namespace ?? defaultNamespace}`
   return `${verb} ${resource}${name === undefined ? '' : ` ${name}`}${where}`
 }
 
-const translate = (thrown: unknown, ask: string, server: string): KdrError => {
-  if (thrown instanceof KdrError) return thrown
-  if (!(thrown instanceof ApiException)) {
+const toKubeError = (error: unknown, action: string, server: string): KdrError => {
+  if (error instanceof KdrError) return error
+  if (!(error instanceof ApiException)) {
     const hint = 'check the kubeconfig, its credentials and the network up to the API server: kubectl cluster-info'
-    return new KdrError(`cannot ${ask}: the API server ${server} did not answer: ${wordsOf(thrown)}`, { code: 'kubernetes-unreachable', hint, cause: thrown })
+    return new KdrError(`cannot ${action}: the API server ${server} did not answer: ${errorMessage(error)}`, {
+      code: 'kubernetes-unreachable',
+      hint,
+      cause: error,
+    })
   }
-  const code = CODES[thrown.code] ?? 'kubernetes-error'
-  const said = statusBody(thrown)?.['message']
-  const words = thrown.code === 401 ? NOT_ACCEPTED.words : String(said ?? `HTTP ${thrown.code}`)
-  const hint = thrown.code === 401 ? NOT_ACCEPTED.hint : HINTS[code]
-  return new KdrError(`cannot ${ask}: ${words}`, { code, ...(hint === undefined ? {} : { hint }), cause: thrown })
+  const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'
+  const statusMessage = getKubeStatusBody(error)?.['message']
+  const text = error.code === 401 ? KUBE_UNAUTHORIZED.words : String(statusMessage ?? `HTTP ${error.code}`)
+  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : HINT_BY_ERROR_CODE[code]
+  return new KdrError(`cannot ${action}: ${text}`, { code, ...(hint === undefined ? {} : { hint }), cause: error })
 }
 
 /** The library creates an agent, and so a TLS handshake, for every request. This one keeps connections and replaces it. */
-const keepingAgents = (config: KubeConfig) => {
-  let kept: { readonly key: string; readonly agent: Agent } | null = null
+const createKeepAliveAuth = (config: KubeConfig) => {
+  let cached: { readonly key: string; readonly agent: Agent } | null = null
   return {
     getName: () => config.getName(),
     applySecurityAuthentication: async (context: RequestContext): Promise<void> => {
       await config.applySecurityAuthentication(context)
-      const made = context.getAgent()
-      if (!(made instanceof Agent) || config.getCurrentCluster()?.proxyUrl) return
-      const { ca, cert, key, servername, rejectUnauthorized } = made.options
-      const same = JSON.stringify([ca, cert, key, servername, rejectUnauthorized].map(String))
-      if (kept?.key !== same) {
-        kept?.agent.destroy()
-        kept = { key: same, agent: new Agent({ ...made.options, keepAlive: true, timeout: 30_000 }) }
+      const libraryAgent = context.getAgent()
+      if (!(libraryAgent instanceof Agent) || config.getCurrentCluster()?.proxyUrl) return
+      const { ca, cert, key, servername, rejectUnauthorized } = libraryAgent.options
+      const agentKey = JSON.stringify([ca, cert, key, servername, rejectUnauthorized].map(String))
+      if (cached?.key !== agentKey) {
+        cached?.agent.destroy()
+        cached = { key: agentKey, agent: new Agent({ ...libraryAgent.options, keepAlive: true, timeout: 30_000 }) }
       }
-      context.setAgent(kept.agent)
+      context.setAgent(cached.agent)
     },
-    close: () => kept?.agent.destroy(),
+    close: () => cached?.agent.destroy(),
   }
 }
 
-const before = (change: (context: RequestContext) => void): ObservableMiddleware => ({
+const createRequestMiddleware = (change: (context: RequestContext) => void): ObservableMiddleware => ({
   pre: (context) => {
     change(context)
     return new Observable(Promise.resolve(context))
@@ -159,7 +163,7 @@ const before = (change: (context: RequestContext) => void): ObservableMiddleware
   post: (context) => new Observable(Promise.resolve(context)),
 })
 
-const withSignal = <T>(signal: AbortSignal, work: Promise<T>): Promise<T> =>
+const raceWithSignal = <T>(signal: AbortSignal, work: Promise<T>): Promise<T> =>
   new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason)
     signal.addEventListener('abort', abort, { once: true })
@@ -167,7 +171,7 @@ const withSignal = <T>(signal: AbortSignal, work: Promise<T>): Promise<T> =>
   })
 
 /** Rejects with an ApiException where the API server refuses, as the typed APIs do. */
-const send = async (configuration: Configuration, request: JsonRequest, userAgent: string, signal: AbortSignal): Promise<unknown> => {
+const sendJsonRequest = async (configuration: Configuration, request: KubeJsonRequest, userAgent: string, signal: AbortSignal): Promise<unknown> => {
   const context = configuration.baseServer.makeRequestContext(request.path, request.method as HttpMethod)
   for (const [name, value] of Object.entries(request.query ?? {})) context.setQueryParam(name, value)
   context.setHeaderParam('Accept', 'application/json')
@@ -185,33 +189,33 @@ const send = async (configuration: Configuration, request: JsonRequest, userAgen
 }
 
 /** Reads the kubeconfig and connects to nothing. Throws what `loadKubeconfig` throws. */
-export const openClient = (choice: KubeconfigChoice & { readonly namespace: string }): KubeClient => {
+export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: string }): KubeClient => {
   const { config, context, server, inCluster, logins } = loadKubeconfig(choice)
   const { namespace } = choice
   const userAgent = `kdr/${VERSION}`
-  const auth = keepingAgents(config)
-  const loggedIn: KubeClient['loggedIn'] = (signal, work) => withSignal(signal, logins.renewed(work))
+  const auth = createKeepAliveAuth(config)
+  const withLogin: KubeClient['withLogin'] = (signal, work) => raceWithSignal(signal, logins.withRenewal(work))
   const configuration: Configuration = createConfiguration({
     baseServer: new ServerConfiguration(server, {}),
     authMethods: { default: auth },
-    middleware: [before((context) => context.setHeaderParam('User-Agent', userAgent))],
+    middleware: [createRequestMiddleware((context) => context.setHeaderParam('User-Agent', userAgent))],
   })
-  const call: KubeClient['call'] = async (signal, ask, fn) => {
+  const call: KubeClient['call'] = async (signal, action, fn) => {
     signal.throwIfAborted()
     // One signal ends a whole survey of dozens of parallel calls: without this, Node would print a
     // leak warning on the terminal.
     setMaxListeners(0, signal)
     try {
-      const options: ConfigurationOptions = { middleware: [before((context) => context.setSignal(signal))], middlewareMergeStrategy: 'append' }
-      return await whenAsked(() => loggedIn(signal, () => fn(options)), signal)
-    } catch (thrown) {
+      const options: ConfigurationOptions = { middleware: [createRequestMiddleware((context) => context.setSignal(signal))], middlewareMergeStrategy: 'append' }
+      return await honourRetryAfter(() => withLogin(signal, () => fn(options)), signal)
+    } catch (error) {
       if (signal.aborted) throw signal.reason
-      throw translate(thrown, wordsOfAsk(ask, namespace), server)
+      throw toKubeError(error, formatAction(action, namespace), server)
     }
   }
   return {
     config,
-    loggedIn,
+    withLogin,
     core: new CoreV1Api(configuration),
     apps: new AppsV1Api(configuration),
     policy: new PolicyV1Api(configuration),
@@ -229,7 +233,12 @@ export const openClient = (choice: KubeconfigChoice & { readonly namespace: stri
       return { context: now.context, server: now.server }
     },
     call,
-    request: <T>(signal: AbortSignal, ask: Ask, request: JsonRequest) => call(signal, ask, () => send(configuration, request, userAgent, signal) as Promise<T>),
+    request: <T>(signal: AbortSignal, action: KubeAction, request: KubeJsonRequest) =>
+      call(signal, action, () => sendJsonRequest(configuration, request, userAgent, signal) as Promise<T>),
     close: auth.close,
   }
 }
+
+export const isKubeError = (error: unknown, code: string): boolean => error instanceof KdrError && error.code === code
+
+export const KDR_FIELD_MANAGER = 'kdr'

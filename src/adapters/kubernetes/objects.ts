@@ -1,111 +1,167 @@
-// Objects of any kind as plain JSON. Whatever a user wrote goes through here, and not through the typed APIs of the client library: those
-// drop every field that they do not know, and know some only by another name, such as `from` of a NetworkPolicy.
-import type { KubernetesObject } from '@kubernetes/client-node'
+// Objects of any kind as plain JSON, and the manifest that `kubectl apply` has recorded on them. Whatever a user wrote
+// goes through here, and not through the typed APIs of the client library: those drop every field that they do not
+// know, and know some only by another name, such as `from` of a NetworkPolicy.
+import type { KubernetesObject, V1ObjectMeta } from '@kubernetes/client-node'
 import { KdrError } from '../../errors.ts'
 import type { KubeClient } from './client.ts'
 
-export type JsonObject = Readonly<Record<string, unknown>>
+export type KubeJsonObject = Readonly<Record<string, unknown>>
 
-export const isJsonObject = (value: unknown): value is JsonObject => typeof value === 'object' && value !== null && !Array.isArray(value)
+export const isKubeJsonObject = (value: unknown): value is KubeJsonObject => typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** An object of any kind. */
-export interface Manifest extends KubernetesObject {
+export interface KubeManifest extends KubernetesObject {
   readonly apiVersion: string
   readonly kind: string
   readonly metadata: NonNullable<KubernetesObject['metadata']> & { readonly name: string }
 }
 
 /** JSON byte for byte as kubectl writes it, with sorted keys. It keeps every digit of a bigint. */
-export const toJson = (value: unknown): string => {
+export const toKubectlJson = (value: unknown): string => {
   if (typeof value === 'bigint') return String(value)
-  if (Array.isArray(value)) return `[${value.map(toJson).join(',')}]`
-  if (!isJsonObject(value) || value instanceof Date)
+  if (Array.isArray(value)) return `[${value.map(toKubectlJson).join(',')}]`
+  if (!isKubeJsonObject(value) || value instanceof Date)
     return JSON.stringify(value ?? null).replaceAll(/[<>&\u2028\u2029]/g, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
   const keys = Object.keys(value).filter((key) => value[key] !== undefined)
-  const fields = keys.sort().map((key) => `${toJson(key)}:${toJson(value[key])}`)
+  const fields = keys.sort().map((key) => `${toKubectlJson(key)}:${toKubectlJson(value[key])}`)
   return `{${fields.join(',')}}`
 }
 
-/** null instead of the error `not-found`. */
-export const unlessNotFound = <T>(request: Promise<T>): Promise<T | null> =>
+export const nullIfNotFound = <T>(request: Promise<T>): Promise<T | null> =>
   request.catch((error: unknown) => {
     if (error instanceof KdrError && error.code === 'not-found') return null
     throw error
   })
 
-interface ApiResource {
+interface KubeApiResource {
   /** `networkpolicies`, `deployments/scale`. */
   readonly name: string
   readonly kind: string
   readonly namespaced: boolean
 }
 
-export const apiPath = (apiVersion: string): string =>
+export const buildApiPath = (apiVersion: string): string =>
   `/${apiVersion.includes('/') ? 'apis' : 'api'}/${apiVersion.split('/').map(encodeURIComponent).join('/')}`
 
 /** Kinds that kdr itself reads and writes need no request to find them. */
-const KNOWN: Readonly<Record<string, ApiResource>> = {
+const BUILT_IN_RESOURCES: Readonly<Record<string, KubeApiResource>> = {
   'apps/v1 StatefulSet': { name: 'statefulsets', kind: 'StatefulSet', namespaced: true },
   'v1 PersistentVolumeClaim': { name: 'persistentvolumeclaims', kind: 'PersistentVolumeClaim', namespaced: true },
   'storage.k8s.io/v1 StorageClass': { name: 'storageclasses', kind: 'StorageClass', namespaced: false },
 }
 
-const discovered = new WeakMap<KubeClient['config'], Map<string, readonly ApiResource[]>>()
+const discoveryCache = new WeakMap<KubeClient['config'], Map<string, readonly KubeApiResource[]>>()
 
 /** null: the API server does not serve this kind. That answer is not cached, because a CustomResourceDefinition can add the kind. */
-export const findResource = async (client: KubeClient, { apiVersion, kind }: Manifest, signal: AbortSignal): Promise<ApiResource | null> => {
-  const cache = discovered.get(client.config) ?? new Map<string, readonly ApiResource[]>()
-  discovered.set(client.config, cache)
+export const findApiResource = async (client: KubeClient, { apiVersion, kind }: KubeManifest, signal: AbortSignal): Promise<KubeApiResource | null> => {
+  const cache = discoveryCache.get(client.config) ?? new Map<string, readonly KubeApiResource[]>()
+  discoveryCache.set(client.config, cache)
   const cached = () => cache.get(apiVersion)?.find((each) => each.kind === kind && !each.name.includes('/')) ?? null
-  const known = KNOWN[`${apiVersion} ${kind}`] ?? cached()
+  const known = BUILT_IN_RESOURCES[`${apiVersion} ${kind}`] ?? cached()
   if (known !== null) return known
-  const ask = { verb: 'get', resource: `the kinds of ${apiVersion}`, namespace: null }
-  const list = await unlessNotFound(client.request<{ readonly resources?: readonly ApiResource[] }>(signal, ask, { method: 'GET', path: apiPath(apiVersion) }))
+  const action = { verb: 'get', resource: `the kinds of ${apiVersion}`, namespace: null }
+  const list = await nullIfNotFound(
+    client.request<{ readonly resources?: readonly KubeApiResource[] }>(signal, action, { method: 'GET', path: buildApiPath(apiVersion) }),
+  )
   cache.set(apiVersion, list?.resources ?? [])
   return cached()
 }
 
 /** Where an object is. A kind without namespaces ignores the namespace of the object. Throws `unknown-kind`. */
-const locate = async (client: KubeClient, object: Manifest, signal: AbortSignal) => {
+const resolveObjectPath = async (client: KubeClient, object: KubeManifest, signal: AbortSignal) => {
   const { apiVersion, kind, metadata } = object
-  const found = await findResource(client, object, signal)
+  const found = await findApiResource(client, object, signal)
   if (found === null) throw new KdrError(`the API server has no kind ${kind} in ${apiVersion}`, { code: 'unknown-kind' })
   const namespace = found.namespaced ? (metadata.namespace ?? client.namespace) : null
-  const collection = `${apiPath(apiVersion)}${namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`}/${found.name}`
+  const collection = `${buildApiPath(apiVersion)}${namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`}/${found.name}`
   const resource = [found.name, ...apiVersion.split('/').slice(0, -1)].join('.')
-  return { collection, path: `${collection}/${encodeURIComponent(metadata.name)}`, ask: { resource, name: metadata.name, namespace } }
+  return { collection, path: `${collection}/${encodeURIComponent(metadata.name)}`, action: { resource, name: metadata.name, namespace } }
 }
 
-export interface WriteOptions {
+interface KubeWriteOptions {
   readonly dryRun?: boolean
   /** Refuses fields that the API server does not know, as kubectl does. */
   readonly strict?: boolean
 }
 
-const queryOf = ({ dryRun, strict }: WriteOptions) => ({
+const buildWriteQuery = ({ dryRun, strict }: KubeWriteOptions) => ({
   fieldManager: 'kdr',
   ...(dryRun === true ? { dryRun: 'All' } : {}),
   ...(strict === true ? { fieldValidation: 'Strict' } : {}),
 })
 
 /** These functions throw `unknown-kind`, and what `KubeClient.call` throws. */
-export const readObject = async <T = Manifest>(client: KubeClient, object: Manifest, signal: AbortSignal): Promise<T> => {
-  const { path, ask } = await locate(client, object, signal)
-  return client.request<T>(signal, { verb: 'get', ...ask }, { method: 'GET', path })
+export const readKubeObject = async <T = KubeManifest>(client: KubeClient, object: KubeManifest, signal: AbortSignal): Promise<T> => {
+  const { path, action } = await resolveObjectPath(client, object, signal)
+  return client.request<T>(signal, { verb: 'get', ...action }, { method: 'GET', path })
 }
 
-export const createObject = async (client: KubeClient, object: Manifest, signal: AbortSignal, options: WriteOptions = {}): Promise<Manifest> => {
-  const { collection, ask } = await locate(client, object, signal)
-  return client.request(signal, { verb: 'create', ...ask }, { method: 'POST', path: collection, query: queryOf(options), body: toJson(object) })
+export const createKubeObject = async (
+  client: KubeClient,
+  object: KubeManifest,
+  signal: AbortSignal,
+  options: KubeWriteOptions = {},
+): Promise<KubeManifest> => {
+  const { collection, action } = await resolveObjectPath(client, object, signal)
+  return client.request(
+    signal,
+    { verb: 'create', ...action },
+    { method: 'POST', path: collection, query: buildWriteQuery(options), body: toKubectlJson(object) },
+  )
 }
 
-export interface Patch {
+export interface KubePatch {
   readonly type: 'merge-patch+json' | 'strategic-merge-patch+json' | 'apply-patch+yaml'
   readonly body: object
 }
 
-export const patchObject = async (client: KubeClient, object: Manifest, patch: Patch, signal: AbortSignal, options: WriteOptions = {}): Promise<Manifest> => {
-  const { path, ask } = await locate(client, object, signal)
-  const request = { method: 'PATCH', path, query: queryOf(options), body: toJson(patch.body), contentType: `application/${patch.type}` } as const
-  return client.request(signal, { verb: 'patch', ...ask }, request)
+export const patchKubeObject = async (
+  client: KubeClient,
+  object: KubeManifest,
+  patch: KubePatch,
+  signal: AbortSignal,
+  options: KubeWriteOptions = {},
+): Promise<KubeManifest> => {
+  const { path, action } = await resolveObjectPath(client, object, signal)
+  const request = { method: 'PATCH', path, query: buildWriteQuery(options), body: toKubectlJson(patch.body), contentType: `application/${patch.type}` } as const
+  return client.request(signal, { verb: 'patch', ...action }, request)
+}
+
+export const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'
+
+interface AnnotatedKubeObject {
+  readonly metadata?: V1ObjectMeta
+}
+
+/** The manifest of the last `kubectl apply`; null: the annotation is missing or damaged. */
+export const getLastApplied = ({ metadata }: AnnotatedKubeObject): KubeJsonObject | null => {
+  try {
+    const manifest: unknown = JSON.parse(metadata?.annotations?.[LAST_APPLIED_ANNOTATION] ?? 'null')
+    return isKubeJsonObject(manifest) ? manifest : null
+  } catch {
+    return null
+  }
+}
+
+/** The replicas of the last `kubectl apply`, even if the workload was scaled later; null: the annotation is missing. */
+export const getDeclaredReplicas = (workload: AnnotatedKubeObject): number | null => {
+  const manifest = getLastApplied(workload) as { readonly spec?: { readonly replicas?: unknown } } | null
+  const replicas = manifest === null ? null : (manifest.spec?.replicas ?? 1)
+  return typeof replicas === 'number' && Number.isInteger(replicas) ? replicas : null
+}
+
+/**
+ * metadata.generation rises with every change of the spec. A Deployment's also rises with its annotations, which its controller writes: then kdr needs a new
+ * survey.
+ */
+export const getSpecVersion = (metadata: V1ObjectMeta | undefined): string => `${metadata?.uid ?? ''}/${metadata?.generation ?? ''}`
+
+/** The API server's limit for all annotations of an object. */
+const MAX_ANNOTATION_BYTES = 256 * 1024
+
+/** Records `manifest` on `object`. A manifest that is too large for that is applied without the annotation, as Helm applies it. */
+export const addLastApplied = (object: KubeManifest, manifest: KubeManifest): KubeManifest => {
+  const annotations = { ...object.metadata.annotations, [LAST_APPLIED_ANNOTATION]: `${toKubectlJson(manifest)}\n` }
+  const bytes = Buffer.byteLength(Object.entries(annotations).flat().join(''))
+  return bytes > MAX_ANNOTATION_BYTES ? object : { ...object, metadata: { ...object.metadata, annotations } }
 }

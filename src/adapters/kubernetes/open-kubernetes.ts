@@ -1,14 +1,211 @@
 // The platform port over one namespace of a Kubernetes cluster.
-import type { Role } from '../../model/member.ts'
-import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { openClient } from './client.ts'
-import { typing } from './commands.ts'
-import { openDisks } from './disks/room.ts'
-import { kubernetesDial } from './network/dial.ts'
-import { openInside } from './read/inside.ts'
-import { readPrecautions } from './read/precautions.ts'
-import { kubernetesReader } from './read/reader.ts'
-import { kubernetesWriter } from './write/writer.ts'
+import { KdrError } from '../../errors.ts'
+import { valueOr } from '../../model/known.ts'
+import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
+import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { type KubeClient, openKubeClient } from './client.ts'
+import { growVolumeClaim, rebindReleasedVolume } from './disks/claims.ts'
+import { copyPodData, openPodDiskReader, readReplicasInPod } from './disks/contents.ts'
+import { clearLeftoversOnClaims, openDiskPodRunner, placeCopyOnClaims, readUnmountedDisks } from './disks/disk-pod.ts'
+import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
+import { openKubeDialer } from './network/dial.ts'
+import { execInPod } from './network/exec.ts'
+import { checkKubePermissions } from './permissions.ts'
+import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
+import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
+import { readPodNodes } from './read/nodes.ts'
+import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
+import { readKubePrecautions } from './read/precautions.ts'
+import { buildRoster, getPodRoles, parseRoleSelectors, type RosterEntry } from './read/roster.ts'
+import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
+import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
+import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
+import { planKubeRebuild } from './rebuild/plan.ts'
+import { applyServerSide, recreateKubeStatefulSet, restartDeployment, scaleKubeWorkload } from './workload-writes.ts'
+
+// The read half: nothing here changes the cluster.
+
+interface KubeReaderSettings {
+  readonly cluster: string
+  readonly kubeconfig: string | null
+  readonly context: string | null
+  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
+}
+
+type KubePlatformReader = Omit<PlatformReader, 'dial' | 'close'>
+
+const computeScaleUp = ({ name, roles, statefulSet, deployment }: RosterEntry): KubectlNode['scale'] => {
+  if (statefulSet === null) return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
+  const first = statefulSet.spec?.ordinals?.start ?? 0
+  const range = extendOrdinalRange({ first, replicas: statefulSet.spec?.replicas ?? 1 }, { name, roles })
+  return { kind: 'statefulset', name: statefulSet.metadata?.name ?? '', replicas: range.replicas, first: range.first === first ? null : range.first }
+}
+
+const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): KubectlNode => {
+  return {
+    container: entry?.container?.name ?? null,
+    image: entry?.container?.image ?? '',
+    isBroker: node.roles.includes('broker'),
+    running: node.state.known && node.state.value === 'running',
+    address: node.addresses[0] ?? null,
+    scale: entry?.absent?.reason === 'ScaledDown' ? computeScaleUp(entry) : null,
+  }
+}
+
+const noSuchNodeError = (cluster: string, name: string, members: Iterable<string>): KdrError =>
+  new KdrError(`${cluster} has no node ${name}`, { code: 'no-such-member', exit: 'usage', hint: `its nodes: ${[...members].join(', ') || 'none'}` })
+
+const logGoneError = (name: string): KdrError =>
+  new KdrError(`pod ${name} does not exist, and its log is gone with it`, {
+    code: 'log-unreadable',
+    hint: "look in the system that collects the cluster's logs",
+  })
+
+/** Throws `bad-selector`. Calls with an unknown node name throw `no-such-member`. */
+const createKubeReader = (client: KubeClient, settings: KubeReaderSettings, inspector: PodInspector): KubePlatformReader => {
+  const { core, namespace } = client
+  const selectors = parseRoleSelectors(settings.selectors)
+  let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
+  const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
+    const { members, roster } = await readPodNodes(client, inspector, selectors, signal)
+    const entries = new Map(roster.map((entry) => [entry.name, entry]))
+    lastNodes = new Map(members.map((node) => [node.name, toKubectlNode(node, entries.get(node.name))]))
+    return members
+  }
+  const names = async (signal: AbortSignal): Promise<readonly string[]> =>
+    lastNodes.size > 0 ? [...lastNodes.keys()] : (await listNodes(signal)).map(({ name }) => name)
+  return {
+    kind: 'kubernetes',
+    commands: buildKubectlCommands({ namespace, context: settings.context, kubeconfig: settings.kubeconfig, seen: () => lastNodes }),
+    identity: async (signal) => {
+      const { context, server } = client.target()
+      const action = { verb: 'get', resource: 'namespaces', name: namespace }
+      const { metadata } = await client.call(signal, action, (options) => core.readNamespace({ name: namespace }, options))
+      return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${metadata?.uid}` }
+    },
+    members: listNodes,
+    logs: async (node, { tail, previous }, signal) => {
+      const pod = await readPod(client, node, signal)
+      if (pod !== null && getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors).length > 0)
+        return readPodLog(client, pod, { previous, part: { tail } }, signal)
+      const members = await names(signal)
+      throw members.includes(node) ? logGoneError(node) : noSuchNodeError(settings.cluster, node, members)
+    },
+    archiveDataDirs: async (name, signal) => {
+      const node = (await listNodes(signal)).find((each) => each.name === name)
+      if (node === undefined) throw noSuchNodeError(settings.cluster, name, lastNodes.keys())
+      const paths = node.volumes.map(({ path }) => path)
+      return copyPodData(client, name, paths, signal)
+    },
+    replicas: async (name, signal) => {
+      const snapshot = await takeKubeSnapshot(client, signal)
+      const roster = buildRoster(snapshot, selectors)
+      const entry = roster.find((each) => each.name === name)
+      if (entry === undefined)
+        throw noSuchNodeError(
+          settings.cluster,
+          name,
+          roster.map((each) => each.name),
+        )
+      return inspector.replicas(entry, getClaimsFingerprint(entry, snapshot)) ?? readReplicasInPod(client, entry, signal)
+    },
+    events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
+    permissions: (need, signal) => checkKubePermissions(client, need, signal),
+    rebuild: {
+      applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
+      looseVolumes: (signal) => listUnboundVolumes(client, selectors, signal),
+      plan: async (files, signal) => {
+        const { parts: _, ...plan } = await planKubeRebuild({ client, selectors }, files, signal)
+        return plan
+      },
+    },
+  }
+}
+
+// The write half. Before every write, kdr reads the object again. The write names the version that kdr read, so the API server refuses it if the object has
+// changed since.
+
+interface KubeWriterSettings {
+  readonly cluster: string
+  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
+}
+
+const notInRosterError = (cluster: string, name: string, roster: readonly RosterEntry[]): KdrError =>
+  new KdrError(`${cluster} has no node ${name}`, {
+    code: 'no-such-member',
+    exit: 'usage',
+    hint: `its nodes: ${roster.map((entry) => entry.name).join(', ') || 'none'}`,
+  })
+
+/** Throws `bad-selector`; on calls `no-such-member`, and `forbidden` where a permission is missing. */
+const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriterSettings, inspector: PodInspector): PlatformWriter => {
+  const roles = parseRoleSelectors(selectors)
+  const withDiskPod = openDiskPodRunner(client)
+  const findWithClaims = async (name: string, signal: AbortSignal): Promise<{ readonly entry: RosterEntry; readonly claims: string | null }> => {
+    const snapshot = await takeKubeSnapshot(client, signal)
+    const roster = buildRoster(snapshot, roles)
+    const entry = roster.find((candidate) => candidate.name === name)
+    if (entry === undefined) throw notInRosterError(cluster, name, roster)
+    return { entry, claims: getClaimsFingerprint(entry, snapshot) }
+  }
+  const find = async (name: string, signal: AbortSignal): Promise<RosterEntry> => (await findWithClaims(name, signal)).entry
+  const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
+    const { pod } = await find(ref.name, signal)
+    const now = pod === null ? null : getPodIncarnation(pod)
+    if (now !== ref.uid) throw podChangedError(ref, now)
+    const container = pod === null ? undefined : getMainContainer(pod)
+    if (now === null || container === undefined) throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
+    return execInPod(client, ref.name, container.name, argv, signal)
+  }
+  return {
+    stop: async (ref, options, signal) => {
+      const { roles: own } = await find(ref.name, signal)
+      await stopNodePod(client, ref, own, options, signal)
+    },
+    start: (ref, signal) => startNodePod(client, () => find(ref.name, signal), ref, signal),
+    reconnect: async ({ name }) => {
+      throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, { code: 'not-on-this-platform' })
+    },
+    exec,
+    inspect: async (ref, { replicas }, signal) => {
+      const { entry, claims } = await findWithClaims(ref.name, signal)
+      // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is attached.
+      const ended = entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped'
+      if (!ended || ref.uid !== null) throw podChangedError(ref, entry.pod === null ? null : getPodIncarnation(entry.pod))
+      if (claims === null) throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, { code: 'disk-unreachable' })
+      inspector.remember(ref.name, claims, await readUnmountedDisks(withDiskPod, entry, replicas, signal))
+    },
+    installZooKeeperData: async (ref, files, signal) => {
+      const entry = await find(ref.name, signal)
+      if (entry.pod !== null || ref.uid !== null) throw podChangedError(ref, entry.pod === null ? null : getPodIncarnation(entry.pod))
+      const { kept, disks } = await placeCopyOnClaims(client, withDiskPod, entry, files, signal)
+      const { claims } = await findWithClaims(ref.name, signal)
+      if (claims !== null) inspector.remember(ref.name, claims, { disks, replicas: null })
+      return kept
+    },
+    diskSpace: {
+      clear: async (name, signal) => {
+        const entry = await find(name, signal)
+        const now = entry.pod === null ? null : getPodIncarnation(entry.pod)
+        if (now !== null) throw podChangedError({ name, uid: null }, now)
+        return clearLeftoversOnClaims(withDiskPod, entry, signal)
+      },
+      grow: (claim, bytes, signal) => growVolumeClaim(client, claim, bytes, signal),
+    },
+    builder: {
+      hold: (application, signal) => holdKubeApplication(client, application, signal),
+      release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
+      deploy: (files, plan, signal) => deployKubeCluster({ client, selectors: roles }, inspector, files, plan, signal),
+    },
+    workloads: {
+      scale: (workload, replicas, signal) => scaleKubeWorkload(client, workload, replicas, signal),
+      rollout: (workload, signal) => restartDeployment(client, workload, signal),
+      apply: (manifest, signal) => applyServerSide(client, manifest, signal),
+      recreate: (workload, change, keep, signal) => recreateKubeStatefulSet(client, workload, change, keep, signal),
+      rebind: (volume, claim, signal) => rebindReleasedVolume(client, volume, claim, signal),
+    },
+  }
+}
 
 export interface KubernetesSettings {
   /** The cluster's name in the configuration. */
@@ -19,21 +216,21 @@ export interface KubernetesSettings {
   readonly context: string | null
   readonly namespace: string
   /** Label selectors that replace a role's defaults. */
-  readonly selectors: Readonly<Partial<Record<Role, string>>>
+  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-/** Reads the kubeconfig and connects to nothing yet. Throws what `openClient` throws, and `bad-selector` (all exit 2). */
+/** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws, and `bad-selector` (all exit 2). */
 export const openKubernetes = (settings: KubernetesSettings): PlatformReader & PlatformWriter => {
-  const client = openClient(settings)
-  const inside = openInside(client)
-  const dialling = kubernetesDial(client)
-  const reader = kubernetesReader(client, settings, inside)
+  const client = openKubeClient(settings)
+  const inside = openPodInspector(client)
+  const dialling = openKubeDialer(client)
+  const reader = createKubeReader(client, settings, inside)
   return {
     ...reader,
-    ...kubernetesWriter(client, settings, inside),
-    disks: openDisks(client, reader.members),
-    precautions: (signal) => readPrecautions(client, settings.selectors, typing(settings), signal),
+    ...createKubeWriter(client, settings, inside),
+    disks: openPodDiskReader(client, reader.members),
+    precautions: (signal) => readKubePrecautions(client, settings.selectors, createKubectlFormatter(settings), signal),
     dial: dialling.dial,
     close: async () => {
       dialling.close()

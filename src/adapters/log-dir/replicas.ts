@@ -1,38 +1,133 @@
-// Reads a broker's log directory from its files, whether the broker runs or not: where each partition ends, its epoch and
-// its topic id. The files are on this machine, or come as a tar stream.
-// Formats of kafka.log.LogManager, LeaderEpochCheckpointFile, PartitionMetadataFile, DefaultRecordBatch.
+// Reads a broker's log directory from its files, whether the broker runs or not: each replica's log end offset, leader
+// epoch and topic id. The files are on this machine, or come as a tar stream. The batch and index parsers also serve
+// disks that only a shell can reach.
+// Formats of kafka.log.LogManager, LeaderEpochCheckpointFile, PartitionMetadataFile and DefaultRecordBatch.
 import { open, readdir, readFile } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
-import type { ReplicaOnDisk } from '../../model/replicas.ts'
-import { entriesOf, type Gathering, inParts } from '../system/tar.ts'
-import { after, batchAt, type End, HEADER, lastIndexedPosition, NO_BATCH, partitionOf, withMissing } from './batches.ts'
+import { KdrError } from '../../errors.ts'
+import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { type ChunkCollector, createChunkCollector, readTarEntries } from '../system/tar.ts'
 
-export const HIGH_WATERMARKS = 'replication-offset-checkpoint'
-const EPOCHS = 'leader-epoch-checkpoint'
-const TOPIC_ID = 'partition.metadata'
-const SEGMENT = /^\d{20}\.log$/
+/** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
+const PARTITION_DIR_PATTERN = /^(.+)-(\d+)$/
 
-const isMissing = (thrown: unknown): boolean => thrown instanceof Error && 'code' in thrown && thrown.code === 'ENOENT'
+/** null: the directory holds no partition of a topic. */
+export const parsePartitionDirName = (name: string): { readonly topic: string; readonly partition: number } | null => {
+  const [, topic, index] = PARTITION_DIR_PATTERN.exec(name) ?? []
+  return topic === undefined || index === undefined || topic === '__cluster_metadata' ? null : { topic, partition: Number(index) }
+}
 
-const contentOf = async (path: string): Promise<Buffer | null> => {
-  try {
-    return await readFile(path)
-  } catch (thrown) {
-    if (isMissing(thrown)) return null
-    throw thrown
+/** Adds the partitions that the checkpoint of a log directory names, and that have no segment there. */
+export const addMissingReplicas = (found: readonly ReplicaOnDisk[], highWatermarks: ReadonlyMap<string, number>): readonly ReplicaOnDisk[] => {
+  const names = new Set(found.map(formatPartition))
+  const missing = [...highWatermarks].flatMap(([name, offset]) => {
+    const parsed = names.has(name) ? null : parsePartitionDirName(name)
+    return parsed === null ? [] : [buildMissingReplica(parsed.topic, parsed.partition, offset)]
+  })
+  return [...found, ...missing]
+}
+
+/**
+ * The position of the last batch that an offset index names, in a segment of `size` bytes. An entry has a relative offset and a position,
+ * four bytes each; preallocated space is zeros (OffsetIndex). The index of a segment that was cut short names batches beyond its end, so
+ * this takes an entry only if the next one shows that its batch is whole.
+ */
+export const findLastIndexedPosition = (index: Buffer, size: number): number => {
+  let cut = false
+  for (let at = index.length - (index.length % 8) - 8; at >= 0; at -= 8) {
+    if (index.readUInt32BE(at) === 0) continue
+    const position = index.readUInt32BE(at + 4)
+    if (position < size && !cut) return position
+    cut = position >= size
+  }
+  return 0
+}
+
+/** Bytes of a batch's beginning in format 2 (KIP-98), with its last offset, latest time and producer id. */
+const SEGMENT_BATCH_HEADER_BYTES = 61
+const HEADER_OFFSETS = { length: 8, epoch: 12, magic: 16, lastOffsetDelta: 23, maxTimestamp: 35, producerId: 43 } as const
+
+interface SegmentBatch {
+  readonly bytes: number
+  /** The offset after its last record. */
+  readonly end: number
+  readonly epoch: number
+  /** Below 0: none. */
+  readonly maxTimestamp: number
+  /** Below 0: none. */
+  readonly producerId: bigint
+}
+
+/** null: the batch was cut short, is being written, or is preallocated zeros. Throws `data-unreachable`. */
+const parseSegmentBatch = (header: Buffer, remainingBytes: number, path: string): SegmentBatch | null => {
+  if (remainingBytes < SEGMENT_BATCH_HEADER_BYTES) return null
+  const bytes = header.readInt32BE(HEADER_OFFSETS.length) + 12
+  if (bytes <= 12 || bytes > remainingBytes) return null
+  if (header[HEADER_OFFSETS.magic] !== 2) throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
+  const end = Number(header.readBigInt64BE(0)) + header.readInt32BE(HEADER_OFFSETS.lastOffsetDelta) + 1
+  const maxTimestamp = Number(header.readBigInt64BE(HEADER_OFFSETS.maxTimestamp))
+  return { bytes, end, epoch: header.readInt32BE(HEADER_OFFSETS.epoch), maxTimestamp, producerId: header.readBigInt64BE(HEADER_OFFSETS.producerId) }
+}
+
+interface SegmentEnd {
+  /** null: there is no complete batch. */
+  readonly end: number | null
+  /** The leader epoch of the last batch. */
+  readonly written: number | null
+  /** The latest time in any batch, in ms; null: no batch has one. */
+  readonly writtenAt: number | null
+  readonly producerId: bigint | null
+}
+
+export const EMPTY_SEGMENT_END: SegmentEnd = { end: null, written: null, writtenAt: null, producerId: null }
+
+const maxIfSet = <T extends number | bigint>(a: T | null, b: T): T | null => (b < 0 || (a !== null && a >= b) ? a : b)
+
+const advanceSegmentEnd = ({ writtenAt, producerId }: SegmentEnd, batch: SegmentBatch): SegmentEnd => ({
+  end: batch.end,
+  written: batch.epoch,
+  writtenAt: maxIfSet(writtenAt, batch.maxTimestamp),
+  producerId: maxIfSet(producerId, batch.producerId),
+})
+
+/** The end of a segment whose last part is `content`, beginning with a batch. Throws `data-unreachable`. */
+export const scanSegmentEnd = (content: Buffer, path: string): SegmentEnd => {
+  let found = EMPTY_SEGMENT_END
+  for (let at = 0; ; ) {
+    const batch = parseSegmentBatch(content.subarray(at), content.length - at, path)
+    if (batch === null) return found
+    found = advanceSegmentEnd(found, batch)
+    at += batch.bytes
   }
 }
 
-const textOf = async (path: string): Promise<string | null> => (await contentOf(path))?.toString('utf8') ?? null
+export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
+const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
+const PARTITION_METADATA_FILE = 'partition.metadata'
+const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
+
+const isFileNotFound = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'ENOENT'
+
+const readFileOrNull = async (path: string): Promise<Buffer | null> => {
+  try {
+    return await readFile(path)
+  } catch (error) {
+    if (isFileNotFound(error)) return null
+    throw error
+  }
+}
+
+const readTextOrNull = async (path: string): Promise<string | null> => (await readFileOrNull(path))?.toString('utf8') ?? null
 
 /** Lines of a CheckpointFile, which begins with a version and a count. */
-const linesOf = (text: string | null): readonly string[] => (text ?? '').split(/\r?\n/).slice(2).filter(Boolean)
+const parseCheckpointLines = (text: string | null): readonly string[] => (text ?? '').split(/\r?\n/).slice(2).filter(Boolean)
 
 /** Lines of `topic partition offset`, by partition name. */
-const highWatermarksIn = (text: string | null): ReadonlyMap<string, number> =>
+const parseHighWatermarks = (text: string | null): ReadonlyMap<string, number> =>
   new Map(
-    linesOf(text).map((line) => {
+    parseCheckpointLines(text).map((line) => {
       const [topic, partition, offset] = line.split(' ')
       return [`${topic}-${partition}`, Number(offset)]
     }),
@@ -44,21 +139,21 @@ interface PartitionFiles {
   readonly epochs: string | null
   readonly metadata: string | null
   /** The last segment. */
-  readonly segment: { readonly name: string; readonly end: End; readonly modifiedAt: number }
+  readonly segment: { readonly name: string; readonly end: SegmentEnd; readonly modifiedAt: number }
 }
 
-const replicaOf = (
+const toReplica = (
   { name, epochs, metadata, segment }: PartitionFiles,
   watermarks: ReadonlyMap<string, number>,
   machineSince: number | null,
 ): ReplicaOnDisk[] => {
-  const named = partitionOf(name)
-  if (named === null) return []
-  const [epoch, start] = linesOf(epochs).at(-1)?.split(' ') ?? []
+  const parsed = parsePartitionDirName(name)
+  if (parsed === null) return []
+  const [epoch, start] = parseCheckpointLines(epochs).at(-1)?.split(' ') ?? []
   const { end, writtenAt, ...last } = segment.end
   return [
     {
-      ...named,
+      ...parsed,
       ...last,
       topicId: /^topic_id:\s*(\S+)/m.exec(metadata ?? '')?.[1] ?? null,
       end: end ?? Number(segment.name.slice(0, 20)),
@@ -73,69 +168,73 @@ const replicaOf = (
   ]
 }
 
-/** Bytes for each read. A segment may hold a million batches, and one read for each of them would take 1 min. */
-const CHUNK = 256 << 10
+/** A segment may hold a million batches, and one read for each of them would take 1 min. */
+const READ_CHUNK_BYTES = 256 << 10
 /** Longer segments are read from the batch that their offset index names last. */
-const WHOLE_SEGMENT = 64 << 20
+const FULL_SCAN_MAX_BYTES = 64 << 20
 
 /** Goes through a segment, batch by batch. A batch that was cut short or is being written does not count. */
 const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment'], 'name'>> => {
   const file = await open(path)
   try {
     const { size, mtimeMs } = await file.stat()
-    const chunk = Buffer.alloc(Math.min(CHUNK, size))
-    const scan = async (first: number): Promise<End> => {
+    const chunk = Buffer.alloc(Math.min(READ_CHUNK_BYTES, size))
+    const scan = async (first: number): Promise<SegmentEnd> => {
       let [from, until] = [first, first]
-      let found = NO_BATCH
+      let found = EMPTY_SEGMENT_END
       for (let at = first; ; ) {
-        if (at + HEADER > until && at + HEADER <= size) {
+        if (at + SEGMENT_BATCH_HEADER_BYTES > until && at + SEGMENT_BATCH_HEADER_BYTES <= size) {
           from = at
           until = at + (await file.read(chunk, 0, chunk.length, at)).bytesRead
         }
-        const batch = batchAt(chunk.subarray(at - from), size - at, path)
+        const batch = parseSegmentBatch(chunk.subarray(at - from), size - at, path)
         if (batch === null) return found
-        found = after(found, batch)
+        found = advanceSegmentEnd(found, batch)
         at += batch.bytes
       }
     }
-    const index = size > WHOLE_SEGMENT ? await contentOf(path.replace(/log$/, 'index')) : null
-    const tail = index === null ? NO_BATCH : await scan(lastIndexedPosition(index, size))
+    const index = size > FULL_SCAN_MAX_BYTES ? await readFileOrNull(path.replace(/log$/, 'index')) : null
+    const tail = index === null ? EMPTY_SEGMENT_END : await scan(findLastIndexedPosition(index, size))
     return { end: tail.end === null ? await scan(0) : tail, modifiedAt: mtimeMs }
   } finally {
     await file.close()
   }
 }
 
-const readPartition = async (folder: string, name: string): Promise<PartitionFiles[]> => {
-  const own = join(folder, name)
-  const [names, epochs, metadata] = await Promise.all([readdir(own), textOf(join(own, EPOCHS)), textOf(join(own, TOPIC_ID))])
+const readPartitionFiles = async (folder: string, name: string): Promise<PartitionFiles[]> => {
+  const partitionDir = join(folder, name)
+  const [names, epochs, metadata] = await Promise.all([
+    readdir(partitionDir),
+    readTextOrNull(join(partitionDir, EPOCH_CHECKPOINT_FILE)),
+    readTextOrNull(join(partitionDir, PARTITION_METADATA_FILE)),
+  ])
   const last = names
-    .filter((each) => SEGMENT.test(each))
+    .filter((each) => SEGMENT_FILE_PATTERN.test(each))
     .sort()
     .at(-1)
-  return last === undefined ? [] : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(own, last))) } }]
+  return last === undefined ? [] : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(partitionDir, last))) } }]
 }
 
-/** How many partitions are read in parallel: a broker may hold thousands. */
-const WIDTH = 32
+/** A broker may hold thousands of partitions. */
+const PARALLEL_PARTITION_READS = 32
 
 /** Replicas in one log directory. Throws the file system's errors, and `data-unreachable` for unknown formats. */
-export const replicasIn = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
+export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // Before the segments: a running broker must not seem to have committed more than it has.
-  const watermarks = highWatermarksIn(await textOf(join(folder, HIGH_WATERMARKS)))
-  const names = (await readdir(folder, { withFileTypes: true })).filter((entry) => !entry.isFile() && partitionOf(entry.name) !== null)
+  const watermarks = parseHighWatermarks(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
+  const names = (await readdir(folder, { withFileTypes: true })).filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
   const machineSince = Date.now() - uptime() * 1000
   const found: ReplicaOnDisk[] = []
-  for (let at = 0; at < names.length; at += WIDTH) {
-    const part = await Promise.all(names.slice(at, at + WIDTH).map(({ name }) => readPartition(folder, name)))
-    found.push(...part.flat().flatMap((files) => replicaOf(files, watermarks, machineSince)))
+  for (let at = 0; at < names.length; at += PARALLEL_PARTITION_READS) {
+    const part = await Promise.all(names.slice(at, at + PARALLEL_PARTITION_READS).map(({ name }) => readPartitionFiles(folder, name)))
+    found.push(...part.flat().flatMap((files) => toReplica(files, watermarks, machineSince)))
   }
-  return withMissing(found, watermarks)
+  return addMissingReplicas(found, watermarks)
 }
 
 /** Follows the batches of a segment as its bytes arrive, and keeps only one header. */
-const segmentScanner = (path: string, size: number): Gathering & { readonly end: () => End } => {
-  let found = NO_BATCH
+const createSegmentScanner = (path: string, size: number): ChunkCollector & { readonly end: () => SegmentEnd } => {
+  let found = EMPTY_SEGMENT_END
   let header: Buffer = Buffer.alloc(0)
   let [received, next] = [0, 0]
   return {
@@ -144,10 +243,10 @@ const segmentScanner = (path: string, size: number): Gathering & { readonly end:
       received += part.length
       while (next + header.length < received) {
         const at = next + header.length - from
-        header = Buffer.concat([header, part.subarray(at, at + HEADER - header.length)])
-        if (header.length < HEADER) return
-        const batch = batchAt(header, size - next, path)
-        if (batch !== null) found = after(found, batch)
+        header = Buffer.concat([header, part.subarray(at, at + SEGMENT_BATCH_HEADER_BYTES - header.length)])
+        if (header.length < SEGMENT_BATCH_HEADER_BYTES) return
+        const batch = parseSegmentBatch(header, size - next, path)
+        if (batch !== null) found = advanceSegmentEnd(found, batch)
         next = batch === null ? size : next + batch.bytes
         header = Buffer.alloc(0)
       }
@@ -158,10 +257,10 @@ const segmentScanner = (path: string, size: number): Gathering & { readonly end:
 }
 
 /**
- * The same from a tar of one log directory, whose entries stand under its own name. Every byte of the directory passes. `checkpoint`: the text
- * of its file of high watermarks, read before. Throws on an archive that is cut off, and `data-unreachable` for unknown formats.
+ * Replicas in a tar of one log directory, whose entries are below the directory's own name. Streams every byte of the directory. `checkpoint`: the text of its
+ * high watermark file, read earlier. Throws on a truncated archive, and `data-unreachable` for unknown formats.
  */
-export const replicasInArchive = async (
+export const readTarReplicas = async (
   tar: AsyncIterable<Uint8Array>,
   checkpoint: string | null,
   machineSince: number | null,
@@ -169,26 +268,26 @@ export const replicasInArchive = async (
   const partitions = new Map<string, { -readonly [Key in keyof PartitionFiles]?: PartitionFiles[Key] }>()
   const locate = (path: string) => {
     const [, name = '', file = '', ...below] = path.split('/')
-    return partitionOf(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
+    return parsePartitionDirName(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
   }
-  let scanner = segmentScanner('', 0)
-  const gather = (path: string, size: number): Gathering | null => {
+  let scanner = createSegmentScanner('', 0)
+  const gather = (path: string, size: number): ChunkCollector | null => {
     const { file } = locate(path)
-    if (!SEGMENT.test(file)) return file === EPOCHS || file === TOPIC_ID ? inParts() : null
-    scanner = segmentScanner(path, size)
+    if (!SEGMENT_FILE_PATTERN.test(file)) return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
+    scanner = createSegmentScanner(path, size)
     return scanner
   }
-  for await (const { name: path, content, modifiedAt } of entriesOf(tar, { gather, whole: true })) {
+  for await (const { name: path, content, modifiedAt } of readTarEntries(tar, { gather, whole: true })) {
     const { name, file } = locate(path)
     const files = partitions.get(name) ?? {}
-    if (file === EPOCHS) files.epochs = content.toString('utf8')
-    if (file === TOPIC_ID) files.metadata = content.toString('utf8')
-    if (SEGMENT.test(file) && file > (files.segment?.name ?? '')) files.segment = { name: file, end: scanner.end(), modifiedAt }
+    if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')
+    if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
+    if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? '')) files.segment = { name: file, end: scanner.end(), modifiedAt }
     partitions.set(name, files)
   }
-  const watermarks = highWatermarksIn(checkpoint)
+  const watermarks = parseHighWatermarks(checkpoint)
   const found = [...partitions].flatMap(([name, { epochs = null, metadata = null, segment }]) =>
-    segment === undefined ? [] : replicaOf({ name, epochs, metadata, segment }, watermarks, machineSince),
+    segment === undefined ? [] : toReplica({ name, epochs, metadata, segment }, watermarks, machineSince),
   )
-  return withMissing(found, watermarks)
+  return addMissingReplicas(found, watermarks)
 }

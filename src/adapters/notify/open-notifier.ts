@@ -1,69 +1,192 @@
-// Calls people by the channels of the configuration.
-import { KdrError, TransientError, wordsOf } from '../../errors.ts'
-import type { Level, Page } from '../../model/escalation.ts'
-import type { Notifier } from '../../ports/notifier.ts'
+// Sends pages through the channels of the configuration: Slack, PagerDuty, Opsgenie, a webhook, email or a command.
+import { errorMessage, KdrError, TransientError } from '../../errors.ts'
+import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
+import type { Notifier } from '../../ports/services.ts'
 import type { Millis } from '../../units.ts'
-import { post } from '../http/send.ts'
-import { runCommand, sendMail } from './programs.ts'
-import { forOpsgenie, forPagerDuty, forSlack, forWebhook, type Message } from './services.ts'
+import { postViaProxy } from '../http/proxy.ts'
+
+// The request that each service expects. A message to a pager opens one alert, or resolves one.
+
+interface PageRequest {
+  readonly url: string
+  readonly headers: Readonly<Record<string, string>>
+  readonly json: unknown
+}
+
+const SUBJECT_BY_CAUSE: Readonly<Record<PageMessage['cause'], string>> = {
+  time: 'Kafka recovery',
+  waiting: 'Kafka recovery waits',
+  unknown: 'Kafka recovery: unknown outcome',
+  over: 'Kafka recovery has ended',
+  unresolved: 'Kafka recovery is NOT verified',
+  asked: 'Kafka incident',
+  test: 'TEST, nothing is wrong',
+}
+
+const formatSubject = ({ cause, cluster }: PageMessage): string => `${SUBJECT_BY_CAUSE[cause]}: ${cluster}`
+
+const formatBody = (page: PageMessage): string =>
+  [
+    page.cause === 'test' ? `TEST: ${page.text}` : page.text,
+    ...(page.run === null ? [] : [`Run ${page.run}, started by ${page.by}. Its timeline: kdr runs show ${page.run}`]),
+    ...(page.run === null ? [`Sent by ${page.by}.`] : []),
+  ].join('\n')
+
+const getSeverity = ({ cause, percent, outcome }: PageMessage): 'info' | 'warning' | 'error' | 'critical' => {
+  if (cause === 'test') return 'info'
+  if (cause === 'unknown' || cause === 'asked' || percent === 100 || outcome === 'failed') return 'critical'
+  return percent === 80 || cause === 'waiting' || cause === 'unresolved' ? 'error' : 'warning'
+}
+
+const getAlertKey = ({ alert, resolves }: PageMessage): string => {
+  const [key, ...more] = alert === null ? resolves : [alert]
+  if (key === undefined || more.length > 0) throw new RangeError('a message to a pager is about exactly one alert')
+  return key
+}
+
+/** Slack reads &, < and > as markup. */
+const escapeSlack = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
+
+const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
+  url,
+  headers: {},
+  json: { text: escapeSlack(`*${formatSubject(page)}*\n${formatBody(page)}`) },
+})
+
+/** Events API v2. */
+const buildPagerDutyRequest = (url: string, key: string, page: PageMessage): PageRequest => {
+  const event = { routing_key: key, dedup_key: getAlertKey(page) }
+  const payload = { summary: page.text.slice(0, 1024), source: page.cluster, severity: getSeverity(page), timestamp: page.at, custom_details: page }
+  return {
+    url: `${url}/v2/enqueue`,
+    headers: {},
+    json: page.alert === null ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload },
+  }
+}
+
+const OPSGENIE_PRIORITIES = { info: 'P5', warning: 'P3', error: 'P2', critical: 'P1' } as const
+
+const buildOpsgenieRequest = (url: string, key: string, page: PageMessage): PageRequest => {
+  const alias = getAlertKey(page)
+  const headers = { authorization: `GenieKey ${key}` }
+  if (page.alert === null)
+    return { url: `${url}/v2/alerts/${encodeURIComponent(alias)}/close?identifierType=alias`, headers, json: { source: 'kdr', note: page.text } }
+  const json = {
+    message: formatSubject(page).slice(0, 130),
+    alias,
+    description: formatBody(page),
+    priority: OPSGENIE_PRIORITIES[getSeverity(page)],
+    source: 'kdr',
+  }
+  return { url: `${url}/v2/alerts`, headers, json }
+}
+
+const buildWebhookRequest = (url: string, page: PageMessage): PageRequest => ({ url, headers: {}, json: page })
+
+// Channels that are programs of this machine: sendmail, or the operator's own command, which reads the page as JSON.
+
+/** Where sendmail is if it is not in the PATH of a service. */
+const SENDMAIL_FOLDERS = ['/usr/sbin', '/usr/lib']
+
+/** The exit code with which a program asks for a retry (sysexits.h). */
+const EX_TEMPFAIL = 75
+
+const runProgram = async (file: string, args: readonly string[], input: string, signal: AbortSignal): Promise<void> => {
+  const { execa } = await import('execa')
+  const env = { PATH: [process.env['PATH'], ...SENDMAIL_FOLDERS].filter(Boolean).join(':') }
+  const { failed, exitCode, code, stderr } = await execa(file, args, { input, env, reject: false, cancelSignal: signal, forceKillAfterDelay: 1000 })
+  if (!failed) return
+  signal.throwIfAborted()
+  const why =
+    code === 'ENOENT' ? 'there is no such program' : `it ended with ${exitCode ?? code}${stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`}`
+  throw new (exitCode === EX_TEMPFAIL ? TransientError : KdrError)(`${file}: ${why}`, { code: 'page-failed' })
+}
+
+/** A header has one line; other letters than ASCII are encoded (RFC 2047). */
+const encodeMailHeader = (text: string): string => {
+  const line = text.replaceAll(/[\r\n\t]+/g, ' ')
+  if (/^[ -~]*$/.test(line)) return line
+  const words = line.match(/.{1,12}/gu) ?? []
+  return words.map((word) => `=?UTF-8?B?${Buffer.from(word).toString('base64')}?=`).join('\r\n ')
+}
+
+const sendMail = (to: readonly string[], page: PageMessage, signal: AbortSignal): Promise<void> => {
+  const text = Buffer.from(`${formatBody(page)}\n`)
+    .toString('base64')
+    .replaceAll(/.{76}/g, '$&\r\n')
+  const lines = [
+    `To: ${to.join(', ')}`,
+    `Subject: ${encodeMailHeader(formatSubject(page))}`,
+    'Auto-Submitted: auto-generated',
+    'MIME-Version: 1.0',
+    'Content-Type: text/plain; charset=utf-8',
+    'Content-Transfer-Encoding: base64',
+    '',
+    text,
+  ]
+  return runProgram('sendmail', ['-i', '--', ...to], `${lines.join('\r\n')}\r\n`, signal)
+}
+
+const sendToCommand = ([file = '', ...args]: readonly string[], page: PageMessage, signal: AbortSignal): Promise<void> =>
+  runProgram(file, args, `${JSON.stringify(page)}\n`, signal)
 
 /** Secrets are functions: each is read when its message leaves, so that a missing one never stops a recovery. */
-export type Channel =
+export type NotifierChannel =
   | { readonly kind: 'slack' | 'webhook'; readonly url: () => string }
   | { readonly kind: 'pagerduty' | 'opsgenie'; readonly url: string; readonly key: () => string }
   | { readonly kind: 'email'; readonly to: readonly string[] }
   | { readonly kind: 'command'; readonly command: readonly string[] }
 
-export interface Ladder {
+interface NotifierSettings {
   readonly patience: Millis
-  readonly levels: readonly (Omit<Level, 'channels'> & { readonly channels: readonly Channel[] })[]
+  readonly levels: readonly (Omit<EscalationLevel, 'channels'> & { readonly channels: readonly NotifierChannel[] })[]
 }
 
-const NAMES = { slack: 'Slack', webhook: 'webhook', pagerduty: 'PagerDuty', opsgenie: 'Opsgenie' } as const
+const CHANNEL_NAMES = { slack: 'Slack', webhook: 'webhook', pagerduty: 'PagerDuty', opsgenie: 'Opsgenie' } as const
 
-const nameOf = (channel: Channel): string => {
+const describeChannel = (channel: NotifierChannel): string => {
   if (channel.kind === 'email') return `email to ${channel.to.join(', ')}`
-  return channel.kind === 'command' ? `command ${channel.command[0] ?? ''}` : NAMES[channel.kind]
+  return channel.kind === 'command' ? `command ${channel.command[0] ?? ''}` : CHANNEL_NAMES[channel.kind]
 }
 
-type Service = Exclude<Channel, { readonly kind: 'email' | 'command' }>
-type Env = Readonly<Record<string, string | undefined>>
+type HttpChannel = Exclude<NotifierChannel, { readonly kind: 'email' | 'command' }>
+type NotifierEnv = Readonly<Record<string, string | undefined>>
 
-const messageOf = (channel: Service, page: Page): Message => {
-  if ('key' in channel) return (channel.kind === 'pagerduty' ? forPagerDuty : forOpsgenie)(channel.url, channel.key(), page)
-  return (channel.kind === 'slack' ? forSlack : forWebhook)(channel.url(), page)
+const buildRequest = (channel: HttpChannel, page: PageMessage): PageRequest => {
+  if ('key' in channel) return (channel.kind === 'pagerduty' ? buildPagerDutyRequest : buildOpsgenieRequest)(channel.url, channel.key(), page)
+  return (channel.kind === 'slack' ? buildSlackRequest : buildWebhookRequest)(channel.url(), page)
 }
 
-const WEB_PAGE = /^\s*<(?:!doctype html|html)/i
+const HTML_PATTERN = /^\s*<(?:!doctype html|html)/i
 
-const postTo = async (channel: Service, page: Page, env: Env, signal: AbortSignal): Promise<void> => {
+const postToChannel = async (channel: HttpChannel, page: PageMessage, env: NotifierEnv, signal: AbortSignal): Promise<void> => {
   const code = 'page-failed'
-  const { url, json, headers } = messageOf(channel, page)
-  const sent = { url, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(json) }
-  const answer = await post(sent, { env, signal, code }).catch((cause: unknown) => {
-    // A timeout is a network error. That of a program is not: the program may have sent the message.
-    throw signal.aborted ? new TransientError(wordsOf(cause), { code, cause }) : cause
+  const { url, json, headers } = buildRequest(channel, page)
+  const request = { url, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(json) }
+  const response = await postViaProxy(request, { env, signal, code }).catch((cause: unknown) => {
+    // A timeout here is a network error, so it is transient. A program's timeout is not: the program may have sent the message.
+    throw signal.aborted ? new TransientError(errorMessage(cause), { code, cause }) : cause
   })
   // The login page of a proxy and a wrong address also answer 200.
-  if (channel.kind !== 'webhook' && WEB_PAGE.test(answer))
-    throw new KdrError(`${new URL(url).host} answered with a web page, which ${NAMES[channel.kind]} does not do`, { code })
+  if (channel.kind !== 'webhook' && HTML_PATTERN.test(response))
+    throw new KdrError(`${new URL(url).host} answered with a web page, which ${CHANNEL_NAMES[channel.kind]} does not do`, { code })
 }
 
-export const openNotifier = ({ patience, levels }: Ladder, env: Env): Notifier => {
-  const channelAt = (level: number, place: number): Channel => {
-    const channel = levels[level]?.channels[place]
-    if (channel === undefined) throw new RangeError(`level ${level} has no channel ${place}`)
+export const openChannelNotifier = ({ patience: answerTimeout, levels }: NotifierSettings, env: NotifierEnv): Notifier => {
+  const getChannel = (level: number, index: number): NotifierChannel => {
+    const channel = levels[level]?.channels[index]
+    if (channel === undefined) throw new RangeError(`level ${level} has no channel ${index}`)
     return channel
   }
   return {
-    patience,
-    levels: levels.map((level) => ({ ...level, channels: level.channels.map(nameOf) })),
-    keepsAlerts: (level, place) => 'key' in channelAt(level, place),
-    send: async (level, place, page, signal) => {
-      const channel = channelAt(level, place)
+    answerTimeout,
+    levels: levels.map((level) => ({ ...level, channels: level.channels.map(describeChannel) })),
+    keepsAlerts: (level, index) => 'key' in getChannel(level, index),
+    send: async (level, index, page, signal) => {
+      const channel = getChannel(level, index)
       if (channel.kind === 'email') await sendMail(channel.to, page, signal)
-      else if (channel.kind === 'command') await runCommand(channel.command, page, signal)
-      else await postTo(channel, page, env, signal)
+      else if (channel.kind === 'command') await sendToCommand(channel.command, page, signal)
+      else await postToChannel(channel, page, env, signal)
     },
   }
 }

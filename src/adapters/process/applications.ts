@@ -4,59 +4,60 @@ import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { KdrError } from '../../errors.ts'
 import { type Known, known } from '../../model/known.ts'
-import type { Application } from '../../model/rebuild.ts'
+import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { replaceFile } from '../system/replace-file.ts'
-import { lookUp, startNode, stopNode } from './control.ts'
-import { lastExitOf } from './logs.ts'
-import { listens } from './obstacles.ts'
-import type { Running } from './process-table.ts'
+import { replaceFileAtomically } from '../system/state-folder.ts'
+import { readNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
+import { isPortListening } from './nodes.ts'
+import type { NodeProcess } from './process-table.ts'
+import { readProcessLastExit } from './start-script.ts'
 import type { ProcessNode, ProcessState } from './state-file.ts'
 
-const TABLE = 'process table'
+const PROCESS_TABLE_SOURCE = 'process table'
 /** Kubernetes' default for a pod. */
-const GRACE: Millis = seconds(30)
-/** Exit codes of a program that was told to end: in order, or by SIGTERM. */
-const TOLD: readonly (number | null)[] = [0, 143]
+const STOP_GRACE_MS: Millis = seconds(30)
+/** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
+const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
 
-const heldFile = (node: ProcessNode): string => join(node.home, 'held')
+const getHeldFile = (node: ProcessNode): string => join(node.home, 'held')
 
 /** null: kdr has not stopped it. */
-const heldOf = (node: ProcessNode): number | null => {
-  if (!existsSync(heldFile(node))) return null
-  const count = Number(readFileSync(heldFile(node), 'utf8'))
+const readHeldCount = (node: ProcessNode): number | null => {
+  if (!existsSync(getHeldFile(node))) return null
+  const count = Number(readFileSync(getHeldFile(node), 'utf8'))
   return Number.isInteger(count) && count > 0 ? count : 1
 }
 
-const versionOf = (running: Running | null): string => running?.uid ?? 'not running'
+const getVersion = (running: NodeProcess | null): string => running?.uid ?? 'not running'
 
-/** Counts a program that ended by itself or with its machine, too: many programs end without Kafka. */
-const isWanted = async (node: ProcessNode): Promise<boolean> => {
-  const exit = await lastExitOf(node, false)
-  return !exit.known || (exit.value !== null && !TOLD.includes(exit.value.code))
+/** Also true for a program that exited by itself or with its machine: many programs exit when Kafka is down. */
+const shouldRun = async (node: ProcessNode): Promise<boolean> => {
+  const exit = await readProcessLastExit(node, false)
+  return !exit.known || (exit.value !== null && !CLEAN_EXIT_CODES.includes(exit.value.code))
 }
 
 /** Ready once it listens on all its addresses. */
-const readyOf = async (node: ProcessNode, running: Running | null): Promise<Known<number>> => {
-  if (running === null || running.paused || running.shell) return known(0, TABLE)
-  const answers = await Promise.all(node.listeners.map(listens))
-  return known(answers.every(Boolean) ? 1 : 0, node.listeners.join(', ') || TABLE)
+const countReady = async (node: ProcessNode, running: NodeProcess | null): Promise<Known<number>> => {
+  if (running === null || running.paused || running.shell) return known(0, PROCESS_TABLE_SOURCE)
+  const answers = await Promise.all(node.listeners.map(isPortListening))
+  return known(answers.every(Boolean) ? 1 : 0, node.listeners.join(', ') || PROCESS_TABLE_SOURCE)
 }
 
-const ROLES = { 'schema-registry': 'schema-registry', service: 'application' } as const
+const APPLICATION_ROLES = { 'schema-registry': 'schema-registry', service: 'application' } as const
 
 /** null: the node is part of the cluster. */
-const roleOf = ({ roles: [role] }: ProcessNode): Application['role'] | null => (role === 'schema-registry' || role === 'service' ? ROLES[role] : null)
+const getApplicationRole = ({ roles: [role] }: ProcessNode): KafkaApplication['role'] | null =>
+  role === 'schema-registry' || role === 'service' ? APPLICATION_ROLES[role] : null
 
-const viewOf = async (state: ProcessState, node: ProcessNode, role: Application['role']): Promise<Application> => {
-  const running = await lookUp(node)
-  const held = heldOf(node)
+const readApplication = async (state: ProcessState, node: ProcessNode, role: KafkaApplication['role']): Promise<KafkaApplication> => {
+  const running = await readNodeProcess(node)
+  const held = readHeldCount(node)
   return {
     name: node.name,
     role,
-    version: versionOf(running),
-    replicas: running !== null || (held === null && (await isWanted(node))) ? 1 : 0,
-    ready: await readyOf(node, running),
+    version: getVersion(running),
+    replicas: running !== null || (held === null && (await shouldRun(node))) ? 1 : 0,
+    ready: await countReady(node, running),
     held,
     because: `the state file of ${state.cluster} says so`,
     owner: known(null, 'local processes have no other manager'),
@@ -64,23 +65,26 @@ const viewOf = async (state: ProcessState, node: ProcessNode, role: Application[
 }
 
 /** Every Schema Registry, and the named services; with none named, all services. */
-export const applicationsOf = async (state: ProcessState, named: readonly string[]): Promise<readonly Application[]> => {
+export const listProcessApplications = async (state: ProcessState, named: readonly string[]): Promise<readonly KafkaApplication[]> => {
   const all = state.nodes.map(async (node) => {
-    const role = roleOf(node)
-    const left = role === null || (role === 'application' && named.length > 0 && !named.includes(node.name))
-    return left ? [] : [await viewOf(state, node, role)]
+    const role = getApplicationRole(node)
+    const isSkipped = role === null || (role === 'application' && named.length > 0 && !named.includes(node.name))
+    return isSkipped ? [] : [await readApplication(state, node, role)]
   })
   return (await Promise.all(all)).flat()
 }
 
-type Looked = Pick<Application, 'name' | 'version'>
+type ProcessAppRef = Pick<KafkaApplication, 'name' | 'version'>
 
-const still = async (state: ProcessState, { name, version }: Looked): Promise<{ readonly node: ProcessNode; readonly running: Running | null }> => {
-  const node = state.nodes.find((each) => each.name === name && roleOf(each) !== null)
+const recheckApplication = async (
+  state: ProcessState,
+  { name, version }: ProcessAppRef,
+): Promise<{ readonly node: ProcessNode; readonly running: NodeProcess | null }> => {
+  const node = state.nodes.find((each) => each.name === name && getApplicationRole(each) !== null)
   if (node === undefined) throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
-  const running = await lookUp(node)
-  if (versionOf(running) === version) return { node, running }
-  throw new KdrError(`${name} has changed since kdr checked it: it was ${version} and is ${versionOf(running)}`, {
+  const running = await readNodeProcess(node)
+  if (getVersion(running) === version) return { node, running }
+  throw new KdrError(`${name} has changed since kdr checked it: it was ${version} and is ${getVersion(running)}`, {
     code: 'application-changed',
     exit: 'refused',
     hint: 'Look again: run the same command',
@@ -88,16 +92,16 @@ const still = async (state: ProcessState, { name, version }: Looked): Promise<{ 
 }
 
 /** Writes the file first: if kdr is killed before the stop, the program still runs, and the next run stops it. */
-export const holdApplication = async (state: ProcessState, application: Looked, signal: AbortSignal): Promise<void> => {
-  const { node, running } = await still(state, application)
-  if (running === null && !(await isWanted(node))) return
-  replaceFile(heldFile(node), '1\n')
-  if (running !== null) await stopNode(node, { name: node.name, uid: running.uid }, GRACE, signal)
+export const holdProcessApplication = async (state: ProcessState, application: ProcessAppRef, signal: AbortSignal): Promise<void> => {
+  const { node, running } = await recheckApplication(state, application)
+  if (running === null && !(await shouldRun(node))) return
+  replaceFileAtomically(getHeldFile(node), '1\n')
+  if (running !== null) await stopNodeProcess(node, { name: node.name, uid: running.uid }, STOP_GRACE_MS, signal)
 }
 
 /** A process has one instance: any number above 0 starts it. */
-export const releaseApplication = async (state: ProcessState, application: Looked, replicas: number, signal: AbortSignal): Promise<void> => {
-  const { node, running } = await still(state, application)
-  if (replicas > 0 && running === null) await startNode(node, { name: node.name, uid: null }, signal)
-  rmSync(heldFile(node), { force: true })
+export const releaseProcessApplication = async (state: ProcessState, application: ProcessAppRef, replicas: number, signal: AbortSignal): Promise<void> => {
+  const { node, running } = await recheckApplication(state, application)
+  if (replicas > 0 && running === null) await startNodeProcess(node, { name: node.name, uid: null }, signal)
+  rmSync(getHeldFile(node), { force: true })
 }

@@ -1,50 +1,50 @@
 // The shell commands that a person would type. Process ids change, so the commands find processes by their properties file.
-import { fed, withBootstrap } from '../../model/kafka-tools.ts'
-import { shellWord } from '../../model/shell-word.ts'
-import type { MemberRef, PlatformCommands } from '../../ports/platform.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
+import type { NodeRef, PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
-import { LOG } from './logs.ts'
-import { startScript } from './process-table.ts'
+import { getStartScriptPath } from './process-table.ts'
+import { NODE_LOG_FILE } from './start-script.ts'
 import type { ProcessNode, ProcessState } from './state-file.ts'
 
 /** The end of the command line as pkill's extended pattern. The end mark excludes a shell that runs this very command. */
-const pattern = (node: ProcessNode): string => {
+const buildPkillPattern = (node: ProcessNode): string => {
   const main = node.argv[node.argv.indexOf(node.file) - 1] ?? ''
-  return shellWord(`${`${main} ${node.file}`.replace(/[.[\]()*+?{}|^$\\]/g, '\\$&')}$`)
+  return shellQuote(`${`${main} ${node.file}`.replace(/[.[\]()*+?{}|^$\\]/g, '\\$&')}$`)
 }
 
-const addressesOf = (state: ProcessState, role: ProcessNode['roles'][number]): string =>
+const joinAddresses = (state: ProcessState, role: ProcessNode['roles'][number]): string =>
   state.nodes.flatMap((node) => (node.roles.includes(role) ? node.listeners.slice(0, 1) : [])).join(',')
 
-const toolArgs = (state: ProcessState, tool: string, args: readonly string[]): readonly string[] => {
-  if (tool === 'zookeeper-shell') return /:\d+/.test(args[0] ?? '') ? args : [addressesOf(state, 'zookeeper'), ...args]
-  return withBootstrap(tool, args, addressesOf(state, 'broker'))
+const buildToolArgs = (state: ProcessState, tool: string, args: readonly string[]): readonly string[] => {
+  if (tool === 'zookeeper-shell') return /:\d+/.test(args[0] ?? '') ? args : [joinAddresses(state, 'zookeeper'), ...args]
+  return addBootstrapArgs(tool, args, joinAddresses(state, 'broker'))
 }
 
 /** Seconds to wait with `timeout`, at least one. */
-const waiting = (grace: Millis): number => Math.max(1, Math.ceil(grace / 1000))
+const toWholeSeconds = (grace: Millis): number => Math.max(1, Math.ceil(grace / 1000))
 
-export const commandsOf = (state: ProcessState): PlatformCommands => {
-  const nodeOf = (member: MemberRef['name']): ProcessNode | undefined => state.nodes.find((node) => node.name === member)
-  const on = (member: string, command: (node: ProcessNode) => string): string => {
-    const node = nodeOf(member)
-    return node === undefined ? `# ${member} is not a node of ${state.cluster}` : command(node)
+export const buildProcessCommands = (state: ProcessState): PlatformCommands => {
+  const findNode = (nodeName: NodeRef['name']): ProcessNode | undefined => state.nodes.find((node) => node.name === nodeName)
+  const withNode = (nodeName: string, command: (node: ProcessNode) => string): string => {
+    const node = findNode(nodeName)
+    return node === undefined ? `# ${nodeName} is not a node of ${state.cluster}` : command(node)
   }
   const stop = (node: ProcessNode, grace: Millis): string =>
-    `pkill -TERM -f ${pattern(node)}; timeout ${waiting(grace)} sh -c ${shellWord(`while pgrep -f ${pattern(node)} > /dev/null; do sleep 1; done`)} || pkill -KILL -f ${pattern(node)}`
-  const start = (node: ProcessNode): string => `nohup sh ${shellWord(startScript(node))} > /dev/null 2>&1 &`
+    `pkill -TERM -f ${buildPkillPattern(node)}; timeout ${toWholeSeconds(grace)} sh -c ${shellQuote(`while pgrep -f ${buildPkillPattern(node)} > /dev/null; do sleep 1; done`)} || pkill -KILL -f ${buildPkillPattern(node)}`
+  const start = (node: ProcessNode): string => `nohup sh ${shellQuote(getStartScriptPath(node))} > /dev/null 2>&1 &`
   return {
-    list: () => `pgrep -af ${shellWord(`[-]Dkdr.lab=${state.id}`)}`,
-    logs: (member) => on(member, (node) => `tail -n 200 ${shellWord(`${node.home}/${LOG}`)}`),
-    stop: (member, grace) => on(member, (node) => stop(node, grace)),
-    start: (member) => on(member, start),
-    restart: (member, grace) => on(member, (node) => `${stop(node, grace)}; ${start(node)}`),
-    reconnect: (member) => `# ${member} is a process of this machine, without a network of its own`,
+    list: () => `pgrep -af ${shellQuote(`[-]Dkdr.lab=${state.id}`)}`,
+    logs: (nodeName) => withNode(nodeName, (node) => `tail -n 200 ${shellQuote(`${node.home}/${NODE_LOG_FILE}`)}`),
+    stop: (nodeName, grace) => withNode(nodeName, (node) => stop(node, grace)),
+    start: (nodeName) => withNode(nodeName, start),
+    restart: (nodeName, grace) => withNode(nodeName, (node) => `${stop(node, grace)}; ${start(node)}`),
+    reconnect: (nodeName) => `# ${nodeName} is a process of this machine, without a network of its own`,
     // Starting a broker formats its empty directories.
-    format: (member, clusterId) =>
-      nodeOf(member)?.roles.includes('broker')
+    format: (nodeName, clusterId) =>
+      findNode(nodeName)?.roles.includes('broker')
         ? null
-        : on(member, (node) => [`${state.tools}/kafka-storage`, 'format', '-t', clusterId, '-c', node.file].map(shellWord).join(' ')),
-    kafka: (tool, args, input) => fed([`${state.tools}/${tool}`, ...toolArgs(state, tool, args)].map(shellWord).join(' '), input),
+        : withNode(nodeName, (node) => [`${state.tools}/kafka-storage`, 'format', '-t', clusterId, '-c', node.file].map(shellQuote).join(' ')),
+    kafka: (tool, args, input) => pipeToolInput([`${state.tools}/${tool}`, ...buildToolArgs(state, tool, args)].map(shellQuote).join(' '), input),
   }
 }

@@ -1,39 +1,120 @@
-// Whether and how the start of a KRaft broker formats its new directories: never a directory whose disk may only be unmounted.
-import { join } from 'node:path'
-import { directoriesIn, lookInto } from './directories.ts'
-import type { Formatting } from './start-script.ts'
-import { disksAreFolders, type ProcessNode, type ProcessState } from './state-file.ts'
-import { metaOf, propertiesOf } from './volume.ts'
+// Decides whether and how a start formats a KRaft node's new directories. It never formats a directory whose disk may
+// only be unmounted.
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { KdrError } from '../../errors.ts'
+import { deriveKafkaUuid } from '../system/cluster-id.ts'
+import type { StorageFormat } from './start-script.ts'
+import { hasFolderDisks, type ProcessNode, type ProcessState } from './state-file.ts'
+import { parseServerProperties, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs } from './volumes.ts'
 
-const IGNORE = '--ignore-formatted'
+const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 
 /** The cluster id on the disks of all nodes; null where they have none, or not all the same. */
-const clusterIdIn = async (state: ProcessState): Promise<string | null> => {
-  const paths = (await Promise.all(state.nodes.map(async (node) => directoriesIn(await propertiesOf(node), node).paths))).flat()
-  const found = await Promise.all(paths.map(async (path) => (await metaOf(path).catch(() => null))?.get('cluster.id')))
+const readSharedClusterId = async (state: ProcessState): Promise<string | null> => {
+  const paths = (await Promise.all(state.nodes.map(async (node) => resolveLogDirs(await readNodeProperties(node), node).paths))).flat()
+  const found = await Promise.all(paths.map(async (path) => (await readMetaProperties(path).catch(() => null))?.get('cluster.id')))
   const [id, ...others] = new Set(found.flatMap((each) => each ?? []))
   return others.length > 0 ? null : (id ?? null)
 }
 
-/** In a dynamic quorum (KIP-853), a voter also says that it founds no new quorum. */
-const own = async (state: ProcessState, node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<readonly string[] | null> => {
-  const id = await clusterIdIn(state)
+/** In a dynamic quorum (KIP-853), a voter also needs a flag so that it does not bootstrap a new quorum. */
+const buildJoinFormatArgv = async (state: ProcessState, node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<readonly string[] | null> => {
+  const id = await readSharedClusterId(state)
   if (id === null) return null
   const dynamic = node.roles.includes('controller') && !properties.get('controller.quorum.voters')
-  const tool = [join(state.tools, 'kafka-storage'), 'format', IGNORE, '--cluster-id', id, '--config', node.file]
+  const tool = [join(state.tools, 'kafka-storage'), 'format', IGNORE_FORMATTED_FLAG, '--cluster-id', id, '--config', node.file]
   return dynamic ? [...tool, '--no-initial-controllers'] : tool
 }
 
 /** null: the start formats nothing. Brokers with ZooKeeper need no formatting, and a person formats controllers. */
-export const formattingOf = async (state: ProcessState, node: ProcessNode): Promise<Formatting | null> => {
-  const properties = await propertiesOf(node)
+export const planStartFormat = async (state: ProcessState, node: ProcessNode): Promise<StorageFormat | null> => {
+  const properties = await readNodeProperties(node)
   if (!node.roles.includes('broker') || (node.format === null && !properties.get('process.roles'))) return null
-  const folders = disksAreFolders(state)
-  const { paths } = directoriesIn(properties, node)
-  const dirs = await Promise.all(paths.map((path) => lookInto(path, folders)))
+  const folders = hasFolderDisks(state)
+  const { paths } = resolveLogDirs(properties, node)
+  const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
   if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.includes('meta.properties') !== true)) return null
-  const argv = node.format === null ? await own(state, node, properties) : node.format.includes(IGNORE) ? node.format : [...node.format, IGNORE]
+  const argv =
+    node.format === null
+      ? await buildJoinFormatArgv(state, node, properties)
+      : node.format.includes(IGNORE_FORMATTED_FLAG)
+        ? node.format
+        : [...node.format, IGNORE_FORMATTED_FLAG]
   // `guarded`, because the start script stays on disk: a person who runs it after a reboot would format
   // a mount point without its disk.
   return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !folders }
+}
+
+// The first start of a new cluster: KRaft directories get one new cluster id, and ZooKeeper servers get their ids.
+
+const WILDCARD_HOSTS = ['', '0.0.0.0', '[::]']
+
+/** The same format command for another cluster id. */
+export const replaceClusterIdArg = (argv: readonly string[], id: string): string[] =>
+  argv.map((arg, at) => (['--cluster-id', '-t'].includes(argv[at - 1] ?? '') ? id : arg.replace(/^(--cluster-id=).*/, `$1${id}`)))
+
+/** `id@host:port:directory id`, as a dynamic quorum (KIP-853) names its first voters: every voter must get the same list. */
+const formatInitialVoter = (properties: ReadonlyMap<string, string>, clusterId: string): string => {
+  const name = properties.get('controller.listener.names')?.split(',')[0]?.trim() ?? 'CONTROLLER'
+  const named = ['advertised.listeners', 'listeners'].flatMap((key) => (properties.get(key) ?? '').split(',').map((each) => each.trim()))
+  const [host = '', port = ''] = /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ?? []
+  const id = properties.get('node.id') ?? ''
+  return `${id}@${WILDCARD_HOSTS.includes(host) ? 'localhost' : host}:${port}:${deriveKafkaUuid(`${clusterId} ${id}`)}`
+}
+
+const formatInitialVoters = async (state: ProcessState, clusterId: string): Promise<string> => {
+  const all = await Promise.all(state.nodes.filter(({ roles }) => roles.includes('controller')).map(readNodeProperties))
+  return all.map((properties) => formatInitialVoter(properties, clusterId)).join(',')
+}
+
+/** null: brokers with ZooKeeper are not formatted. */
+export const planNewClusterFormat = async (state: ProcessState, node: ProcessNode, clusterId: string): Promise<StorageFormat | null> => {
+  if (state.mode === 'zookeeper') return null
+  const properties = await readNodeProperties(node)
+  const dynamic = node.roles.includes('controller') && !properties.get('controller.quorum.voters')
+  const tool = [join(state.tools, 'kafka-storage'), 'format', '--cluster-id', clusterId, '--config', node.file]
+  const base = node.format === null ? tool : replaceClusterIdArg(node.format, clusterId)
+  const voters = dynamic ? ['--initial-controllers', await formatInitialVoters(state, clusterId)] : []
+  const argv = [...base, ...(base.includes(IGNORE_FORMATTED_FLAG) ? [] : [IGNORE_FORMATTED_FLAG]), ...voters]
+  return { argv, dirs: resolveLogDirs(properties, node).paths, guarded: true }
+}
+
+/** Ids of `server.N`, its dynamic configuration included; empty: a single server. */
+const readServerIds = async (node: ProcessNode): Promise<readonly string[]> => {
+  const properties = await readNodeProperties(node)
+  const more = properties.get('dynamicConfigFile')
+  const dynamic =
+    more === undefined || !existsSync(resolve(node.home, more)) ? [] : [...parseServerProperties(readFileSync(resolve(node.home, more), 'utf8')).keys()]
+  return [...new Set([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))]
+}
+
+const getMyidPath = (node: ProcessNode): string => join(node.dataDirs[0] ?? node.home, 'myid')
+
+/**
+ * Writes the ids that were lost with their disks. On one machine any server can take any id of the ensemble, if
+ * no two are the same: each takes the number in its name, else a free one. Throws `no-deployment`, exit usage.
+ */
+export const assignZooKeeperIds = async (ensemble: readonly ProcessNode[]): Promise<void> => {
+  const existing = ensemble.flatMap((node) => (existsSync(getMyidPath(node)) ? [readFileSync(getMyidPath(node), 'utf8').trim()] : []))
+  const without = ensemble.filter((node) => !existsSync(getMyidPath(node)))
+  const taken = new Set(existing)
+  for (const node of without) {
+    const servers = await readServerIds(node)
+    if (servers.length === 0) continue
+    const free = servers.filter((id) => !taken.has(id))
+    const id =
+      free.find((each) => node.name.endsWith(each) && !/\d$/.test(node.name.slice(0, -each.length))) ??
+      (servers.length === ensemble.length ? free[0] : undefined)
+    if (id === undefined) {
+      throw new KdrError(`${node.name} lost its ZooKeeper server id with its disk`, {
+        code: 'no-deployment',
+        exit: 'usage',
+        hint: `Write the N of its server.N line to ${getMyidPath(node)}`,
+      })
+    }
+    taken.add(id)
+    mkdirSync(join(getMyidPath(node), '..'), { recursive: true })
+    writeFileSync(getMyidPath(node), `${id}\n`)
+  }
 }

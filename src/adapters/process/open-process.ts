@@ -5,41 +5,37 @@ import { connect, Socket } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import { KdrError } from '../../errors.ts'
-import { shellWord } from '../../model/shell-word.ts'
-import type { DataCopy, Intake, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { clearLeftovers, useOf } from '../log-dir/leftovers.ts'
-import { replicasIn } from '../log-dir/replicas.ts'
-import { tarFrom } from '../system/child-stream.ts'
-import { readingTo } from '../system/intake.ts'
-import { placeFiles } from '../zookeeper/place.ts'
-import { applicationsOf, holdApplication, releaseApplication } from './applications.ts'
-import { commandsOf } from './commands.ts'
-import { mustBe, startNode, stopNode } from './control.ts'
-import { deploy, type Ground } from './deploy.ts'
-import { planOf } from './deployment.ts'
-import { lookInto } from './directories.ts'
-import { formattingOf } from './formatting.ts'
-import { LOG, tailOf } from './logs.ts'
-import { looseVolumesOf } from './loose-volumes.ts'
-import { membersOf } from './members.ts'
-import { diskFolders, type ProcessNode, type ProcessState, readState, writeState } from './state-file.ts'
-import { directoriesOf } from './volume.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { DataDirArchive, PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
+import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
+import { readLogDirReplicas } from '../log-dir/replicas.ts'
+import { buildOnReadOptions, streamTarOutput } from '../system/streams.ts'
+import { installZkData } from '../zookeeper/install-data.ts'
+import { holdProcessApplication, listProcessApplications, releaseProcessApplication } from './applications.ts'
+import { buildProcessCommands } from './commands.ts'
+import { recheckNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
+import { planStartFormat } from './formatting.ts'
+import { listProcessNodes } from './nodes.ts'
+import { deployProcessCluster, type ProcessRebuildContext, planProcessDeployment } from './rebuild.ts'
+import { NODE_LOG_FILE, readFileTail } from './start-script.ts'
+import { getDiskFolders, type ProcessNode, type ProcessState, readProcessState, writeProcessState } from './state-file.ts'
+import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir } from './volumes.ts'
 
 /** Refuses a cluster that is still being set up: some of its nodes are missing. */
-const complete = (state: ProcessState, file: string): ProcessState => {
+const requireCompleteSetup = (state: ProcessState, file: string): ProcessState => {
   if (state.settingUp === null) return state
   throw new KdrError(`${state.cluster} is still being set up, or its setup was interrupted`, {
     code: 'lab-incomplete',
     exit: 'usage',
-    hint: `Wait until it is ready, or remove it: kdr lab down --name ${shellWord(state.cluster)} (${file})`,
+    hint: `Wait until it is ready, or remove it: kdr lab down --name ${shellQuote(state.cluster)} (${file})`,
   })
 }
 
-const notHere = (words: string): KdrError => new KdrError(words, { code: 'not-on-this-platform', exit: 'usage' })
+const unsupportedError = (message: string): KdrError => new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 
-const dial = (host: string, port: number, intake?: Intake): Duplex => {
+const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
   try {
-    const socket = connect({ host, port, ...readingTo(intake) })
+    const socket = connect({ host, port, ...buildOnReadOptions(intake) })
     socket.setNoDelay(true)
     return socket
   } catch (cause) {
@@ -55,8 +51,8 @@ const dial = (host: string, port: number, intake?: Intake): Duplex => {
  * `lab-incomplete` (exit usage). Calls with an unknown node name throw `no-such-member`.
  */
 export const openProcess = (stateFile: string): PlatformReader & PlatformWriter => {
-  let state = complete(readState(stateFile), stateFile)
-  const nodeOf = (name: string): ProcessNode => {
+  let state = requireCompleteSetup(readProcessState(stateFile), stateFile)
+  const getNode = (name: string): ProcessNode => {
     const node = state.nodes.find((each) => each.name === name)
     if (node !== undefined) return node
     throw new KdrError(`${state.cluster} has no node ${name}`, {
@@ -65,101 +61,101 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       hint: `Its nodes: ${state.nodes.map((each) => each.name).join(', ')}`,
     })
   }
-  const ground: Ground = {
+  const rebuildContext: ProcessRebuildContext = {
     stateFile,
     state: () => state,
     save: (next) => {
-      writeState(stateFile, next)
+      writeProcessState(stateFile, next)
       state = next
     },
   }
   return {
     kind: 'process',
-    commands: commandsOf(state),
+    commands: buildProcessCommands(state),
     identity: async () => ({ platform: 'process', cluster: state.cluster, identity: `${realpathSync(stateFile)}#${state.id}` }),
     members: async (signal) => {
       signal.throwIfAborted()
-      return membersOf(state)
+      return listProcessNodes(state)
     },
-    logs: async (member, { tail, previous }, signal) => {
+    logs: async (nodeName, { tail, previous }, signal) => {
       signal.throwIfAborted()
-      return tailOf(join(nodeOf(member).home, previous ? 'out.1.log' : LOG), tail)
+      return readFileTail(join(getNode(nodeName).home, previous ? 'out.1.log' : NODE_LOG_FILE), tail)
     },
-    data: async (member, signal) => {
+    archiveDataDirs: async (nodeName, signal) => {
       signal.throwIfAborted()
-      return dataOf(await directoriesOf(nodeOf(member)), signal)
+      return copyProcessData(await listNodeDataDirs(getNode(nodeName)), signal)
     },
-    replicas: async (member, signal) => {
+    replicas: async (nodeName, signal) => {
       signal.throwIfAborted()
-      const dirs = await Promise.all((await directoriesOf(nodeOf(member))).map((path) => lookInto(path, diskFolders(state))))
+      const dirs = await Promise.all((await listNodeDataDirs(getNode(nodeName))).map((path) => readKafkaDir(path, getDiskFolders(state))))
       // A lost disk holds no replicas. A disk that may only be unmounted is an error.
-      return (await Promise.all(dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => replicasIn(path)))).flat()
+      return (await Promise.all(dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => readLogDirReplicas(path)))).flat()
     },
     // The system keeps no record of events for local processes.
     events: async () => [],
-    dial,
+    dial: dialLocal,
     permissions: async () => [],
     close: async () => {},
-    stop: async (ref, { grace }, signal) => stopNode(nodeOf(ref.name), ref, grace, signal),
-    start: async (ref, signal) => startNode(nodeOf(ref.name), ref, signal, await formattingOf(state, nodeOf(ref.name))),
+    stop: async (ref, { grace }, signal) => stopNodeProcess(getNode(ref.name), ref, grace, signal),
+    start: async (ref, signal) => startNodeProcess(getNode(ref.name), ref, signal, await planStartFormat(state, getNode(ref.name))),
     reconnect: async ({ name }) => {
-      throw notHere(`${nodeOf(name).name} is a process of this machine, without a network of its own`)
+      throw unsupportedError(`${getNode(name).name} is a process of this machine, without a network of its own`)
     },
     exec: async ({ name }) => {
-      throw notHere(`${nodeOf(name).name} is a process of this machine: there is no container to run a command in`)
+      throw unsupportedError(`${getNode(name).name} is a process of this machine: there is no container to run a command in`)
     },
     inspect: async ({ name }) => {
-      throw notHere(`no need to mount the disk of ${nodeOf(name).name}: it is a folder of this machine`)
+      throw unsupportedError(`no need to mount the disk of ${getNode(name).name}: it is a folder of this machine`)
     },
-    place: async (ref, files, signal) => {
-      const node = nodeOf(ref.name)
-      await mustBe(node, ref)
+    installZooKeeperData: async (ref, files, signal) => {
+      const node = getNode(ref.name)
+      await recheckNodeProcess(node, ref)
       signal.throwIfAborted()
       const [data = node.home, log = data] = node.dataDirs
-      return placeFiles({ data, log }, files)
+      return installZkData({ data, log }, files)
     },
     disks: {
-      use: async (member, all, signal) => useOf(await directoriesOf(nodeOf(member)), all, signal),
+      usage: async (nodeName, all, signal) => measureDiskUsage(await listNodeDataDirs(getNode(nodeName)), all, signal),
       claim: null,
-      clearsUnseen: false,
+      canClearUninspected: false,
     },
-    room: {
-      clear: async (member, signal) => {
-        const node = nodeOf(member)
-        await mustBe(node, { name: member, uid: null })
-        return clearLeftovers(await directoriesOf(node), signal)
+    diskSpace: {
+      clear: async (nodeName, signal) => {
+        const node = getNode(nodeName)
+        await recheckNodeProcess(node, { name: nodeName, uid: null })
+        return deleteLogDirLeftovers(await listNodeDataDirs(node), signal)
       },
       grow: async () => {
-        throw notHere('a folder of this machine has no volume claim')
+        throw unsupportedError('a folder of this machine has no volume claim')
       },
     },
     workloads: null,
     rebuild: {
       applications: async (named, signal) => {
         signal.throwIfAborted()
-        return applicationsOf(state, named)
+        return listProcessApplications(state, named)
       },
       looseVolumes: async (signal) => {
         signal.throwIfAborted()
-        return looseVolumesOf(state)
+        return findUnmountedDataDirs(state)
       },
       plan: async (files, signal) => {
         signal.throwIfAborted()
-        return planOf(state, stateFile, files)
+        return planProcessDeployment(state, stateFile, files)
       },
     },
     builder: {
-      hold: (application, signal) => holdApplication(state, application, signal),
-      release: (application, replicas, signal) => releaseApplication(state, application, replicas, signal),
-      deploy: (files, plan, signal) => deploy(ground, files, plan, signal),
+      hold: (application, signal) => holdProcessApplication(state, application, signal),
+      release: (application, replicas, signal) => releaseProcessApplication(state, application, replicas, signal),
+      deploy: (files, plan, signal) => deployProcessCluster(rebuildContext, files, plan, signal),
     },
   }
 }
 
 /** Throws `data-unreachable`. */
-const dataOf = (paths: readonly string[], signal: AbortSignal): readonly DataCopy[] =>
+const copyProcessData = (paths: readonly string[], signal: AbortSignal): readonly DataDirArchive[] =>
   paths.map((path) => {
     const start = () => spawn('tar', ['-czf', '-', '-C', dirname(path), basename(path)], { stdio: ['ignore', 'pipe', 'pipe'], signal })
-    const failed = (why: string) => new KdrError(`${path} cannot be copied: ${why}`, { code: 'data-unreachable' })
-    return { path, tar: tarFrom({ start, failed, words: (said) => said.trim() }, signal) }
+    const createError = (why: string) => new KdrError(`${path} cannot be copied: ${why}`, { code: 'data-unreachable' })
+    return { path, tar: streamTarOutput({ start, createError, summarizeStderr: (stderr) => stderr.trim() }, signal) }
   })

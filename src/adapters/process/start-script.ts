@@ -1,19 +1,86 @@
-// The script that runs a node, started by kdr or by a person. It formats new directories of a KRaft
-// broker, begins a new log, and writes the exit code after the process has ended.
+// The script that runs a node, started by kdr or by a person, and the files that it writes. It formats new directories
+// of a KRaft broker, begins a new log for each start, and writes the exit code after the process has ended.
 import { renameSync, writeFileSync } from 'node:fs'
-import { NOT_DATA } from '../../model/quorum-disk.ts'
-import { shellWord } from '../../model/shell-word.ts'
-import { KEPT_LOGS, LOG } from './logs.ts'
-import { startScript } from './process-table.ts'
+import { open, readFile } from 'node:fs/promises'
+import { constants } from 'node:os'
+import { join } from 'node:path'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { NON_DATA_FILES } from '../../model/disks.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import type { NodeExitStatus } from '../../model/node.ts'
+import { getStartScriptPath } from './process-table.ts'
 import type { ProcessNode } from './state-file.ts'
 
-const rotation = (): readonly string[] => {
-  const name = (at: number) => (at === 0 ? LOG : `out.${at}.log`)
-  return Array.from({ length: KEPT_LOGS }, (_, at) => KEPT_LOGS - 1 - at).map((at) => `[ -f ${name(at)} ] && mv -f ${name(at)} ${name(at + 1)}`)
+export const NODE_LOG_FILE = 'out.log'
+/** How many logs of earlier starts are kept: `out.1.log` is the one before the current. */
+const ROTATED_LOG_COUNT = 3
+
+const CHUNK_BYTES = 64 << 10
+/** A log that was truncated while a process wrote it begins with a hole: perhaps gigabytes of zeros without a line. */
+const MAX_TAIL_BYTES = 8 << 20
+
+/** The last `count` lines of a file, oldest first; reads no more than needed, 8 MiB at most. Empty when there is no such file. */
+export const readFileTail = async (path: string, count: number): Promise<readonly string[]> => {
+  if (count <= 0) return []
+  const file = await open(path, 'r').catch((cause) => {
+    if (cause.code === 'ENOENT') return null
+    throw new KdrError(`cannot read ${path}: ${errorMessage(cause)}`, { code: 'log-unreadable', cause })
+  })
+  if (file === null) return []
+  try {
+    let start = (await file.stat()).size
+    const first = Math.max(0, start - MAX_TAIL_BYTES)
+    const parts: Buffer[] = []
+    let lines = 0
+    while (start > first && lines <= count) {
+      const length = Math.min(CHUNK_BYTES, start - first)
+      start -= length
+      const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, start)
+      const part = buffer.subarray(0, bytesRead)
+      parts.unshift(part)
+      for (let at = part.indexOf(10); at >= 0; at = part.indexOf(10, at + 1)) lines += 1
+    }
+    const read = Buffer.concat(parts)
+    let hole = 0
+    while (read[hole] === 0) hole += 1
+    const all = read.subarray(hole).toString('utf8').split(/\r?\n/)
+    if (all.at(-1) === '') all.pop()
+    return all.slice(-count)
+  } finally {
+    await file.close()
+  }
+}
+
+const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
+
+/** A shell reports a death by signal n as 128+n; Java exits with the same code after a graceful stop (143). */
+const toExitStatus = (code: number, log: readonly string[]): NodeExitStatus => ({
+  code,
+  signal: code > 128 ? (SIGNAL_NAMES.get(code - 128) ?? null) : null,
+  // With -XX:+ExitOnOutOfMemoryError, Java's last line says so, and it exits with 3.
+  oomKilled: log.some((line) => line.includes('Terminating due to java.lang.OutOfMemoryError')),
+})
+
+/**
+ * How the node's last run ended, as `start.sh` wrote it; for a running node, the run before. Unknown
+ * when that shell was killed, too, or the machine went down.
+ */
+export const readProcessLastExit = async (node: ProcessNode, running: boolean): Promise<Known<NodeExitStatus | null>> => {
+  const path = join(node.home, running ? 'exit.1' : 'exit')
+  const text = await readFile(path, 'utf8').catch(() => null)
+  const log = await readFileTail(join(node.home, running ? 'out.1.log' : NODE_LOG_FILE), 20)
+  if (text !== null && /^\d+\s*$/.test(text)) return known(toExitStatus(Number(text), log), path)
+  return log.length === 0 ? known(null, `${node.home}: there is no earlier run`) : unknown('its exit was not recorded', path)
+}
+
+const buildLogRotation = (): readonly string[] => {
+  const name = (at: number) => (at === 0 ? NODE_LOG_FILE : `out.${at}.log`)
+  return Array.from({ length: ROTATED_LOG_COUNT }, (_, at) => ROTATED_LOG_COUNT - 1 - at).map((at) => `[ -f ${name(at)} ] && mv -f ${name(at)} ${name(at + 1)}`)
 }
 
 /** How to format those directories of a node that have no meta.properties yet. */
-export interface Formatting {
+export interface StorageFormat {
   /** Formats every such directory, and leaves the others as they are. */
   readonly argv: readonly string[]
   /** All directories of the node: none is formatted while one holds data without meta.properties. */
@@ -26,46 +93,46 @@ export interface Formatting {
 }
 
 /** The argument that kdr passes to the script after its guards. */
-export const GUARDED = 'guarded'
+export const GUARDED_START_ARG = 'guarded'
 
 /** The format command of the state file: for the start of a lab. */
-export const ownFormatting = ({ format, dataDirs }: ProcessNode): Formatting | null =>
+export const getStateFileFormat = ({ format, dataDirs }: ProcessNode): StorageFormat | null =>
   format === null ? null : { argv: [...format, '--ignore-formatted'], dirs: dataDirs, guarded: false }
 
-const formatting = ({ argv, dirs, guarded }: Formatting): readonly string[] => {
-  const ignored = NOT_DATA.map((name) => `-e ${shellWord(`^${name.replace('.', '[.]')}`)}`).join(' ')
+const buildFormatLines = ({ argv, dirs, guarded }: StorageFormat): readonly string[] => {
+  const ignored = NON_DATA_FILES.map((name) => `-e ${shellQuote(`^${name.replace('.', '[.]')}`)}`).join(' ')
   return [
     'new=',
-    `for dir in ${dirs.map(shellWord).join(' ')}; do`,
+    `for dir in ${dirs.map(shellQuote).join(' ')}; do`,
     '  [ -f "$dir/meta.properties" ] && continue',
     `  if [ -n "$(ls -A "$dir" 2> /dev/null | grep -v ${ignored})" ]; then new=; break; fi`,
     '  new="$new $dir"',
     'done',
-    `if [ -n "$new" ]${guarded ? ` && [ "$1" = ${GUARDED} ]` : ''}; then`,
-    `  mkdir -p ${dirs.map(shellWord).join(' ')}`,
-    `  ${argv.map(shellWord).join(' ')} >> ${LOG} 2>&1 || { echo $? > exit; exit 1; }`,
+    `if [ -n "$new" ]${guarded ? ` && [ "$1" = ${GUARDED_START_ARG} ]` : ''}; then`,
+    `  mkdir -p ${dirs.map(shellQuote).join(' ')}`,
+    `  ${argv.map(shellQuote).join(' ')} >> ${NODE_LOG_FILE} 2>&1 || { echo $? > exit; exit 1; }`,
     'fi',
   ]
 }
 
-const startScriptText = (node: ProcessNode, format: Formatting | null): string =>
+const renderStartScript = (node: ProcessNode, format: StorageFormat | null): string =>
   [
     '#!/bin/sh',
-    `# Runs ${node.name} until it ends. Written by kdr; in the background: nohup sh ${shellWord(startScript(node))} > /dev/null 2>&1 &`,
-    `cd ${shellWord(node.home)} || exit 1`,
+    `# Runs ${node.name} until it ends. Written by kdr; in the background: nohup sh ${shellQuote(getStartScriptPath(node))} > /dev/null 2>&1 &`,
+    `cd ${shellQuote(node.home)} || exit 1`,
     'rm -f exit.1',
     '[ -f exit ] && mv -f exit exit.1',
-    ...rotation(),
-    `: > ${LOG}`,
-    ...(format === null ? [] : formatting(format)),
-    `${node.argv.map(shellWord).join(' ')} >> ${LOG} 2>&1`,
+    ...buildLogRotation(),
+    `: > ${NODE_LOG_FILE}`,
+    ...(format === null ? [] : buildFormatLines(format)),
+    `${node.argv.map(shellQuote).join(' ')} >> ${NODE_LOG_FILE} 2>&1`,
     'echo $? > exit',
     '',
   ].join('\n')
 
 /** Replaces the file in one step: a shell reads its script while it runs, so a running shell must keep the old file. */
-export const writeStartScript = (node: ProcessNode, format: Formatting | null = ownFormatting(node)): void => {
-  const temporary = `${startScript(node)}.${process.pid}`
-  writeFileSync(temporary, startScriptText(node, format), { mode: 0o755 })
-  renameSync(temporary, startScript(node))
+export const writeStartScript = (node: ProcessNode, format: StorageFormat | null = getStateFileFormat(node)): void => {
+  const temporary = `${getStartScriptPath(node)}.${process.pid}`
+  writeFileSync(temporary, renderStartScript(node, format), { mode: 0o755 })
+  renameSync(temporary, getStartScriptPath(node))
 }

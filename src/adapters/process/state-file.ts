@@ -3,111 +3,111 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as v from 'valibot'
-import { KdrError, wordsOf } from '../../errors.ts'
-import type { Role } from '../../model/member.ts'
-import { replaceFile } from '../system/replace-file.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { NodeRole } from '../../model/node.ts'
+import { replaceFileAtomically } from '../system/state-folder.ts'
 
 /** Which directories count as disks, as in a lab: all, none, or the listed ones. */
-export type Folders = boolean | readonly string[]
+export type DiskFolders = boolean | readonly string[]
 
-const Text = v.pipe(v.string(), v.minLength(1))
-const Absolute = v.pipe(Text, v.startsWith('/', 'must be an absolute path'))
+const TextSchema = v.pipe(v.string(), v.minLength(1))
+const AbsolutePathSchema = v.pipe(TextSchema, v.startsWith('/', 'must be an absolute path'))
 
 /** Brokers, controllers and ZooKeeper servers: a complete loss is about their disks. */
-export const keepsData = ({ roles }: { readonly roles: readonly Role[] }): boolean =>
+export const isDataNode = ({ roles }: { readonly roles: readonly NodeRole[] }): boolean =>
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
-const Node = v.pipe(
+const ProcessNodeSchema = v.pipe(
   v.object({
     /** The node's name: `kafka1`, `zk1`, `ctl1`, `app1`. */
-    name: v.pipe(Text, v.regex(/^[A-Za-z0-9._-]+$/)),
+    name: v.pipe(TextSchema, v.regex(/^[A-Za-z0-9._-]+$/)),
     /** `service`: a program that uses this cluster and is not part of it. */
     roles: v.pipe(v.array(v.picklist(['broker', 'controller', 'zookeeper', 'schema-registry', 'service'])), v.minLength(1)),
     /** The node's own properties file: an argument of its process, and of no other node's. */
-    file: Absolute,
+    file: AbsolutePathSchema,
     /** Holds its logs (`out.log`, `out.1.log` …), `exit` and `start.sh`. */
-    home: Absolute,
+    home: AbsolutePathSchema,
     /**
      * `log.dirs` of a broker or controller, `dataDir` of a ZooKeeper server; empty for a Schema
      * Registry, which keeps its data in Kafka, and for a service.
      */
-    dataDirs: v.array(Absolute),
+    dataDirs: v.array(AbsolutePathSchema),
     /** Client listeners as `host:port`; a controller's own listener, a ZooKeeper server's client port, a registry's HTTP port. */
-    listeners: v.array(v.pipe(Text, v.regex(/^[^:]+:\d+$/, 'must be host:port'))),
+    listeners: v.array(v.pipe(TextSchema, v.regex(/^[^:]+:\d+$/, 'must be host:port'))),
     /**
      * The program and its arguments, `java … <main class> <file>`; the main class, or another word that
      * only this node has, stands right before the file.
      */
-    argv: v.pipe(v.array(Text), v.minLength(3)),
+    argv: v.pipe(v.array(TextSchema), v.minLength(3)),
     /** Formats blank data directories before the start, like container entrypoints do: KRaft brokers, never controllers. */
-    format: v.nullable(v.pipe(v.array(Text), v.minLength(1))),
+    format: v.nullable(v.pipe(v.array(TextSchema), v.minLength(1))),
   }),
-  v.check((node) => node.dataDirs.length > 0 || !keepsData(node), 'dataDirs must not be empty'),
+  v.check((node) => node.dataDirs.length > 0 || !isDataNode(node), 'dataDirs must not be empty'),
   v.check(({ roles }) => roles.length === 1 || !roles.includes('service'), 'a service has no other role'),
   v.check((node) => node.argv.indexOf(node.file) > 1, 'argv must hold the properties file, right after the main class'),
 )
 
-const State = v.pipe(
+const ProcessStateSchema = v.pipe(
   v.object({
     schema: v.literal('kdr/process/1'),
     /** The cluster's name in the configuration. */
-    cluster: Text,
+    cluster: TextSchema,
     /** Random, chosen once: a run is bound to it, and every process carries it as `-Dkdr.lab=<id>`. */
-    id: v.pipe(Text, v.regex(/^[A-Za-z0-9-]+$/)),
+    id: v.pipe(TextSchema, v.regex(/^[A-Za-z0-9-]+$/)),
     /** Kafka's version, `3.5.2`. */
-    kafka: Text,
+    kafka: TextSchema,
     mode: v.picklist(['zookeeper', 'kraft']),
     /** Every port of the cluster, ports between nodes included. */
     ports: v.array(v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65535))),
     /** Folder with Kafka's tools as scripts, `<tools>/kafka-topics`. */
-    tools: Absolute,
+    tools: AbsolutePathSchema,
     /** Set while kdr sets the cluster up: id and start ticks of that kdr process. A cluster with this field is not complete. */
     settingUp: v.nullable(v.object({ pid: v.number(), start: v.string() })),
     /** Set while kdr rebuilds the cluster after a complete loss: its new cluster id. Data written since then is its own. */
-    rebuilding: v.optional(Text),
-    /** Set with `rebuilding`: data directories that the operator has called lost, though they may only be unmounted. */
-    lost: v.optional(v.array(Absolute)),
+    rebuilding: v.optional(TextSchema),
+    /** Set with `rebuilding`: data directories that the operator has declared lost, though they may only be unmounted. */
+    lost: v.optional(v.array(AbsolutePathSchema)),
     /** `folders`: the data directories are the disks, as in labs. Then an empty or missing one is lost, not unmounted. */
     disks: v.optional(v.literal('folders')),
-    nodes: v.pipe(v.array(Node), v.minLength(1)),
+    nodes: v.pipe(v.array(ProcessNodeSchema), v.minLength(1)),
   }),
   v.check((state) => new Set(state.nodes.map((node) => node.name)).size === state.nodes.length, 'two nodes have the same name'),
   v.check((state) => new Set(state.nodes.map((node) => node.file)).size === state.nodes.length, 'two nodes have the same properties file'),
 )
 
-export type ProcessNode = v.InferOutput<typeof Node>
-export type ProcessState = v.InferOutput<typeof State>
+export type ProcessNode = v.InferOutput<typeof ProcessNodeSchema>
+export type ProcessState = v.InferOutput<typeof ProcessStateSchema>
 
-const read = (file: string): string => {
+const readStateText = (file: string): string => {
   try {
     return readFileSync(file, 'utf8')
   } catch (cause) {
-    throw new KdrError(`cannot read the cluster's state file ${file}: ${wordsOf(cause)}`, { code: 'state-file-unreadable', exit: 'usage', cause })
+    throw new KdrError(`cannot read the cluster's state file ${file}: ${errorMessage(cause)}`, { code: 'state-file-unreadable', exit: 'usage', cause })
   }
 }
 
 /** Reads and validates. Throws `state-file-unreadable` or `state-file-invalid`, both exit usage. */
-export const readState = (file: string): ProcessState => {
-  const text = read(file)
+export const readProcessState = (file: string): ProcessState => {
+  const text = readStateText(file)
   const invalid = (why: string, cause?: unknown) =>
     new KdrError(`${file} does not describe a cluster of processes: ${why}`, { code: 'state-file-invalid', exit: 'usage', cause })
   let json: unknown
   try {
     json = JSON.parse(text)
   } catch (cause) {
-    throw invalid(wordsOf(cause), cause)
+    throw invalid(errorMessage(cause), cause)
   }
-  const parsed = v.safeParse(State, json)
+  const parsed = v.safeParse(ProcessStateSchema, json)
   if (parsed.success) return parsed.output
   const [issue] = parsed.issues
   throw invalid(`${v.getDotPath(issue) ?? 'the file'}: ${issue.message}`)
 }
 
 /** Labs of older releases lack `disks`; kdr recognises them by data directories inside the lab's own folder. */
-export const disksAreFolders = ({ disks, tools, nodes }: ProcessState): boolean =>
+export const hasFolderDisks = ({ disks, tools, nodes }: ProcessState): boolean =>
   disks === 'folders' || nodes.every(({ name, dataDirs }) => dataDirs.every((path) => path.startsWith(`${join(dirname(tools), name)}/`)))
 
 /** Which data directories count as disks, so that an empty or missing one is a lost disk: all, none, or the listed ones. */
-export const diskFolders = (state: ProcessState): Folders => disksAreFolders(state) || (state.lost ?? [])
+export const getDiskFolders = (state: ProcessState): DiskFolders => hasFolderDisks(state) || (state.lost ?? [])
 
-export const writeState = (file: string, state: ProcessState): void => replaceFile(file, `${JSON.stringify(state, null, 2)}\n`)
+export const writeProcessState = (file: string, state: ProcessState): void => replaceFileAtomically(file, `${JSON.stringify(state, null, 2)}\n`)

@@ -1,34 +1,34 @@
 // Prometheus over its HTTP API. kdr asks for single values only.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import type { MetricsReader } from '../../ports/metrics.ts'
-import { exchange, type HttpConnection } from '../http/exchange.ts'
+import type { MetricsReader } from '../../ports/services.ts'
+import { type HttpConnection, sendHttpRequest } from '../http/client.ts'
 
-const Sample = v.tuple([v.number(), v.string()])
-const Answer = v.variant('status', [
+const SampleSchema = v.tuple([v.number(), v.string()])
+const QueryResponseSchema = v.variant('status', [
   v.object({
     status: v.literal('success'),
     data: v.variant('resultType', [
-      v.object({ resultType: v.literal('vector'), result: v.array(v.object({ value: Sample })) }),
-      v.object({ resultType: v.literal('scalar'), result: Sample }),
+      v.object({ resultType: v.literal('vector'), result: v.array(v.object({ value: SampleSchema })) }),
+      v.object({ resultType: v.literal('scalar'), result: SampleSchema }),
     ]),
   }),
   v.object({ status: v.literal('error'), errorType: v.string(), error: v.string() }),
 ])
 
 /** In PromQL, a backslash and a quote end a label's value too early. */
-const quoted = (value: string): string => `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`
+const quoteLabelValue = (value: string): string => `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`
 
-const parse = (url: string, status: number, text: string): v.InferOutput<typeof Answer> => {
+const parseQueryResponse = (url: string, status: number, text: string): v.InferOutput<typeof QueryResponseSchema> => {
   if (status === 401 || status === 403)
     throw new KdrError(`${url} requires a login (HTTP ${status})`, { code: 'prometheus-forbidden', hint: 'set prometheus.auth of the cluster' })
-  let read: unknown = null
+  let json: unknown = null
   try {
-    read = JSON.parse(text)
+    json = JSON.parse(text)
   } catch {
     // A proxy or another server answers with text.
   }
-  const parsed = v.safeParse(Answer, read)
+  const parsed = v.safeParse(QueryResponseSchema, json)
   if (!parsed.success) throw new KdrError(`${url} does not answer like Prometheus (HTTP ${status})`, { code: 'prometheus-odd-answer' })
   return parsed.output
 }
@@ -41,14 +41,14 @@ export interface PrometheusSettings extends HttpConnection {
 export const openPrometheus = ({ url, labels, ...connection }: PrometheusSettings): MetricsReader => ({
   url,
   selector: Object.entries(labels)
-    .map(([label, value]) => `${label}=${quoted(value)}`)
+    .map(([label, value]) => `${label}=${quoteLabelValue(value)}`)
     .join(','),
   value: async (expression, signal) => {
     const path = `/api/v1/query?query=${encodeURIComponent(expression)}`
-    const { status, text } = await exchange('prometheus', url, { method: 'GET', path, accept: 'application/json' }, connection, signal)
-    const answer = parse(url, status, text)
-    if (answer.status === 'error') throw new KdrError(`${url} refuses a query (${answer.errorType}): ${answer.error}`, { code: 'prometheus-refused' })
-    const sample = answer.data.resultType === 'scalar' ? answer.data.result : answer.data.result[0]?.value
+    const { status, text } = await sendHttpRequest('prometheus', url, { method: 'GET', path, accept: 'application/json' }, connection, signal)
+    const response = parseQueryResponse(url, status, text)
+    if (response.status === 'error') throw new KdrError(`${url} refuses a query (${response.errorType}): ${response.error}`, { code: 'prometheus-refused' })
+    const sample = response.data.resultType === 'scalar' ? response.data.result : response.data.result[0]?.value
     const value = Number(sample?.[1] ?? 'NaN')
     return Number.isFinite(value) ? value : null
   },

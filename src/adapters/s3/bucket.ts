@@ -1,13 +1,121 @@
-// One bucket and prefix, with the SDK for it. The SDK is configured to print nothing, to have time limits, and to repeat
-// requests that may be repeated.
+// One bucket and prefix with its SDK clients, and the translation of S3 and network errors into errors that name the
+// bucket and the endpoint and say what to do. The SDK is configured to print nothing, to have timeouts, and to retry
+// requests that are safe to repeat.
 import { setMaxListeners } from 'node:events'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { checkedName, isObjectName } from '../stores/names.ts'
-import { isMissing, noSuchBucket, type Place, s3Error, statusOf } from './errors.ts'
+import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
 
-export interface S3Options {
+interface S3Location {
+  /** `s3://bucket/prefix` */
+  readonly where: string
+  readonly bucket: string
+  /** `S3 at http://127.0.0.1:8333`, `AWS S3 in eu-west-1` */
+  readonly server: string
+}
+
+const DENIED_HINTS: Readonly<Record<string, string>> = {
+  ExpiredToken: 'the session has expired: log in again',
+  ExpiredTokenException: 'the session has expired: log in again',
+  TokenRefreshRequired: 'the session has expired: log in again',
+  InvalidAccessKeyId: 'the server does not know this access key: check AWS_ACCESS_KEY_ID or AWS_PROFILE',
+  XAdminUserNotFound: 'the server does not know this access key: check AWS_ACCESS_KEY_ID or AWS_PROFILE',
+  SignatureDoesNotMatch: 'the secret key does not match the access key: check AWS_SECRET_ACCESS_KEY or AWS_PROFILE',
+  InvalidToken: 'the session token is wrong: check AWS_SESSION_TOKEN or AWS_PROFILE',
+  RequestTimeTooSkewed: 'the clock of this machine is wrong',
+  CredentialsProviderError: 'no credentials were found: set AWS_PROFILE or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or run where a role is attached',
+  AccessDenied: 'the policy of this user or of the bucket does not allow it',
+  AllAccessDisabled: 'the bucket is closed by its provider',
+  InvalidObjectState: 'a lifecycle rule has archived the object: restore it first (aws s3api restore-object), and exclude backups from that rule',
+}
+
+const STORE_FULL_ERRORS = new Set(['QuotaExceeded', 'EntityTooLarge', 'XMinioStorageFull', 'InsufficientStorage', 'InvalidMaxSizeForQuota'])
+const NETWORK_ERROR_PATTERN =
+  /^(ECONN|ENOTFOUND|EAI_|EPIPE|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EPROTO|ERR_TLS|ERR_SSL|CERT_|DEPTH_|SELF_SIGNED|UNABLE_TO|HPE_|TimeoutError$|aborted$)/
+
+const getErrorName = (error: unknown): string => (error instanceof Error ? error.name : '')
+
+export const getS3Status = (error: unknown): number => {
+  if (typeof error !== 'object' || error === null || !('$metadata' in error)) return 0
+  const metadata = error.$metadata
+  return typeof metadata === 'object' && metadata !== null && 'httpStatusCode' in metadata ? Number(metadata.httpStatusCode) || 0 : 0
+}
+
+/** Another writer was faster: an object exists that should not, or has changed. */
+export const isS3Conflict = (error: unknown): boolean =>
+  getS3Status(error) === 412 || getErrorName(error) === 'ConditionalRequestConflict' || getS3Status(error) === 409
+
+export const isS3KeyMissing = (error: unknown): boolean =>
+  (getS3Status(error) === 404 && getErrorName(error) !== 'NoSuchBucket') || getErrorName(error) === 'NoSuchKey'
+
+const getNetworkErrorCode = (error: unknown): string =>
+  error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : errorMessage(error) === 'aborted' ? 'aborted' : getErrorName(error)
+
+const isNetworkError = (error: unknown): boolean => NETWORK_ERROR_PATTERN.test(getNetworkErrorCode(error))
+
+const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknown): KdrError =>
+  new KdrError(`no backup store at ${where}: ${server} has no bucket ${bucket}`, {
+    code: 'no-such-store',
+    exit: 'noSuchStore',
+    hint: 'check --store, region and endpoint',
+    cause,
+  })
+
+export const noSuchS3ObjectError = ({ where }: S3Location, name: string): KdrError =>
+  new KdrError(`there is no ${name} in ${where}`, { code: 'no-such-object', exit: 'noSuchStore', hint: `kdr backup list --store ${shellQuote(where)}` })
+
+export const noConditionalWritesError = ({ server }: S3Location, cause?: unknown): KdrError =>
+  new KdrError(`${server} does not support conditional writes (If-None-Match), so two kdr could overwrite each other's backups`, {
+    code: 'store-unfit',
+    exit: 'refused',
+    hint: 'use a server that supports them (AWS S3, or a recent MinIO, Ceph or SeaweedFS), or a directory',
+    cause,
+  })
+
+const classifyError = (error: unknown): { readonly code: string; readonly hint?: string } => {
+  const [name, status] = [getErrorName(error), getS3Status(error)]
+  const credentials = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
+  if (credentials !== undefined) return { code: 'store-denied', hint: credentials }
+  if (STORE_FULL_ERRORS.has(name) || status === 507) return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
+  if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
+    return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
+  if (status === 0 && isNetworkError(error)) return { code: 'store-unreachable', hint: 'check endpoint, network and TLS, then run the same command again' }
+  return { code: 'store-failed', ...(status >= 500 ? { hint: 'the server has a problem: run the same command again later' } : {}) }
+}
+
+/** The server may lack support for any of the request's headers; most servers name it. */
+const notImplementedError = (error: unknown, location: S3Location, action: string): KdrError => {
+  const message = errorMessage(error)
+  const header = /x-amz-(?:server-side-encryption|object-lock|storage-class)[\w-]*/i.exec(message)?.[0]
+  if (header === undefined) return noConditionalWritesError(location, error)
+  const key = header.includes('encryption') ? 'sse' : header.includes('lock') ? 'objectLock' : 'storageClass'
+  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} does not support ${header}`, {
+    code: 'store-unfit',
+    exit: 'refused',
+    hint: `remove backup.s3.${key} from the configuration`,
+    cause: error,
+  })
+}
+
+/** Translates an error of `action` (`write orders.tar.gz`); returns kdr's own errors unchanged. */
+export const toS3StoreError = (error: unknown, location: S3Location, action: string): unknown => {
+  if (error instanceof KdrError) return error
+  if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
+  if (getS3Status(error) === 501) return notImplementedError(error, location, action)
+  const { code, hint } = classifyError(error)
+  const status = getS3Status(error)
+  const message = [getErrorName(error), errorMessage(error)].filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at).join(': ')
+  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${status === 0 ? 'did not answer' : `answered ${status}`} (${message})`, {
+    code,
+    cause: error,
+    ...(hint === undefined ? {} : { hint }),
+  })
+}
+
+export interface S3StoreOptions {
   readonly bucket: string
   /** Left out: the whole bucket. */
   readonly prefix?: string
@@ -21,44 +129,44 @@ export interface S3Options {
   readonly sse?: { readonly kind: 'AES256' | 'aws:kms'; readonly keyId?: string }
   /** Protects every object from deletion for this long. */
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
-  /** The longest silence of a request before it is repeated. Default: 10 s, so that five tries end after about 1 min. */
+  /** The socket timeout, after which a request is retried. Default: 10 s, so that five attempts end after about 1 min. */
   readonly silence?: Millis
 }
 
-type Sdk = typeof sdk
+type S3Sdk = typeof sdk
 
-export interface Session {
-  readonly sdk: Sdk
+export interface S3Session {
+  readonly sdk: S3Sdk
   readonly client: S3Client
   /** For requests that may take a server minutes. */
-  readonly patient: S3Client
+  readonly slowClient: S3Client
   /** How far the server's clock is ahead of this machine's. */
-  ahead(): number
+  clockSkew(): number
 }
 
-const ATTEMPTS = 5
-const CONNECT: Millis = seconds(8)
+const MAX_ATTEMPTS = 5
+const CONNECT_TIMEOUT_MS: Millis = seconds(8)
 /** The SDK begins to count after 3 more seconds. */
-const SILENCE: Millis = seconds(10)
-const PATIENCE: Millis = seconds(120)
+const SOCKET_TIMEOUT_MS: Millis = seconds(10)
+const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 
-const clientOf = (options: S3Options, region: string | undefined, silence: Millis): S3Client => {
+const createClient = (options: S3StoreOptions, region: string | undefined, socketTimeout: Millis): S3Client => {
   const endpoint = options.endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
   return new sdk.S3Client({
     ...(region === undefined ? {} : { region }),
     ...(options.endpoint === undefined ? {} : { endpoint: options.endpoint }),
     forcePathStyle: options.pathStyle ?? endpoint !== undefined,
     followRegionRedirects: true,
-    maxAttempts: ATTEMPTS,
+    maxAttempts: MAX_ATTEMPTS,
     retryMode: 'standard',
     // Archives contain their own SHA-256, and answers to ranges have no checksum anyway.
     responseChecksumValidation: 'WHEN_REQUIRED',
-    requestHandler: { connectionTimeout: CONNECT, socketTimeout: silence, throwOnRequestTimeout: true },
+    requestHandler: { connectionTimeout: CONNECT_TIMEOUT_MS, socketTimeout, throwOnRequestTimeout: true },
   })
 }
 
 /** TLS and each part's CRC-32 protect the bytes. Hashing them for the signature, too, would double the work. */
-const leaveUnsigned = (client: S3Client): void =>
+const disablePayloadSigning = (client: S3Client): void =>
   client.middlewareStack.add(
     (next) => (args) => {
       const { request } = args
@@ -69,46 +177,46 @@ const leaveUnsigned = (client: S3Client): void =>
     { step: 'build', name: 'kdrUnsignedPayload', priority: 'low' },
   )
 
-const dateOf = (response: unknown): number => {
+const parseDateHeader = (response: unknown): number => {
   if (typeof response !== 'object' || response === null || !('headers' in response)) return Number.NaN
   return Date.parse(String((response.headers as Record<string, unknown>)['date'] ?? ''))
 }
 
-const connect = async (options: S3Options): Promise<Session> => {
+const openSession = async (options: S3StoreOptions): Promise<S3Session> => {
   // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
-  const first = clientOf(options, options.region, SILENCE)
+  const first = createClient(options, options.region, SOCKET_TIMEOUT_MS)
   // Most other servers need no region, and AWS itself tells a bucket's region.
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
-  const clients = [options.silence ?? SILENCE, PATIENCE].map((silence) => clientOf(options, region, silence))
-  let ahead = 0
+  const clients = [options.silence ?? SOCKET_TIMEOUT_MS, SLOW_SOCKET_TIMEOUT_MS].map((socketTimeout) => createClient(options, region, socketTimeout))
+  let clockSkew = 0
   for (const client of clients) {
-    leaveUnsigned(client)
+    disablePayloadSigning(client)
     client.middlewareStack.add(
       (next) => async (args) => {
         const result = await next(args)
-        const date = dateOf(result.response)
-        if (!Number.isNaN(date)) ahead = date - Date.now()
+        const date = parseDateHeader(result.response)
+        if (!Number.isNaN(date)) clockSkew = date - Date.now()
         return result
       },
       { step: 'deserialize', name: 'kdrServerClock' },
     )
   }
-  const [client = first, patient = first] = clients
-  return { sdk, client, patient, ahead: () => ahead }
+  const [client = first, slowClient = first] = clients
+  return { sdk, client, slowClient, clockSkew: () => clockSkew }
 }
 
-export class Bucket {
-  readonly options: S3Options
+export class S3Bucket {
+  readonly options: S3StoreOptions
   readonly where: string
   readonly #prefix: string
-  #session: Promise<Session> | null = null
+  #session: Promise<S3Session> | null = null
   #server: string
   /** Whether kdr has seen that the bucket exists. */
   #seen = false
 
-  constructor(options: S3Options) {
+  constructor(options: S3StoreOptions) {
     const prefix = (options.prefix ?? '').split('/').filter((part) => part !== '')
     this.options = options
     this.#prefix = prefix.map((part) => `${part}/`).join('')
@@ -117,13 +225,13 @@ export class Bucket {
     this.#server = endpoint === undefined ? 'AWS S3' : `S3 at ${endpoint}`
   }
 
-  get place(): Place {
+  get location(): S3Location {
     return { where: this.where, bucket: this.options.bucket, server: this.#server }
   }
 
   /** The key of an object, by its name in the store. */
   key(name: string): string {
-    return `${this.#prefix}${checkedName(name)}`
+    return `${this.#prefix}${requireObjectName(name)}`
   }
 
   /** The beginning of keys; also for the store's own objects, which have no valid object name. */
@@ -134,50 +242,50 @@ export class Bucket {
   /** null: not an object that the store lists. */
   nameOf(key: string): string | null {
     const name = key.slice(this.#prefix.length)
-    return key.startsWith(this.#prefix) && isObjectName(name) ? name : null
+    return key.startsWith(this.#prefix) && isValidObjectName(name) ? name : null
   }
 
-  async #open(): Promise<Session> {
-    this.#session ??= connect(this.options)
+  async #open(): Promise<S3Session> {
+    this.#session ??= openSession(this.options)
     const session = await this.#session
     if (this.options.endpoint === undefined && this.#server === 'AWS S3') this.#server = `AWS S3 in ${await session.client.config.region()}`
     return session
   }
 
   /** Throws the SDK's errors unchanged, or the signal's reason. */
-  async raw<T>(signal: AbortSignal, use: (session: Session) => Promise<T>): Promise<T> {
+  async raw<T>(signal: AbortSignal, use: (session: S3Session) => Promise<T>): Promise<T> {
     signal.throwIfAborted()
     // Many parallel requests use one signal: that is no leak.
     setMaxListeners(0, signal)
     try {
       return await use(await this.#open())
-    } catch (thrown) {
+    } catch (error) {
       signal.throwIfAborted()
-      throw thrown
+      throw error
     }
   }
 
-  async run<T>(doing: string, signal: AbortSignal, use: (session: Session) => Promise<T>): Promise<T> {
+  async run<T>(action: string, signal: AbortSignal, use: (session: S3Session) => Promise<T>): Promise<T> {
     try {
       return await this.raw(signal, use)
-    } catch (thrown) {
-      if (signal.aborted) throw thrown
-      throw s3Error(thrown, this.place, doing)
+    } catch (error) {
+      if (signal.aborted) throw error
+      throw toS3StoreError(error, this.location, action)
     }
   }
 
   /** null: no such object. Throws `no-such-store` for a missing bucket, which the first answer alone does not show. */
-  async head(key: string, doing: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
+  async head(key: string, action: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
     const Bucket = this.options.bucket
-    return this.run(doing, signal, async ({ sdk, client }) => {
+    return this.run(action, signal, async ({ sdk, client }) => {
       try {
         return await client.send(new sdk.HeadObjectCommand({ Bucket, Key: key }), { abortSignal: signal })
-      } catch (thrown) {
-        if (!isMissing(thrown)) throw thrown
+      } catch (error) {
+        if (!isS3KeyMissing(error)) throw error
       }
       if (this.#seen) return null
-      const bucket = await client.send(new sdk.HeadBucketCommand({ Bucket }), { abortSignal: signal }).catch((thrown: unknown) => thrown)
-      if (statusOf(bucket) === 404) throw noSuchBucket(this.place, bucket)
+      const bucket = await client.send(new sdk.HeadBucketCommand({ Bucket }), { abortSignal: signal }).catch((error: unknown) => error)
+      if (getS3Status(bucket) === 404) throw noSuchBucketError(this.location, bucket)
       this.#seen = true
       return null
     })
@@ -186,6 +294,6 @@ export class Bucket {
   async close(): Promise<void> {
     const session = await this.#session?.catch(() => null)
     session?.client.destroy()
-    session?.patient.destroy()
+    session?.slowClient.destroy()
   }
 }

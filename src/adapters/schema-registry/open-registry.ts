@@ -1,28 +1,73 @@
-// The schema registry port over Confluent's REST API, version 1 as of 7.5. It checks answers strictly:
-// an unexpected shape is an error, never a default.
+// The schema registry port over Confluent's REST API, version 1 as of 7.5. Confluent's error codes become kdr's.
+// Responses are checked strictly: an unexpected shape is an error, never a default.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import { beyondText } from '../../model/schema-records.ts'
-import { CANARY_SUBJECT, type SchemaVersion } from '../../model/schemas.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/schema-registry.ts'
-import type { HttpConnection } from '../http/exchange.ts'
-import { ask, type Question } from './ask.ts'
+import { pickSchemaExtras } from '../../model/schema-records.ts'
+import { CANARY_SUBJECT_PREFIX, type SchemaVersion } from '../../model/schema-registry.ts'
+import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
+import { type HttpConnection, type HttpResponse, sendHttpRequest } from '../http/client.ts'
+
+interface RegistryRequest {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  readonly path: string
+  readonly body?: unknown
+}
+
+/** The registry answers a change only once Kafka has stored it, and Kafka may be busy after a disaster. */
+const WRITE_TIMEOUT_MS = 15_000
+
+const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json'
+
+const parseJsonBody = (baseUrl: string, { status, text }: HttpResponse): unknown => {
+  try {
+    return text === '' ? null : JSON.parse(text)
+  } catch {
+    throw new KdrError(`${baseUrl} answers ${status} without JSON: it may not be a schema registry`, { code: `registry-${status}` })
+  }
+}
+
+const toRegistryError = (baseUrl: string, { method, path }: RegistryRequest, status: number, value: unknown): KdrError => {
+  const body = typeof value === 'object' && value !== null ? (value as { error_code?: unknown; message?: unknown }) : {}
+  const code = typeof body.error_code === 'number' ? body.error_code : status
+  const message = `${baseUrl} answers ${method} ${path} with ${code}${typeof body.message === 'string' ? `: ${body.message}` : ''}`
+  if (status === 401 || status === 403) {
+    return new KdrError(message, { code: 'registry-unauthorized', hint: 'check schemaRegistry.auth of the cluster in the configuration' })
+  }
+  return new KdrError(message, { code: `registry-${code}` })
+}
+
+/** For errors, see the port; throws the signal's reason once it is aborted. */
+const sendRegistryRequest = async (baseUrl: string, request: RegistryRequest, connection: HttpConnection, signal: AbortSignal): Promise<unknown> => {
+  const { method, path, body } = request
+  const httpRequest = { method, path, accept: `${MEDIA_TYPE}, application/json`, ...(body === undefined ? {} : { body: { type: MEDIA_TYPE, json: body } }) }
+  const withTimeout = { ...connection, timeout: method === 'GET' ? connection.timeout : Math.max(connection.timeout, WRITE_TIMEOUT_MS) }
+  const response = await sendHttpRequest('registry', baseUrl, httpRequest, withTimeout, signal)
+  // A redirect is an error like any other: kdr does not follow it.
+  if (response.status >= 200 && response.status < 300) return parseJsonBody(baseUrl, response)
+  let value: unknown = null
+  try {
+    value = parseJsonBody(baseUrl, response)
+  } catch {
+    // The status alone is enough.
+  }
+  throw toRegistryError(baseUrl, request, response.status, value)
+}
 
 const AVRO = 'AVRO'
-const Reference = v.object({ name: v.string(), subject: v.string(), version: v.number() })
-const text = {
+const ReferenceSchema = v.object({ name: v.string(), subject: v.string(), version: v.number() })
+const SCHEMA_TEXT_FIELDS = {
   schema: v.string(),
   schemaType: v.optional(v.nullable(v.string())),
-  references: v.optional(v.nullable(v.array(Reference))),
+  references: v.optional(v.nullable(v.array(ReferenceSchema))),
   metadata: v.optional(v.unknown()),
   ruleSet: v.optional(v.unknown()),
 }
-const Registered = v.object({ subject: v.string(), version: v.number(), id: v.number(), ...text })
-const Text = v.object(text)
-const Names = v.array(v.string())
-const Numbers = v.array(v.number())
+const RegisteredVersionSchema = v.object({ subject: v.string(), version: v.number(), id: v.number(), ...SCHEMA_TEXT_FIELDS })
+const SchemaTextSchema = v.object(SCHEMA_TEXT_FIELDS)
+const NamesSchema = v.array(v.string())
+const NumbersSchema = v.array(v.number())
 
-const shaped = <T extends v.GenericSchema>(what: string, schema: T, value: unknown): v.InferOutput<T> => {
+const validateResponse = <T extends v.GenericSchema>(what: string, schema: T, value: unknown): v.InferOutput<T> => {
   const parsed = v.safeParse(schema, value)
   if (parsed.success) return parsed.output
   throw new KdrError(`the answer to ${what} has an unknown format: ${v.getDotPath(parsed.issues[0]) ?? ''} ${parsed.issues[0].message}`, {
@@ -30,146 +75,160 @@ const shaped = <T extends v.GenericSchema>(what: string, schema: T, value: unkno
   })
 }
 
-const name = (subject: string): string => encodeURIComponent(subject)
-const codeOf = (thrown: unknown): string => (thrown instanceof KdrError ? thrown.code : '')
+const encodeSubject = (subject: string): string => encodeURIComponent(subject)
+const getKdrErrorCode = (error: unknown): string => (error instanceof KdrError ? error.code : '')
 
 /** Codes for "not found": 40401 subject, 40402 version, 40403 schema, 40408 and 40409 no level or mode of the subject's own. */
-const unless = async <T, U>(codes: readonly string[], attempt: Promise<T>, otherwise: U): Promise<T | U> => {
+const withFallback = async <T, U>(codes: readonly string[], attempt: Promise<T>, fallback: U): Promise<T | U> => {
   try {
     return await attempt
-  } catch (thrown) {
-    if (codes.includes(codeOf(thrown))) return otherwise
-    throw thrown
+  } catch (error) {
+    if (codes.includes(getKdrErrorCode(error))) return fallback
+    throw error
   }
 }
 
-const bodyOf = ({ type, schema, references }: SchemaText): Record<string, unknown> => ({
+const toRequestBody = ({ type, schema, references }: SchemaText): Record<string, unknown> => ({
   schema,
   // Registries before 5.5 support only Avro and lack this field.
   ...(type === AVRO ? {} : { schemaType: type }),
   ...(references.length === 0 ? {} : { references }),
 })
 
-const textOf = ({ schema, schemaType, references }: v.InferOutput<typeof Text>): SchemaText => ({
+const toSchemaText = ({ schema, schemaType, references }: v.InferOutput<typeof SchemaTextSchema>): SchemaText => ({
   type: schemaType ?? AVRO,
   schema,
   references: references ?? [],
 })
 
-type Ask = (at: string, question: Question, signal: AbortSignal) => Promise<unknown>
+type SendRegistryRequest = (baseUrl: string, request: RegistryRequest, signal: AbortSignal) => Promise<unknown>
 
-const setting = async (put: Ask, at: string, kind: 'config' | 'mode', subject: string | null, signal: AbortSignal): Promise<string | null> => {
-  const path = subject === null ? `/${kind}` : `/${kind}/${name(subject)}`
-  const answer = await unless(['registry-40401', 'registry-40408', 'registry-40409'], put(at, { method: 'GET', path }, signal), null)
-  if (answer === null) return null
+const readSetting = async (
+  send: SendRegistryRequest,
+  baseUrl: string,
+  kind: 'config' | 'mode',
+  subject: string | null,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const path = subject === null ? `/${kind}` : `/${kind}/${encodeSubject(subject)}`
+  const response = await withFallback(['registry-40401', 'registry-40408', 'registry-40409'], send(baseUrl, { method: 'GET', path }, signal), null)
+  if (response === null) return null
   const key = kind === 'config' ? 'compatibilityLevel' : 'mode'
-  const value = shaped(path, v.record(v.string(), v.unknown()), answer)[key]
+  const value = validateResponse(path, v.record(v.string(), v.unknown()), response)[key]
   if (typeof value === 'string') return value
-  throw new KdrError(`${path} of ${at} has no ${key}`, { code: 'registry-failed' })
+  throw new KdrError(`${path} of ${baseUrl} has no ${key}`, { code: 'registry-failed' })
 }
 
-type Listed = Omit<SchemaVersion, 'deleted'>
+type ListedSchemaVersion = Omit<SchemaVersion, 'deleted'>
 
-const registeredOf = (found: v.InferOutput<typeof Registered>): Listed => ({
+const toListedVersion = (found: v.InferOutput<typeof RegisteredVersionSchema>): ListedSchemaVersion => ({
   subject: found.subject,
   version: found.version,
   id: found.id,
-  ...textOf(found),
-  ...beyondText(found),
+  ...toSchemaText(found),
+  ...pickSchemaExtras(found),
 })
 
 /** Versions in a page: newer registries return 1000 at most, whatever the limit (schema.search.max.limit). */
-const PAGE = 500
+const PAGE_SIZE = 500
 
 /** Reads pages until one has nothing new: a registry without paging returns everything each time. */
-const listAll = async (put: Ask, at: string, deleted: boolean, signal: AbortSignal): Promise<readonly Listed[] | null> => {
-  const all = new Map<string, Listed>()
+const listAllVersions = async (
+  send: SendRegistryRequest,
+  baseUrl: string,
+  deleted: boolean,
+  signal: AbortSignal,
+): Promise<readonly ListedSchemaVersion[] | null> => {
+  const all = new Map<string, ListedSchemaVersion>()
   for (;;) {
-    const path = `/schemas?deleted=${deleted}&latestOnly=false&offset=${all.size}&limit=${PAGE}`
-    const page = await unless(['registry-404', 'registry-405'], put(at, { method: 'GET', path }, signal), null)
+    const path = `/schemas?deleted=${deleted}&latestOnly=false&offset=${all.size}&limit=${PAGE_SIZE}`
+    const page = await withFallback(['registry-404', 'registry-405'], send(baseUrl, { method: 'GET', path }, signal), null)
     if (page === null) return null
     const before = all.size
-    for (const found of shaped('/schemas', v.array(Registered), page)) all.set(JSON.stringify([found.subject, found.version]), registeredOf(found))
+    for (const found of validateResponse('/schemas', v.array(RegisteredVersionSchema), page))
+      all.set(JSON.stringify([found.subject, found.version]), toListedVersion(found))
     if (all.size === before) return [...all.values()]
   }
 }
 
-const reader = (put: Ask): SchemaRegistryReader => ({
-  subjects: async (at, { deleted }, signal) =>
-    shaped('/subjects', Names, await put(at, { method: 'GET', path: `/subjects${deleted ? '?deleted=true' : ''}` }, signal)),
-  list: (at, { deleted }, signal) => listAll(put, at, deleted, signal),
-  versions: async (at, subject, { deleted }, signal) => {
-    const path = `/subjects/${name(subject)}/versions${deleted ? '?deleted=true' : ''}`
-    const found = await unless(['registry-40401'], put(at, { method: 'GET', path }, signal), [])
-    return [...shaped(path, Numbers, found)].sort((a, b) => a - b)
+const createReader = (send: SendRegistryRequest): SchemaRegistryReader => ({
+  subjects: async (baseUrl, { deleted }, signal) =>
+    validateResponse('/subjects', NamesSchema, await send(baseUrl, { method: 'GET', path: `/subjects${deleted ? '?deleted=true' : ''}` }, signal)),
+  list: (baseUrl, { deleted }, signal) => listAllVersions(send, baseUrl, deleted, signal),
+  versions: async (baseUrl, subject, { deleted }, signal) => {
+    const path = `/subjects/${encodeSubject(subject)}/versions${deleted ? '?deleted=true' : ''}`
+    const found = await withFallback(['registry-40401'], send(baseUrl, { method: 'GET', path }, signal), [])
+    return [...validateResponse(path, NumbersSchema, found)].sort((a, b) => a - b)
   },
-  schema: async (at, subject, version, signal) => {
-    const path = `/subjects/${name(subject)}/versions/${version}?deleted=true`
-    return registeredOf(shaped(path, Registered, await put(at, { method: 'GET', path }, signal)))
+  schema: async (baseUrl, subject, version, signal) => {
+    const path = `/subjects/${encodeSubject(subject)}/versions/${version}?deleted=true`
+    return toListedVersion(validateResponse(path, RegisteredVersionSchema, await send(baseUrl, { method: 'GET', path }, signal)))
   },
-  byId: async (at, id, signal) => {
+  byId: async (baseUrl, id, signal) => {
     const path = `/schemas/ids/${id}`
-    const found = await unless(['registry-40403'], put(at, { method: 'GET', path }, signal), null)
-    return found === null ? null : textOf(shaped(path, Text, found))
+    const found = await withFallback(['registry-40403'], send(baseUrl, { method: 'GET', path }, signal), null)
+    return found === null ? null : toSchemaText(validateResponse(path, SchemaTextSchema, found))
   },
-  config: (at, subject, signal) => setting(put, at, 'config', subject, signal),
-  mode: (at, subject, signal) => setting(put, at, 'mode', subject, signal),
-  compatible: async (at, subject, schema, signal) => {
-    const path = `/compatibility/subjects/${name(subject)}/versions/latest`
-    const answer = await put(at, { method: 'POST', path, body: bodyOf(schema) }, signal)
-    return shaped(path, v.object({ is_compatible: v.boolean() }), answer).is_compatible
+  config: (baseUrl, subject, signal) => readSetting(send, baseUrl, 'config', subject, signal),
+  mode: (baseUrl, subject, signal) => readSetting(send, baseUrl, 'mode', subject, signal),
+  compatible: async (baseUrl, subject, schema, signal) => {
+    const path = `/compatibility/subjects/${encodeSubject(subject)}/versions/latest`
+    const response = await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal)
+    return validateResponse(path, v.object({ is_compatible: v.boolean() }), response).is_compatible
   },
 })
 
-const writer = (put: Ask): SchemaRegistryWriter => ({
-  setMode: async (at, subject, mode, signal) => {
-    await put(at, { method: 'PUT', path: subject === null ? '/mode' : `/mode/${name(subject)}`, body: { mode } }, signal)
+const createWriter = (send: SendRegistryRequest): SchemaRegistryWriter => ({
+  setMode: async (baseUrl, subject, mode, signal) => {
+    await send(baseUrl, { method: 'PUT', path: subject === null ? '/mode' : `/mode/${encodeSubject(subject)}`, body: { mode } }, signal)
   },
-  setConfig: async (at, subject, level, signal) => {
-    await put(at, { method: 'PUT', path: subject === null ? '/config' : `/config/${name(subject)}`, body: { compatibility: level } }, signal)
+  setConfig: async (baseUrl, subject, level, signal) => {
+    await send(baseUrl, { method: 'PUT', path: subject === null ? '/config' : `/config/${encodeSubject(subject)}`, body: { compatibility: level } }, signal)
   },
-  importVersion: async (at, { subject, version, id, ...schema }, signal) => {
-    const path = `/subjects/${name(subject)}/versions`
-    const answer = await put(at, { method: 'POST', path, body: { ...bodyOf(schema), ...beyondText({ ...schema }), version, id } }, signal)
-    const given = shaped(path, v.object({ id: v.number() }), answer).id
+  importVersion: async (baseUrl, { subject, version, id, ...schema }, signal) => {
+    const path = `/subjects/${encodeSubject(subject)}/versions`
+    const response = await send(baseUrl, { method: 'POST', path, body: { ...toRequestBody(schema), ...pickSchemaExtras({ ...schema }), version, id } }, signal)
+    const given = validateResponse(path, v.object({ id: v.number() }), response).id
     if (given !== id)
-      throw new KdrError(`${at} gave ${subject} ${version} the id ${given} instead of ${id}`, {
+      throw new KdrError(`${baseUrl} gave ${subject} ${version} the id ${given} instead of ${id}`, {
         code: 'registry-other-id',
         hint: 'this registry does not keep ids on import. Stop here: consumers would decode records with wrong schemas',
       })
   },
-  deleteVersion: async (at, subject, version, signal) => {
-    await put(at, { method: 'DELETE', path: `/subjects/${name(subject)}/versions/${version}` }, signal)
+  deleteVersion: async (baseUrl, subject, version, signal) => {
+    await send(baseUrl, { method: 'DELETE', path: `/subjects/${encodeSubject(subject)}/versions/${version}` }, signal)
   },
 })
 
-const mustBeCanary = (subject: string): void => {
-  if (!subject.startsWith(CANARY_SUBJECT))
-    throw new KdrError(`subject ${subject} is not kdr's own: a probe may only change subjects that start with ${CANARY_SUBJECT}`, { code: 'not-a-canary' })
+const requireCanarySubject = (subject: string): void => {
+  if (!subject.startsWith(CANARY_SUBJECT_PREFIX))
+    throw new KdrError(`subject ${subject} is not kdr's own: a probe may only change subjects that start with ${CANARY_SUBJECT_PREFIX}`, {
+      code: 'not-a-canary',
+    })
 }
 
-const GONE = ['registry-40401', 'registry-40402', 'registry-40404', 'registry-40408']
+const NOT_FOUND_CODES = ['registry-40401', 'registry-40402', 'registry-40404', 'registry-40408']
 
-const probe = (put: Ask): SchemaRegistryProbe => ({
-  register: async (at, subject, schema, signal) => {
-    mustBeCanary(subject)
-    const path = `/subjects/${name(subject)}/versions`
-    return shaped(path, v.object({ id: v.number() }), await put(at, { method: 'POST', path, body: bodyOf(schema) }, signal)).id
+const createProbe = (send: SendRegistryRequest): SchemaRegistryProbe => ({
+  register: async (baseUrl, subject, schema, signal) => {
+    requireCanarySubject(subject)
+    const path = `/subjects/${encodeSubject(subject)}/versions`
+    return validateResponse(path, v.object({ id: v.number() }), await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal)).id
   },
-  configure: async (at, subject, level, signal) => {
-    mustBeCanary(subject)
-    await put(at, { method: 'PUT', path: `/config/${name(subject)}`, body: { compatibility: level } }, signal)
+  configure: async (baseUrl, subject, level, signal) => {
+    requireCanarySubject(subject)
+    await send(baseUrl, { method: 'PUT', path: `/config/${encodeSubject(subject)}`, body: { compatibility: level } }, signal)
   },
-  remove: async (at, subject, signal) => {
-    mustBeCanary(subject)
-    await unless(GONE, put(at, { method: 'DELETE', path: `/config/${name(subject)}` }, signal), null)
-    await unless(GONE, put(at, { method: 'DELETE', path: `/subjects/${name(subject)}` }, signal), null)
-    await unless(GONE, put(at, { method: 'DELETE', path: `/subjects/${name(subject)}?permanent=true` }, signal), null)
+  remove: async (baseUrl, subject, signal) => {
+    requireCanarySubject(subject)
+    await withFallback(NOT_FOUND_CODES, send(baseUrl, { method: 'DELETE', path: `/config/${encodeSubject(subject)}` }, signal), null)
+    await withFallback(NOT_FOUND_CODES, send(baseUrl, { method: 'DELETE', path: `/subjects/${encodeSubject(subject)}` }, signal), null)
+    await withFallback(NOT_FOUND_CODES, send(baseUrl, { method: 'DELETE', path: `/subjects/${encodeSubject(subject)}?permanent=true` }, signal), null)
   },
 })
 
 /** Connects only when called, and keeps no connection. */
 export const openSchemaRegistry = (connection: HttpConnection): SchemaRegistryReader & SchemaRegistryWriter & SchemaRegistryProbe => {
-  const put: Ask = (at, question, signal) => ask(at, question, connection, signal)
-  return { ...reader(put), ...writer(put), ...probe(put) }
+  const send: SendRegistryRequest = (baseUrl, request, signal) => sendRegistryRequest(baseUrl, request, connection, signal)
+  return { ...createReader(send), ...createWriter(send), ...createProbe(send) }
 }

@@ -1,68 +1,232 @@
-// The reads of a backup, on the simulated cluster.
+// The reads of a backup and the writes of a restore, on the simulated cluster.
 import { KdrError } from '../../errors.ts'
-import { coordinatorPartition, OFFSETS_TOPIC } from '../../model/groups.ts'
+import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { known, unknown } from '../../model/known.ts'
-import type { BackupTopic, BackupTopics, GroupOffsets, KafkaRestoreReader } from '../../ports/kafka-backup.ts'
-import { judgeTopic } from './backup-write.ts'
-import type { Call } from './call.ts'
-import type { Cluster } from './cluster.ts'
-import { anyBroker, unreachable } from './kafka-logs.ts'
-import { fetchBatches } from './raw.ts'
-import { permitsOf } from './rights.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { GroupOffset, GroupOffsets, KafkaRestoreReader, KafkaRestoreWriter, NewTopic, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
+import type { ProcessLife } from './clock.ts'
+import { addSimAcls, addSimQuotas, addSimScramUser, listSimPermissions, type SimCluster } from './cluster.ts'
+import { createSimTopic, deleteSimTopic, getSimHighWatermark, reconcileCluster, replicateToIsr, simKafkaError } from './controller.ts'
+import { applyConfigChanges } from './kafka.ts'
+import { connectToAnyBroker, findConnectError, SIM_REQUEST_TIMEOUT_MS, waitForSimController, waitForSimState } from './kafka-client.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { fetchSimBatches, produceSimBatches } from './record-batches.ts'
 import type { SimTopic } from './state.ts'
 
-const topicOf = ({ name, id, internal, partitions }: SimTopic): BackupTopic => ({
+const TOPIC_NAME_PATTERN = /^(?!\.{1,2}$)[\w.-]{1,249}$/
+
+/** Why the controller would refuse the topic; null: it would not. */
+const validateNewTopic = (cluster: SimCluster, { name, partitions, replicationFactor }: NewTopic): string | null => {
+  if (!TOPIC_NAME_PATTERN.test(name)) return `INVALID_TOPIC_EXCEPTION: Topic name is invalid: ${name}`
+  if (cluster.topics.has(name)) return `TOPIC_ALREADY_EXISTS: Topic '${name}' already exists.`
+  if (partitions < 1) return 'INVALID_PARTITIONS: Number of partitions must be larger than 0.'
+  const live = cluster.brokers.filter(({ id }) => cluster.isLive(id)).length
+  if (replicationFactor < 1 || replicationFactor > live) {
+    return `INVALID_REPLICATION_FACTOR: Unable to replicate the partition ${replicationFactor} time(s): only ${live} broker(s) are registered.`
+  }
+  return null
+}
+
+const assignAndCreateTopic = (cluster: SimCluster, topic: NewTopic): void => {
+  const live = cluster.brokers.map(({ id }) => id).filter((id) => cluster.isLive(id))
+  const first = cluster.topics.size
+  const assignments = Array.from({ length: topic.partitions }, (_, partition) =>
+    Array.from({ length: topic.replicationFactor }, (__, at) => live[(first + partition + at) % live.length] as number),
+  )
+  createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs })
+}
+
+const createTopics = (cluster: SimCluster, life: ProcessLife, topics: readonly NewTopic[]): ReadonlyMap<string, string> => {
+  const refused = new Map<string, string>()
+  for (const topic of topics) {
+    const why = validateNewTopic(cluster, topic)
+    if (why === null) {
+      assignAndCreateTopic(cluster, topic)
+      cluster.recordEffect('kdr', life.number, 'create-topic', topic.name)
+    } else refused.set(topic.name, why)
+  }
+  return refused
+}
+
+/** Waits for a leader that answers. Throws like a client that has given up. */
+const waitForLeader = async (cluster: SimCluster, { topic, partition: index }: TopicPartition, what: string, signal: AbortSignal) => {
+  const partition = cluster.partition(topic, index)
+  if (partition === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
+  if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => partition.leader >= 0)))
+    throw new KdrError(`${what}: no leader`, { code: 'no-leader' })
+  const why = await findConnectError(cluster, partition.leader, signal)
+  if (why !== null) throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
+  return partition
+}
+
+const deleteRecords = async (cluster: SimCluster, life: ProcessLife, row: TopicPartition & { readonly before: bigint }, signal: AbortSignal): Promise<void> => {
+  const what = `cannot delete records of ${formatPartition(row)}`
+  const partition = await waitForLeader(cluster, row, what, signal)
+  if (!(partition.topic.configs.get('cleanup.policy') ?? 'delete').includes('delete')) throw simKafkaError('POLICY_VIOLATION', what)
+  const end = getSimHighWatermark(cluster, partition)
+  const before = row.before === -1n ? end : Number(row.before)
+  if (before < 0 || before > end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
+  const log = cluster.getLog(partition.leader, partition)
+  log.startAt(Math.max(log.start, before), cluster.now)
+  replicateToIsr(cluster, partition)
+  cluster.recordEffect('kdr', life.number, 'delete-records', `${formatPartition(row)} before ${before}`)
+  cluster.notifyWatchers()
+}
+
+const commitOffsets = async (cluster: SimCluster, life: ProcessLife, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
+  const what = `cannot commit offsets for group ${group}`
+  if (!cluster.topics.has(OFFSETS_TOPIC)) {
+    await waitForSimController(cluster, what, signal)
+    assignAndCreateTopic(cluster, {
+      name: OFFSETS_TOPIC,
+      partitions: 5,
+      replicationFactor: Math.min(3, cluster.announced.length),
+      configs: { 'cleanup.policy': 'compact' },
+    })
+  }
+  const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions.length ?? 1
+  await waitForLeader(cluster, { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitions) }, what, signal)
+  const found = cluster.groups.get(group) ?? { state: 'Empty', protocolType: '', offsets: new Map<string, GroupOffset>() }
+  if (found.state !== 'Empty' && found.state !== 'Dead') throw simKafkaError('UNKNOWN_MEMBER_ID', what)
+  const missing = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
+  if (missing !== undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot commit the offset of ${formatPartition(missing)} for group ${group}`)
+  found.state = 'Empty'
+  for (const { topic, partition, offset, metadata } of offsets) {
+    found.offsets.set(formatPartition({ topic, partition }), { topic, partition, offset, leaderEpoch: -1, metadata: metadata ?? '' })
+  }
+  cluster.groups.set(group, found)
+  cluster.recordEffect('kdr', life.number, 'commit-offsets', group)
+}
+
+/** Some calls need the controller, all others the leaders of partitions. */
+export const createSimRestoreWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaRestoreWriter => ({
+  createTopics: (topics, signal) =>
+    call('restore.createTopics', signal, async () => {
+      await waitForSimController(cluster, 'cannot create topics', signal)
+      return createTopics(cluster, life, topics)
+    }),
+  alterTopics: (changes, signal) =>
+    call('restore.alterTopics', signal, async () => {
+      await waitForSimController(cluster, 'cannot change topics', signal)
+      const refused = new Map<string, string>()
+      for (const [name, configs] of changes) {
+        const topic = cluster.topics.get(name)
+        if (topic === undefined) refused.set(name, 'UNKNOWN_TOPIC_OR_PARTITION')
+        else {
+          applyConfigChanges(topic.configs, configs)
+          cluster.recordEffect('kdr', life.number, 'alter-configs', name)
+        }
+      }
+      reconcileCluster(cluster)
+      return refused
+    }),
+  deleteTopics: (topics, signal) =>
+    call('restore.deleteTopics', signal, async () => {
+      await waitForSimController(cluster, 'cannot delete topics', signal)
+      for (const topic of topics) {
+        if (!cluster.topics.has(topic)) continue
+        deleteSimTopic(cluster, topic)
+        cluster.recordEffect('kdr', life.number, 'delete-topic', topic)
+      }
+    }),
+  deleteRecords: (rows, signal) =>
+    call('restore.deleteRecords', signal, async () => {
+      await connectToAnyBroker(cluster, signal)
+      for (const row of rows) await deleteRecords(cluster, life, row, signal)
+    }),
+  createAcls: (bindings, signal) =>
+    call('restore.createAcls', signal, async () => {
+      await waitForSimController(cluster, 'cannot create ACLs', signal)
+      if (bindings.length === 0) return
+      if (cluster.security.acls === null) throw simKafkaError('SECURITY_DISABLED', 'cannot create ACLs')
+      addSimAcls(cluster.security.acls, bindings)
+      cluster.recordEffect('kdr', life.number, 'create-acls', `${bindings.length}`)
+    }),
+  alterQuotas: (quotas, signal) =>
+    call('restore.alterQuotas', signal, async () => {
+      await waitForSimController(cluster, 'cannot set quotas', signal)
+      addSimQuotas(cluster.security.quotas, quotas)
+      if (quotas.length > 0) cluster.recordEffect('kdr', life.number, 'alter-quotas', `${quotas.length}`)
+    }),
+  setScramUser: (login, signal) =>
+    call('restore.setScramUser', signal, async () => {
+      await waitForSimController(cluster, `cannot create user ${login.user}`, signal)
+      addSimScramUser(cluster.security, login)
+      cluster.recordEffect('kdr', life.number, 'set-scram-user', login.user)
+    }),
+  commitOffsets: (group, offsets, signal) =>
+    call('restore.commitOffsets', signal, async () => {
+      await connectToAnyBroker(cluster, signal)
+      await commitOffsets(cluster, life, group, offsets, signal)
+    }),
+  producer: (signal) =>
+    call('restore.producer', signal, async () => {
+      await connectToAnyBroker(cluster, signal)
+      cluster.lastProducer += 1n
+      return { id: cluster.lastProducer, epoch: 0 }
+    }),
+  produceRaw: (rows, signal) =>
+    call('restore.produceRaw', signal, async () => {
+      const stored = await produceSimBatches(cluster, rows, signal)
+      for (const row of stored) if (row.error === null) cluster.recordEffect('kdr', life.number, 'produce', formatPartition(row))
+      return stored
+    }),
+})
+
+const toBackupTopic = ({ name, id, internal, partitions }: SimTopic): TopicMetadata => ({
   name,
   id,
   internal,
   partitions: partitions.map(({ index, replicas, leader, epoch }) => ({ partition: index, replicas, leader, leaderEpoch: epoch })),
 })
 
-const topics = (cluster: Cluster, names: readonly string[] | null, by: string): BackupTopics => ({
+const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by: string): TopicListing => ({
   clusterId: cluster.clusterId,
   brokers: cluster.announced.flatMap((id) => {
-    const member = cluster.broker(id)
-    return member === undefined ? [] : [{ id, endpoint: member.address, rack: member.rack }]
+    const node = cluster.broker(id)
+    return node === undefined ? [] : [{ id, endpoint: node.address, rack: node.rack }]
   }),
-  topics: [...cluster.topics.values()].filter(({ name }) => names === null || names.includes(name)).map(topicOf),
+  topics: [...cluster.topics.values()].filter(({ name }) => names === null || names.includes(name)).map(toBackupTopic),
   missing: (names ?? []).filter((topic) => !cluster.topics.has(topic)).map((topic) => ({ topic, error: 'UNKNOWN_TOPIC_OR_PARTITION' })),
   complete: known(true, `Metadata from ${by}`),
 })
 
-const incomplete = (why: string): KdrError => new KdrError(why, { code: 'groups-incomplete' })
+const groupsIncompleteError = (why: string): KdrError => new KdrError(why, { code: 'groups-incomplete' })
 
-const groupOf = (cluster: Cluster, group: string): GroupOffsets => {
+const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
   const { state, protocolType, offsets } = cluster.groups.get(group) ?? { state: 'Dead', protocolType: '', offsets: new Map() }
   return { group, state, protocolType, offsets: [...offsets.values()] }
 }
 
 /** Every coordinator of these groups must answer. */
-const groupOffsets = async (cluster: Cluster, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
-  const kept = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
-  const asked = groups === null || kept.length === 0 ? kept : groups.flatMap((group) => kept[coordinatorPartition(group, kept.length)] ?? [])
+const readGroupOffsets = async (cluster: SimCluster, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+  const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
+  const asked =
+    groups === null || partitions.length === 0 ? partitions : groups.flatMap((group) => partitions[computeCoordinatorPartition(group, partitions.length)] ?? [])
   for (const partition of new Set(asked)) {
-    const why = partition.leader < 0 ? 'the partition has no leader' : await unreachable(cluster, partition.leader, signal)
-    if (why !== null) throw incomplete(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`)
+    const why = partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
+    if (why !== null) throw groupsIncompleteError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`)
   }
-  return [...(groups ?? cluster.groups.keys())].sort().map((group) => groupOf(cluster, group))
+  return [...(groups ?? cluster.groups.keys())].sort().map((group) => toGroupOffsets(cluster, group))
 }
 
 /** Names of the groups whose coordinators answer. */
-const groupNames = async (cluster: Cluster, signal: AbortSignal): Promise<readonly string[]> => {
-  const kept = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
+const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly string[]> => {
+  const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   const names: string[] = []
   for (const name of [...cluster.groups.keys()].sort()) {
-    const leader = kept[coordinatorPartition(name, kept.length)]?.leader ?? -1
-    if (kept.length === 0 || (leader >= 0 && (await unreachable(cluster, leader, signal)) === null)) names.push(name)
+    const leader = partitions[computeCoordinatorPartition(name, partitions.length)]?.leader ?? -1
+    if (partitions.length === 0 || (leader >= 0 && (await findConnectError(cluster, leader, signal)) === null)) names.push(name)
   }
   return names
 }
 
-export const createBackupReader = (cluster: Cluster, call: Call): KafkaRestoreReader => ({
-  topics: (names, signal) => call('backup.topics', signal, async () => topics(cluster, names, (await anyBroker(cluster, signal)).address)),
+export const createSimBackupReader = (cluster: SimCluster, call: SimPortCall): KafkaRestoreReader => ({
+  topics: (names, signal) => call('backup.topics', signal, async () => describeTopics(cluster, names, (await connectToAnyBroker(cluster, signal)).address)),
   topicOverrides: (names, signal) =>
     call('backup.topicOverrides', signal, async () => {
-      const { address } = await anyBroker(cluster, signal)
+      const { address } = await connectToAnyBroker(cluster, signal)
       const by = `DescribeConfigs from ${address}`
       return new Map(
         names.map((name) => {
@@ -73,21 +237,21 @@ export const createBackupReader = (cluster: Cluster, call: Call): KafkaRestoreRe
     }),
   acls: (signal) =>
     call('backup.acls', signal, async () =>
-      known([...(cluster.rights.acls?.values() ?? [])], `DescribeAcls from ${(await anyBroker(cluster, signal)).address}`),
+      known([...(cluster.security.acls?.values() ?? [])], `DescribeAcls from ${(await connectToAnyBroker(cluster, signal)).address}`),
     ),
   quotas: (signal) =>
     call('backup.quotas', signal, async () =>
-      known([...cluster.rights.quotas.values()], `DescribeClientQuotas from ${(await anyBroker(cluster, signal)).address}`),
+      known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${(await connectToAnyBroker(cluster, signal)).address}`),
     ),
   scramUsers: (signal) =>
     call('backup.scramUsers', signal, async () =>
-      known(cluster.rights.users, `DescribeUserScramCredentials from ${(await anyBroker(cluster, signal)).address}`),
+      known(cluster.security.users, `DescribeUserScramCredentials from ${(await connectToAnyBroker(cluster, signal)).address}`),
     ),
   brokerSettings: (signal) =>
     call('backup.brokerSettings', signal, async () => {
-      await anyBroker(cluster, signal)
+      await connectToAnyBroker(cluster, signal)
       const settings = [null, ...cluster.announced].map((broker) => {
-        const configs = Object.fromEntries(cluster.configsOf(broker === null ? '' : String(broker)) ?? [])
+        const configs = Object.fromEntries(cluster.getBrokerConfigs(broker === null ? '' : String(broker)) ?? [])
         return { broker, configs }
       })
       return known(
@@ -97,20 +261,22 @@ export const createBackupReader = (cluster: Cluster, call: Call): KafkaRestoreRe
     }),
   groupOffsets: (groups, signal) =>
     call('backup.groupOffsets', signal, async () => {
-      await anyBroker(cluster, signal)
-      return groupOffsets(cluster, groups, signal)
+      await connectToAnyBroker(cluster, signal)
+      return readGroupOffsets(cluster, groups, signal)
     }),
   groupNames: (signal) =>
     call('backup.groupNames', signal, async () => {
-      await anyBroker(cluster, signal)
-      return groupNames(cluster, signal)
+      await connectToAnyBroker(cluster, signal)
+      return listGroupNames(cluster, signal)
     }),
-  permits: (names, groups, signal) =>
-    call('backup.permits', signal, async () => permitsOf(cluster.rights, names, groups, `Metadata from ${(await anyBroker(cluster, signal)).address}`)),
-  judgeTopics: (wanted, signal) =>
+  authorizedOperations: (names, groups, signal) =>
+    call('backup.permits', signal, async () =>
+      listSimPermissions(cluster.security, names, groups, `Metadata from ${(await connectToAnyBroker(cluster, signal)).address}`),
+    ),
+  validateTopics: (topics, signal) =>
     call('backup.judgeTopics', signal, async () => {
-      await anyBroker(cluster, signal)
-      return new Map(wanted.flatMap((topic) => [judgeTopic(cluster, topic)].flatMap((why) => (why === null ? [] : [[topic.name, why] as const]))))
+      await connectToAnyBroker(cluster, signal)
+      return new Map(topics.flatMap((topic) => [validateNewTopic(cluster, topic)].flatMap((why) => (why === null ? [] : [[topic.name, why] as const]))))
     }),
-  fetchRaw: (at, offset, options, signal) => call('backup.fetchRaw', signal, () => fetchBatches(cluster, at, offset, options.maxBytes, signal)),
+  fetchRaw: (at, offset, options, signal) => call('backup.fetchRaw', signal, () => fetchSimBatches(cluster, at, offset, options.maxBytes, signal)),
 })

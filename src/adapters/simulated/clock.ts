@@ -1,13 +1,78 @@
-// Virtual time. It stands still while any code can run, and jumps to the next event when all code waits. It runs one event at
-// a time, in the order of their times and then of their requests, so that parallel sleepers always alternate in the same way.
+// What makes a simulated run repeatable: seeded random numbers, the lifetime of one kdr process, and virtual time.
 import { getEventListeners, setMaxListeners } from 'node:events'
 import process from 'node:process'
 import type { Clock } from '../../ports/clock.ts'
 import type { Instant, Millis } from '../../units.ts'
-import type { Life } from './life.ts'
-import type { Random } from './random.ts'
 
-interface Event {
+// Random numbers from a seed. Every stream has a name, so that more draws from one stream never change
+// another, and a run is always the same for its seed.
+
+export interface SeededRandom {
+  /** From 0 (included) to 1 (excluded). */
+  next(): number
+  /** A whole number from `low` to `high`, both included. */
+  between(low: number, high: number): number
+  hex(bytes: number): string
+}
+
+/** FNV-1a over seed and name: the start value of a stream. */
+const hashSeed = (seed: number, name: string): number => {
+  let hash = 0x811c9dc5
+  for (const char of `${seed}/${name}`) hash = Math.imul(hash ^ char.charCodeAt(0), 0x01000193)
+  return hash >>> 0
+}
+
+/** mulberry32: small, and good enough to choose delays and faults. */
+export const createSeededRandom = (seed: number, name: string): SeededRandom => {
+  let state = hashSeed(seed, name)
+  const next = (): number => {
+    state = (state + 0x6d2b79f5) >>> 0
+    let value = Math.imul(state ^ (state >>> 15), state | 1)
+    value ^= value + Math.imul(value ^ (value >>> 7), value | 61)
+    return ((value ^ (value >>> 14)) >>> 0) / 4294967296
+  }
+  const between = (low: number, high: number): number => low + Math.floor(next() * (high - low + 1))
+  const hex = (bytes: number): string => Array.from({ length: bytes }, () => between(0, 255).toString(16).padStart(2, '0')).join('')
+  return { next, between, hex }
+}
+
+// One life of the kdr process, from its start to its kill. After a kill, no call of this life reaches the cluster. The cluster keeps running for the next life.
+
+/** Every call of a killed life throws this. */
+export class ProcessKilledError extends Error {
+  override readonly name = 'Killed'
+  constructor() {
+    super('this process life was killed')
+  }
+}
+
+export class ProcessLife {
+  readonly number: number
+  /** The disks of nodes without a pod that this process has read, with the node's boot count at that time. */
+  readonly inspectedDisks = new Map<string, { readonly boot: number; readonly replicas: boolean }>()
+  #alive = true
+
+  constructor(number: number) {
+    this.number = number
+  }
+
+  get alive(): boolean {
+    return this.#alive
+  }
+
+  kill(): void {
+    this.#alive = false
+  }
+
+  throwIfKilled(): void {
+    if (!this.#alive) throw new ProcessKilledError()
+  }
+}
+
+// Virtual time. It stands still while any code can run, and jumps to the next event when all code waits. It runs one event at
+// a time, in the order of their times and then of their requests, so that parallel sleepers always alternate in the same way.
+
+interface TimerEvent {
   readonly at: Millis
   readonly order: number
   readonly run: () => void
@@ -17,13 +82,13 @@ interface Event {
   readonly noticed: () => boolean
 }
 
-const ALWAYS = () => true
+const alwaysTrue = () => true
 
 /** When virtual time begins, unless a drill keeps a journal with real times: 03:00 UTC. */
-const EPOCH: Instant = Date.UTC(2026, 0, 15, 3, 0, 0)
+const DEFAULT_START_TIME: Instant = Date.UTC(2026, 0, 15, 3, 0, 0)
 
 /** File reads, such as a lazy import, are real work. Time must wait for them, or a run would depend on the speed of the disk. */
-const busyWithFiles = (): boolean => process.getActiveResourcesInfo().some((name) => name.startsWith('FSReq'))
+const hasPendingFileIo = (): boolean => process.getActiveResourcesInfo().some((name) => name.startsWith('FSReq'))
 
 export class VirtualTime {
   readonly begins: Instant
@@ -32,9 +97,9 @@ export class VirtualTime {
   #awaited = 0
   #calls = 0
   #pumping = false
-  readonly #queue: Event[] = []
+  readonly #queue: TimerEvent[] = []
 
-  constructor(begins: Instant = EPOCH) {
+  constructor(begins: Instant = DEFAULT_START_TIME) {
     this.begins = begins
   }
 
@@ -43,9 +108,9 @@ export class VirtualTime {
   }
 
   /** Runs `run` after `length` ms. Returns a function that cancels it. */
-  after(length: Millis, run: () => void, awaited = false, noticed = ALWAYS): () => void {
+  after(durationMs: Millis, run: () => void, awaited = false, noticed = alwaysTrue): () => void {
     this.#asked += 1
-    const event: Event = { at: this.#now + Math.max(0, length), order: this.#asked, run, awaited, noticed }
+    const event: TimerEvent = { at: this.#now + Math.max(0, durationMs), order: this.#asked, run, awaited, noticed }
     this.#queue.splice(this.#placeOf(event), 0, event)
     if (awaited) this.#awaited += 1
     this.#pump()
@@ -61,19 +126,19 @@ export class VirtualTime {
     }
   }
 
-  #placeOf(event: Event): number {
+  #placeOf(event: TimerEvent): number {
     let low = 0
     let high = this.#queue.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      const other = this.#queue[middle] as Event
+      const other = this.#queue[middle] as TimerEvent
       if (other.at < event.at || (other.at === event.at && other.order < event.order)) low = middle + 1
       else high = middle
     }
     return low
   }
 
-  #remove(event: Event): void {
+  #remove(event: TimerEvent): void {
     const at = this.#placeOf(event)
     if (this.#queue[at] !== event) return
     this.#queue.splice(at, 1)
@@ -94,7 +159,7 @@ export class VirtualTime {
   #turn(): void {
     this.#pumping = false
     if (!this.#wanted()) return
-    if (busyWithFiles()) {
+    if (hasPendingFileIo()) {
       this.#pump()
       return
     }
@@ -107,7 +172,7 @@ export class VirtualTime {
 
   /** Runs the next event. Returns whether any code may have noticed it. */
   #next(): boolean {
-    const event = this.#queue[0] as Event
+    const event = this.#queue[0] as TimerEvent
     this.#remove(event)
     this.#now = Math.max(this.#now, event.at)
     const noticed = event.noticed()
@@ -116,7 +181,7 @@ export class VirtualTime {
   }
 }
 
-const sleepIn = (time: VirtualTime, length: Millis, signal?: AbortSignal): Promise<void> =>
+export const sleepVirtual = (time: VirtualTime, durationMs: Millis, signal?: AbortSignal): Promise<void> =>
   new Promise((resolve, reject) => {
     if (signal?.aborted === true) return reject(signal.reason)
     const aborted = () => {
@@ -124,7 +189,7 @@ const sleepIn = (time: VirtualTime, length: Millis, signal?: AbortSignal): Promi
       reject(signal?.reason)
     }
     const cancel = time.after(
-      length,
+      durationMs,
       () => {
         signal?.removeEventListener('abort', aborted)
         resolve()
@@ -134,44 +199,41 @@ const sleepIn = (time: VirtualTime, length: Millis, signal?: AbortSignal): Promi
     signal?.addEventListener('abort', aborted, { once: true })
   })
 
-/** One for each length: otherwise, most of the cost of a run in virtual time would be unused stack traces. */
-const reasons = new Map<Millis, DOMException>()
-const tooLate = (length: Millis): DOMException => {
-  const reason = reasons.get(length) ?? new DOMException(`no answer within ${length} ms`, 'TimeoutError')
-  reasons.set(length, reason)
+/** One error for each duration: otherwise, most of the cost of a run in virtual time would be unused stack traces. */
+const timeoutErrors = new Map<Millis, DOMException>()
+const getTimeoutError = (durationMs: Millis): DOMException => {
+  const reason = timeoutErrors.get(durationMs) ?? new DOMException(`no answer within ${durationMs} ms`, 'TimeoutError')
+  timeoutErrors.set(durationMs, reason)
   return reason
 }
 
-const deadlineIn = (time: VirtualTime, length: Millis, parent?: AbortSignal): AbortSignal => {
+const createVirtualDeadline = (time: VirtualTime, durationMs: Millis, parent?: AbortSignal): AbortSignal => {
   if (parent?.aborted === true) return AbortSignal.abort(parent.reason)
   const controller = new AbortController()
   // A survey uses one signal for all its calls, and a run one parent for all its deadlines: many listeners are no leak.
   setMaxListeners(0, controller.signal, ...(parent === undefined ? [] : [parent]))
-  const early = () => {
+  const onParentAbort = () => {
     cancel()
     controller.abort(parent?.reason)
   }
-  const late = () => {
-    parent?.removeEventListener('abort', early)
-    controller.abort(tooLate(length))
+  const onTimeout = () => {
+    parent?.removeEventListener('abort', onParentAbort)
+    controller.abort(getTimeoutError(durationMs))
   }
-  const cancel = time.after(length, late, false, () => getEventListeners(controller.signal, 'abort').length > 0)
-  parent?.addEventListener('abort', early, { once: true })
+  const cancel = time.after(durationMs, onTimeout, false, () => getEventListeners(controller.signal, 'abort').length > 0)
+  parent?.addEventListener('abort', onParentAbort, { once: true })
   return controller.signal
 }
 
-/** The clock port for one life of the process. Sleeping in a killed life throws `Killed`. */
-export const createClock = (time: VirtualTime, random: Random, life: Life): Clock => ({
+/** The clock port for one life of the process. Sleeping in a killed life throws `ProcessKilledError`. */
+export const createSimClock = (time: VirtualTime, random: SeededRandom, life: ProcessLife): Clock => ({
   now: () => time.begins + time.now(),
   monotonic: () => time.now(),
-  sleep: async (length, signal) => {
-    life.check()
-    await sleepIn(time, length, signal)
-    life.check()
+  sleep: async (durationMs, signal) => {
+    life.throwIfKilled()
+    await sleepVirtual(time, durationMs, signal)
+    life.throwIfKilled()
   },
   randomHex: (bytes) => random.hex(bytes),
-  deadline: (length, parent) => deadlineIn(time, length, parent),
+  deadline: (durationMs, parent) => createVirtualDeadline(time, durationMs, parent),
 })
-
-/** Waits in virtual ms for the world itself, which outlives every life. */
-export const pass = sleepIn

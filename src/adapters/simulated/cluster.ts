@@ -1,24 +1,123 @@
-// The state of the simulated cluster: running processes, registered brokers, topics and disks. The rules
-// that change it are in controller.ts (elections), lifecycle.ts (processes) and topics.ts.
+// The state of the simulated cluster: running processes, registered brokers, topics, disks, ACLs and groups. The rules
+// that change it are in controller.ts (elections and topics) and lifecycle.ts (processes).
+import { KdrError } from '../../errors.ts'
+import type { AclBinding, ClientQuota } from '../../model/contents.ts'
+import { known } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerState } from '../../ports/kafka.ts'
+import type { AuthorizedOperations, GroupOffset, GroupOffsets, ScramLogin, ScramUser } from '../../ports/kafka-backup.ts'
 import { hours, type Millis } from '../../units.ts'
-import type { VirtualTime } from './clock.ts'
-import type { Ensemble } from './ensemble.ts'
+import type { SeededRandom, VirtualTime } from './clock.ts'
 import type { Misbehaviour } from './misbehaviour.ts'
-import type { Random } from './random.ts'
-import { ReplicaLog } from './replica-log.ts'
-import type { Rights, SimGroup } from './rights.ts'
-import type { Registries, SimApplication } from './state.ts'
-import { isInSecond, isUp, type SimMember, type SimPartition, type SimRecord, type SimSet, type SimTopic } from './state.ts'
-import { type Cause, Truth, type WorldEffect } from './truth.ts'
+import type { SimQuorum } from './quorum.ts'
+import {
+  isInSecondLogDir,
+  isNodeUp,
+  ReplicaLog,
+  type SimApplication,
+  type SimEffect,
+  type SimEffectCause,
+  SimHistory,
+  type SimNode,
+  type SimPartition,
+  type SimRecord,
+  type SimRegistryGroup,
+  type SimStatefulSet,
+  type SimTopic,
+} from './state.ts'
 
-export type Mode = 'zookeeper' | 'kraft'
+// ACLs, quotas, SCRAM users and committed offsets. They are stored to be read and restored, but not enforced.
+
+export interface SimSecurityOptions {
+  /** null or left out: there is no authorizer. */
+  readonly acls?: readonly AclBinding[] | null
+  readonly quotas?: readonly ClientQuota[]
+  readonly users?: readonly ScramUser[]
+  /** Which operations kdr's principal may do; default: all. Only reported, not enforced. */
+  readonly may?: SimAuthorizer
+}
+
+/** `resource`: CLUSTER, TOPIC or GROUP. */
+export type SimAuthorizer = (resource: string, name: string, operation: string) => boolean
+
+interface SimSecurity {
+  /** By all their fields; null without an authorizer. */
+  readonly acls: Map<string, AclBinding> | null
+  readonly quotas: Map<string, ClientQuota>
+  users: readonly ScramUser[]
+  /** Passwords that kdr has set, by `user mechanism`. */
+  readonly passwords: Map<string, string>
+  readonly may: SimAuthorizer
+}
+
+interface SimGroup {
+  /** Stable while the group has members. */
+  state: string
+  protocolType: string
+  readonly offsets: Map<string, GroupOffset>
+}
+
+const toAclKey = (acl: AclBinding): string =>
+  [acl.resourceType, acl.resourceName, acl.patternType, acl.principal, acl.host, acl.operation, acl.permission].join('\n')
+
+const toQuotaKey = ({ entity }: ClientQuota): string =>
+  entity
+    .map(({ type, name }) => JSON.stringify([type, name]))
+    .sort()
+    .join()
+
+/** Adds ACLs as Kafka does: the same ACL twice counts once. */
+export const addSimAcls = (acls: Map<string, AclBinding>, bindings: readonly AclBinding[]): void => {
+  for (const acl of bindings) acls.set(toAclKey(acl), acl)
+}
+
+/** Changes only the given keys. */
+export const addSimQuotas = (quotas: Map<string, ClientQuota>, added: readonly ClientQuota[]): void => {
+  for (const quota of added) {
+    const key = toQuotaKey(quota)
+    quotas.set(key, { entity: quota.entity, values: { ...quotas.get(key)?.values, ...quota.values } })
+  }
+}
+
+/** Adds a mechanism to a user, or changes its password. */
+export const addSimScramUser = (security: SimSecurity, { user, mechanism, iterations, password }: ScramLogin): void => {
+  const others = security.users.find((each) => each.user === user)?.mechanisms.filter((each) => each.mechanism !== mechanism) ?? []
+  security.users = [...security.users.filter((each) => each.user !== user), { user, mechanisms: [...others, { mechanism, iterations }] }]
+  security.passwords.set(`${user} ${mechanism}`, password)
+}
+
+export const createSimSecurity = ({ acls = null, quotas = [], users = [], may = () => true }: SimSecurityOptions): SimSecurity => {
+  const security: SimSecurity = { acls: acls === null ? null : new Map(), quotas: new Map(), users, passwords: new Map(), may }
+  if (security.acls !== null) addSimAcls(security.acls, acls ?? [])
+  addSimQuotas(security.quotas, quotas)
+  return security
+}
+
+const ACL_OPERATIONS = ['READ', 'WRITE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION']
+
+export const listSimPermissions = ({ may }: SimSecurity, topics: readonly string[], groups: readonly string[], by: string): AuthorizedOperations => {
+  const of = (resource: string, name: string) => known(new Set(ACL_OPERATIONS.filter((operation) => may(resource, name, operation))), by)
+  return {
+    principal: 'User:ANONYMOUS',
+    cluster: of('CLUSTER', 'kafka-cluster'),
+    topics: new Map(topics.map((name) => [name, of('TOPIC', name)])),
+    groups: new Map(groups.map((name) => [name, of('GROUP', name)])),
+  }
+}
+
+export const seedGroups = (groups: Map<string, SimGroup>, seeds: readonly GroupOffsets[]): void => {
+  for (const { group, state, protocolType, offsets } of seeds) {
+    groups.set(group, { state, protocolType, offsets: new Map(offsets.map((row) => [formatPartition(row), row])) })
+  }
+}
+
+export type SimQuorumKind = 'zookeeper' | 'kraft'
 
 /** As in both kinds of lab: zookeeper.session.timeout.ms and broker.session.timeout.ms. */
-export const SESSION_TIMEOUT: Millis = 6000
+export const SIM_SESSION_TIMEOUT_MS: Millis = 6000
 
 /** A broker's session in the quorum. It outlives the process until it expires. */
-export interface Registration {
+export interface SimRegistration {
   readonly broker: number
   readonly boot: number
   /** In ZooKeeper mode that of /brokers/ids/N, in KRaft the broker epoch. */
@@ -28,21 +127,21 @@ export interface Registration {
   silent: boolean
 }
 
-export interface ClusterParts {
+interface SimClusterInit {
   readonly name: string
   readonly clusterId: string
-  readonly mode: Mode
+  readonly mode: SimQuorumKind
   /** Whether a platform restarts every process that has ended. */
   readonly revives: 'never' | 'always'
   readonly time: VirtualTime
-  readonly random: Random
+  readonly random: SeededRandom
   readonly misbehaviour: Misbehaviour
-  readonly members: readonly SimMember[]
-  readonly ensemble: Ensemble
-  readonly registries: Registries
-  readonly sets: readonly SimSet[]
+  readonly members: readonly SimNode[]
+  readonly ensemble: SimQuorum
+  readonly registries: SimRegistryGroup
+  readonly sets: readonly SimStatefulSet[]
   readonly applications: readonly SimApplication[]
-  readonly rights: Rights
+  readonly rights: SimSecurity
   readonly capsMinIsr: boolean
   /** Four-letter words that the ZooKeeper servers answer (4lw.commands.whitelist). */
   readonly words: readonly string[]
@@ -52,35 +151,35 @@ export interface ClusterParts {
   readonly logDirs: 1 | 2
 }
 
-export class Cluster {
+export class SimCluster {
   readonly name: string
   /** The platform's id of the cluster, which stays even when all disks are lost. */
   readonly origin: string
   clusterId: string
-  readonly mode: Mode
+  readonly mode: SimQuorumKind
   /** Whether a platform restarts every process that has ended. */
   readonly revives: 'never' | 'always'
   readonly time: VirtualTime
-  readonly random: Random
+  readonly random: SeededRandom
   readonly misbehaviour: Misbehaviour
-  readonly members: readonly SimMember[]
-  readonly ensemble: Ensemble
-  readonly registries: Registries
+  readonly nodes: readonly SimNode[]
+  readonly ensemble: SimQuorum
+  readonly registries: SimRegistryGroup
   readonly applications: readonly SimApplication[]
   /** The StatefulSets of brokers and ZooKeeper servers; empty: there are none, and every node exists already. */
-  readonly sets: readonly SimSet[]
-  readonly rights: Rights
+  readonly statefulSets: readonly SimStatefulSet[]
+  readonly security: SimSecurity
   readonly capsMinIsr: boolean
-  readonly words: readonly string[]
+  readonly fourLetterWords: readonly string[]
   readonly chroot: string
   readonly logDirs: 1 | 2
   /** The groups' committed offsets, and whether they have members. */
   readonly groups = new Map<string, SimGroup>()
   /** The last id given to an idempotent producer. */
   lastProducer = 1000n
-  readonly truth = new Truth()
+  readonly history = new SimHistory()
   readonly topics = new Map<string, SimTopic>()
-  readonly registrations = new Map<number, Registration>()
+  readonly registrations = new Map<number, SimRegistration>()
   /** The brokers that the last working controller has announced. Metadata answers with this list, however old it is. */
   announced: readonly number[] = []
   /** ZooKeeper's active controller, a broker. */
@@ -99,68 +198,68 @@ export class Cluster {
   readonly #watchers = new Set<() => void>()
   #zxid = 0x100000000n
 
-  constructor(parts: ClusterParts) {
-    this.name = parts.name
-    this.origin = parts.clusterId
-    this.clusterId = parts.clusterId
-    this.mode = parts.mode
-    this.revives = parts.revives
-    this.time = parts.time
-    this.random = parts.random
-    this.misbehaviour = parts.misbehaviour
-    this.members = parts.members
-    this.ensemble = parts.ensemble
-    this.registries = parts.registries
-    this.sets = parts.sets
-    this.applications = parts.applications
-    this.rights = parts.rights
-    this.capsMinIsr = parts.capsMinIsr
-    this.words = parts.words
-    this.chroot = parts.chroot
-    this.logDirs = parts.logDirs
-    this.poweredSince = parts.time.begins - hours(24)
+  constructor(init: SimClusterInit) {
+    this.name = init.name
+    this.origin = init.clusterId
+    this.clusterId = init.clusterId
+    this.mode = init.mode
+    this.revives = init.revives
+    this.time = init.time
+    this.random = init.random
+    this.misbehaviour = init.misbehaviour
+    this.nodes = init.members
+    this.ensemble = init.ensemble
+    this.registries = init.registries
+    this.statefulSets = init.sets
+    this.applications = init.applications
+    this.security = init.rights
+    this.capsMinIsr = init.capsMinIsr
+    this.fourLetterWords = init.words
+    this.chroot = init.chroot
+    this.logDirs = init.logDirs
+    this.poweredSince = init.time.begins - hours(24)
   }
 
   get now(): number {
     return this.time.begins + this.time.now()
   }
 
-  get brokers(): readonly SimMember[] {
-    return this.members.filter((member) => member.role === 'broker')
+  get brokers(): readonly SimNode[] {
+    return this.nodes.filter((node) => node.role === 'broker')
   }
 
-  broker(id: number): SimMember | undefined {
-    return this.members.find((member) => member.role === 'broker' && member.id === id)
+  broker(id: number): SimNode | undefined {
+    return this.nodes.find((node) => node.role === 'broker' && node.id === id)
   }
 
   /** The StatefulSet that creates this node; null for a node without one. */
-  setOf(member: SimMember): SimSet | null {
-    return this.sets.find(({ role }) => role === member.role) ?? null
+  findStatefulSet(node: SimNode): SimStatefulSet | null {
+    return this.statefulSets.find(({ role }) => role === node.role) ?? null
   }
 
   /** When its machines started. */
   poweredSince: number
 
   /** Whether the broker answers requests now. */
-  up(id: number): boolean {
-    const member = this.broker(id)
-    return member !== undefined && isUp(member)
+  isUp(id: number): boolean {
+    const node = this.broker(id)
+    return node !== undefined && isNodeUp(node)
   }
 
   /** Whether the controller counts the broker as registered: a broker that died a moment ago still is. */
-  live(id: number): boolean {
+  isLive(id: number): boolean {
     return this.registrations.has(id) && !this.leaving.has(id)
   }
 
   /** Whether the broker is live and the log directory of this partition works. */
   hosts(id: number, partition: SimPartition): boolean {
     if (this.#disks.get(id)?.get(partition)?.damage?.kind === 'foreign') return false
-    return this.live(id) && !(this.broker(id)?.second.offline === true && isInSecond(partition))
+    return this.isLive(id) && !(this.broker(id)?.secondLogDir.offline === true && isInSecondLogDir(partition))
   }
 
   /** Whether the cluster can now elect leaders, and change ISRs and topics. */
-  get governed(): boolean {
-    return this.ensemble.serving && !this.ensemble.emptied && (this.mode === 'kraft' || (this.controller !== null && this.up(this.controller)))
+  get hasActiveController(): boolean {
+    return this.ensemble.serving && !this.ensemble.emptied && (this.mode === 'kraft' || (this.controller !== null && this.isUp(this.controller)))
   }
 
   nextZxid(): bigint {
@@ -176,7 +275,7 @@ export class Cluster {
     return this.topics.get(topic)?.partitions[index]
   }
 
-  logOf(broker: number, partition: SimPartition): ReplicaLog {
+  getLog(broker: number, partition: SimPartition): ReplicaLog {
     const disk = this.#disks.get(broker) ?? new Map<SimPartition, ReplicaLog>()
     this.#disks.set(broker, disk)
     const log = disk.get(partition) ?? new ReplicaLog()
@@ -185,9 +284,9 @@ export class Cluster {
   }
 
   /** The high watermark in the broker's checkpoint: the end of the acknowledged records that its log had when the broker last ran. */
-  checkpointOf(broker: number, partition: SimPartition): number {
-    const log = this.logOf(broker, partition)
-    return log.damage?.highWatermark ?? (this.truth.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
+  getCheckpoint(broker: number, partition: SimPartition): number {
+    const log = this.getLog(broker, partition)
+    return log.damage?.highWatermark ?? (this.history.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
   }
 
   /** A broker that joins the cluster creates missing folders. With KRaft it sets those of other topics aside, with ZooKeeper it leaves them and never serves them. */
@@ -199,7 +298,7 @@ export class Cluster {
   }
 
   /** Dynamic settings of one broker; an empty name means the default for all. undefined when there is no such broker. */
-  configsOf(broker: string): Map<string, string> | undefined {
+  getBrokerConfigs(broker: string): Map<string, string> | undefined {
     if (broker !== '' && this.broker(Number(broker)) === undefined) return undefined
     const configs = this.#brokerConfigs.get(broker) ?? new Map<string, string>()
     this.#brokerConfigs.set(broker, configs)
@@ -221,12 +320,12 @@ export class Cluster {
   }
 
   /** The log that a broker will have when it is back. For a broker that is down, also from an unmounted disk. */
-  ownLog(broker: number, partition: SimPartition): ReplicaLog {
-    return (this.up(broker) ? undefined : this.#away.get(broker)?.get(partition)) ?? this.logOf(broker, partition)
+  getLogAfterRestart(broker: number, partition: SimPartition): ReplicaLog {
+    return (this.isUp(broker) ? undefined : this.#away.get(broker)?.get(partition)) ?? this.getLog(broker, partition)
   }
 
   /** Whether a disk of this broker holds the record, mounted or not. The folder of another topic holds none. */
-  keeps(broker: number, partition: SimPartition, record: SimRecord): boolean {
+  hasRecord(broker: number, partition: SimPartition, record: SimRecord): boolean {
     const logs = [this.#disks, this.#away].flatMap((disks) => disks.get(broker)?.get(partition) ?? [])
     return logs.some((log) => log.has(record) && log.damage?.kind !== 'foreign')
   }
@@ -237,7 +336,7 @@ export class Cluster {
 
   forget(partition: SimPartition): void {
     for (const disk of this.#disks.values()) disk.delete(partition)
-    this.truth.acknowledged.delete(partition)
+    this.history.acknowledged.delete(partition)
   }
 
   /** Removes everything that the quorum knew: the next start founds another cluster. */
@@ -246,24 +345,30 @@ export class Cluster {
     for (const each of [this.topics, this.groups, this.registrations, this.leaving, this.catchingUp, this.hanging, this.#brokerConfigs]) each.clear()
     this.announced = []
     this.controller = null
-    this.rights.acls?.clear()
-    this.rights.quotas.clear()
-    this.rights.users = []
-    this.truth.acknowledged.clear()
+    this.security.acls?.clear()
+    this.security.quotas.clear()
+    this.security.users = []
+    this.history.acknowledged.clear()
     this.ensemble.loseAll()
   }
 
-  /** Calls `look` after every change, until the returned function is called. */
-  watch(look: () => void): () => void {
-    this.#watchers.add(look)
-    return () => this.#watchers.delete(look)
+  /** Calls `listener` after every change, until the returned function is called. */
+  watch(listener: () => void): () => void {
+    this.#watchers.add(listener)
+    return () => this.#watchers.delete(listener)
   }
 
-  changed(): void {
-    for (const look of [...this.#watchers]) look()
+  notifyWatchers(): void {
+    for (const listener of [...this.#watchers]) listener()
   }
 
-  note(by: Cause, life: number, what: WorldEffect['what'], target: string): void {
-    this.truth.effects.push({ at: this.time.now(), by, life, what, target })
+  recordEffect(by: SimEffectCause, life: number, what: SimEffect['what'], target: string): void {
+    this.history.effects.push({ at: this.time.now(), by, life, what, target })
   }
+}
+
+export const getSimNode = (cluster: SimCluster, name: string): SimNode => {
+  const node = cluster.nodes.find((candidate) => candidate.name === name)
+  if (node === undefined) throw new KdrError(`${cluster.name} has no node ${name}`, { code: 'no-such-member', exit: 'usage' })
+  return node
 }

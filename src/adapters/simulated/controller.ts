@@ -1,28 +1,30 @@
-// The controller's work, as in Kafka: it elects leaders from live ISR replicas, shrinks ISRs to their
-// last known replica, keeps the ELR in KRaft 4 (KIP-966), and takes back replicas that have caught up.
-import type { Cluster } from './cluster.ts'
-import type { SimPartition, SimTopic } from './state.ts'
+// The controller's work, as in Kafka: it elects leaders from live ISR replicas, shrinks ISRs to their last known
+// replica, keeps the ELR in KRaft 4 (KIP-966), takes back replicas that have caught up, and changes topics.
+import { KdrError } from '../../errors.ts'
+import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import type { SimCluster } from './cluster.ts'
+import type { SimPartition, SimRecord, SimTopic } from './state.ts'
 
 /** Kafka's default for `min.insync.replicas`; with ELR, 4.x uses it as the cluster's default, whatever the broker's file says. */
-export const minIsrOf = ({ topic, replicas }: SimPartition): number => {
+export const getSimMinIsr = ({ topic, replicas }: SimPartition): number => {
   const minIsr = Number(topic.configs.get('min.insync.replicas') ?? '1')
   return topic.capped ? Math.min(minIsr, replicas.length) : minIsr
 }
 
-const UNCLEAN = 'unclean.leader.election.enable'
+const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /** The topic's own setting, else the brokers' dynamic default, else that of their files. */
-export const uncleanAllowed = (cluster: Cluster, { configs }: SimTopic): boolean =>
-  (configs.get(UNCLEAN) ?? cluster.configsOf('')?.get(UNCLEAN) ?? cluster.misbehaviour.files[UNCLEAN]) === 'true'
+export const isUncleanAllowed = (cluster: SimCluster, { configs }: SimTopic): boolean =>
+  (configs.get(UNCLEAN_ELECTION_KEY) ?? cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ?? cluster.misbehaviour.files[UNCLEAN_ELECTION_KEY]) === 'true'
 
-interface Change {
+interface LeaderChange {
   readonly leader: number
   readonly isr: readonly number[]
   readonly unclean?: boolean
 }
 
 /** Stores a new leader or ISR, and the resulting ELR (`PartitionChangeBuilder`). */
-export const applyChange = (cluster: Cluster, partition: SimPartition, change: Change): void => {
+const applyLeaderChange = (cluster: SimCluster, partition: SimPartition, change: LeaderChange): void => {
   const sameIsr = change.isr.length === partition.isr.length && change.isr.every((id, at) => partition.isr[at] === id)
   if (sameIsr && change.leader === partition.leader) return
   if (cluster.mode === 'kraft') updateElr(partition, change)
@@ -33,13 +35,13 @@ export const applyChange = (cluster: Cluster, partition: SimPartition, change: C
   partition.isr = change.isr
   partition.version += 1
   if (elected && change.leader >= 0) recordElection(cluster, partition, change.unclean === true)
-  replicate(cluster, partition)
+  replicateToIsr(cluster, partition)
 }
 
 /** KIP-966: a replica that leaves an ISR that is then below min ISR stays eligible. */
-const updateElr = (partition: SimPartition, change: Change): void => {
+const updateElr = (partition: SimPartition, change: LeaderChange): void => {
   if (change.isr.length === 0 && partition.leader >= 0) partition.lastKnownElr = [partition.leader]
-  if (change.isr.length >= minIsrOf(partition)) {
+  if (change.isr.length >= getSimMinIsr(partition)) {
     partition.elr = []
     partition.lastKnownElr = []
     return
@@ -49,42 +51,42 @@ const updateElr = (partition: SimPartition, change: Change): void => {
   partition.elr = before.filter((id) => !change.isr.includes(id))
 }
 
-const recordElection = (cluster: Cluster, partition: SimPartition, unclean: boolean): void => {
-  cluster.truth.elections.push({
+const recordElection = (cluster: SimCluster, partition: SimPartition, unclean: boolean): void => {
+  cluster.history.elections.push({
     at: cluster.time.now(),
     topic: partition.topic.name,
     partition: partition.index,
     leader: partition.leader,
     epoch: partition.epoch,
     unclean,
-    missing: cluster.truth.missingOn(partition, cluster.ownLog(partition.leader, partition)),
+    missing: cluster.history.countMissing(partition, cluster.getLogAfterRestart(partition.leader, partition)),
   })
 }
 
 /** Running followers in the ISR have exactly the leader's records. */
-export const replicate = (cluster: Cluster, partition: SimPartition): void => {
-  if (partition.leader < 0 || !cluster.up(partition.leader)) return
-  const leader = cluster.logOf(partition.leader, partition)
-  for (const id of partition.isr) if (id !== partition.leader && cluster.up(id)) cluster.logOf(id, partition).follow(leader, cluster.now)
+export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): void => {
+  if (partition.leader < 0 || !cluster.isUp(partition.leader)) return
+  const leader = cluster.getLog(partition.leader, partition)
+  for (const id of partition.isr) if (id !== partition.leader && cluster.isUp(id)) cluster.getLog(id, partition).follow(leader, cluster.now)
 }
 
 /** Updates every partition to the registered brokers, if the cluster has a quorum; then wakes all waiting calls. */
-export const settle = (cluster: Cluster): void => {
-  if (cluster.mode === 'zookeeper' && cluster.ensemble.serving) chooseController(cluster)
-  if (cluster.governed) {
+export const reconcileCluster = (cluster: SimCluster): void => {
+  if (cluster.mode === 'zookeeper' && cluster.ensemble.serving) electController(cluster)
+  if (cluster.hasActiveController) {
     cluster.announced = [...cluster.registrations.keys()].sort((a, b) => a - b)
     for (const partition of cluster.partitions()) {
-      applyChange(cluster, partition, decide(cluster, partition))
-      finishMove(cluster, partition)
-      catchUp(cluster, partition)
+      applyLeaderChange(cluster, partition, chooseLeaderAndIsr(cluster, partition))
+      completeReassignment(cluster, partition)
+      scheduleCatchUp(cluster, partition)
     }
   }
-  for (const partition of cluster.partitions()) replicate(cluster, partition)
-  cluster.changed()
+  for (const partition of cluster.partitions()) replicateToIsr(cluster, partition)
+  cluster.notifyWatchers()
 }
 
 /** In real ZooKeeper mode the first broker that creates /controller; here the registered broker with the lowest id. */
-const chooseController = (cluster: Cluster): void => {
+const electController = (cluster: SimCluster): void => {
   if (cluster.controller !== null && cluster.registrations.has(cluster.controller)) return
   const next = [...cluster.registrations.keys()].filter((id) => !cluster.leaving.has(id)).sort((a, b) => a - b)[0]
   cluster.controller = next ?? null
@@ -92,71 +94,77 @@ const chooseController = (cluster: Cluster): void => {
 }
 
 /** The leader and ISR for the brokers that are registered now. */
-const decide = (cluster: Cluster, partition: SimPartition): Change => {
+const chooseLeaderAndIsr = (cluster: SimCluster, partition: SimPartition): LeaderChange => {
   // In controlled shutdown, ZooKeeper's controller keeps a leader that no other replica can follow until it is gone.
   const counts = (id: number) => cluster.hosts(id, partition) || (cluster.mode === 'zookeeper' && cluster.leaving.has(id) && cluster.registrations.has(id))
   const liveIsr = partition.isr.filter(counts)
   if (liveIsr.includes(partition.leader)) return { leader: partition.leader, isr: liveIsr }
   const inSync = partition.replicas.find((id) => liveIsr.includes(id) && cluster.hosts(id, partition))
   if (inSync !== undefined) return { leader: inSync, isr: liveIsr }
-  const eligible = cluster.mode === 'kraft' ? fromElr(cluster, partition) : undefined
+  const eligible = cluster.mode === 'kraft' ? chooseFromElr(cluster, partition) : undefined
   if (eligible !== undefined) return { leader: eligible, isr: [eligible] }
-  const stale = uncleanAllowed(cluster, partition.topic) ? partition.replicas.find((id) => cluster.hosts(id, partition)) : undefined
+  const stale = isUncleanAllowed(cluster, partition.topic) ? partition.replicas.find((id) => cluster.hosts(id, partition)) : undefined
   if (stale !== undefined) return { leader: stale, isr: [stale], unclean: true }
   // ZooKeeper's ReplicaStateMachine removes dead replicas one by one and keeps the last. With ELR, the ISR becomes empty.
   return { leader: -1, isr: cluster.mode === 'kraft' ? [] : partition.isr.slice(-1) }
 }
 
 /** KRaft with ELR: a leader from the ELR, else the last known leader (`canElectLastKnownLeader`), else none. */
-const fromElr = (cluster: Cluster, partition: SimPartition): number | undefined => {
+const chooseFromElr = (cluster: SimCluster, partition: SimPartition): number | undefined => {
   const known = partition.elr.length === 0 && partition.isr.length === 0 ? partition.lastKnownElr : partition.elr
   return partition.replicas.find((id) => known.includes(id) && cluster.hosts(id, partition))
 }
 
 /** Running replicas that are behind catch up after a while. */
-const catchUp = (cluster: Cluster, partition: SimPartition): void => {
+const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0) return
   for (const id of partition.replicas) {
     const key = `${id}/${partition.topic.id}/${partition.index}`
-    if (cluster.misbehaviour.losesDir(id) || partition.isr.includes(id) || !cluster.up(id) || !cluster.hosts(id, partition) || cluster.catchingUp.has(key))
+    if (
+      cluster.misbehaviour.hasFailedDir(id) ||
+      partition.isr.includes(id) ||
+      !cluster.isUp(id) ||
+      !cluster.hosts(id, partition) ||
+      cluster.catchingUp.has(key)
+    )
       continue
     cluster.catchingUp.add(key)
     cluster.time.after(cluster.random.between(400, 2200) + cluster.misbehaviour.catchUpDelay(), () => {
       cluster.catchingUp.delete(key)
-      rejoin(cluster, partition, id)
+      rejoinIsr(cluster, partition, id)
     })
   }
 }
 
-const rejoin = (cluster: Cluster, partition: SimPartition, id: number): void => {
+const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): void => {
   const exists = cluster.partition(partition.topic.name, partition.index) === partition && partition.replicas.includes(id)
   if (!exists || partition.leader < 0 || partition.isr.includes(id)) return
-  if (!cluster.governed || !cluster.up(id) || !cluster.hosts(id, partition) || !cluster.up(partition.leader)) {
-    settle(cluster)
+  if (!cluster.hasActiveController || !cluster.isUp(id) || !cluster.hosts(id, partition) || !cluster.isUp(partition.leader)) {
+    reconcileCluster(cluster)
     return
   }
-  cluster.logOf(id, partition).follow(cluster.logOf(partition.leader, partition), cluster.now)
-  applyChange(cluster, partition, { leader: partition.leader, isr: [...partition.isr, id] })
-  finishMove(cluster, partition)
-  cluster.changed()
+  cluster.getLog(id, partition).follow(cluster.getLog(partition.leader, partition), cluster.now)
+  applyLeaderChange(cluster, partition, { leader: partition.leader, isr: [...partition.isr, id] })
+  completeReassignment(cluster, partition)
+  cluster.notifyWatchers()
 }
 
-export const without = (ids: readonly number[], gone: readonly number[]): readonly number[] => ids.filter((id) => !gone.includes(id))
+const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] => ids.filter((id) => !gone.includes(id))
 
 /** Removes the old replicas once all new ones are in sync. */
-export const finishMove = (cluster: Cluster, partition: SimPartition): void => {
-  if (partition.moving?.to.every((id) => partition.isr.includes(id)) === true && partition.leader >= 0) shrinkTo(cluster, partition, partition.moving.to)
+const completeReassignment = (cluster: SimCluster, partition: SimPartition): void => {
+  if (partition.moving?.to.every((id) => partition.isr.includes(id)) === true && partition.leader >= 0) shrinkReplicas(cluster, partition, partition.moving.to)
 }
 
 /** Deletes replicas that are no longer assigned, and removes them from the ISR. */
-export const shrinkTo = (cluster: Cluster, partition: SimPartition, replicas: readonly number[]): void => {
-  const removed = without(partition.replicas, replicas)
+const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: readonly number[]): void => {
+  const removed = excludeIds(partition.replicas, replicas)
   partition.moving = null
   partition.replicas = replicas
-  const isr = without(partition.isr, removed)
-  const leader = removed.includes(partition.leader) ? (replicas.find((id) => isr.includes(id) && cluster.live(id)) ?? -1) : partition.leader
-  partition.elr = without(partition.elr, removed)
-  applyChange(cluster, partition, { leader, isr })
+  const isr = excludeIds(partition.isr, removed)
+  const leader = removed.includes(partition.leader) ? (replicas.find((id) => isr.includes(id) && cluster.isLive(id)) ?? -1) : partition.leader
+  partition.elr = excludeIds(partition.elr, removed)
+  applyLeaderChange(cluster, partition, { leader, isr })
   for (const id of removed) cluster.drop(id, partition)
 }
 
@@ -164,21 +172,155 @@ export const shrinkTo = (cluster: Cluster, partition: SimPartition, replicas: re
  * KRaft (KIP-966): a broker that comes back without a clean shutdown file may have lost its last
  * records, so it is no longer eligible. Only the last known leader may still be elected.
  */
-export const registeredUnclean = (cluster: Cluster, id: number): void => {
+export const removeFromElr = (cluster: SimCluster, id: number): void => {
   for (const partition of cluster.partitions()) {
     if (partition.elr.includes(id)) partition.elr = partition.elr.filter((other) => other !== id)
   }
 }
 
 /** Controlled shutdown: moves leadership first and shrinks the ISR at once. True when no partition still needs this broker. */
-export const moveAway = (cluster: Cluster, id: number): boolean => {
+export const moveLeadershipAway = (cluster: SimCluster, id: number): boolean => {
   let moved = true
   for (const partition of cluster.partitions()) {
     if (!partition.isr.includes(id)) continue
     const rest = partition.isr.filter((other) => other !== id)
-    const next = partition.leader === id ? partition.replicas.find((other) => rest.includes(other) && cluster.live(other)) : partition.leader
-    if (next !== undefined && rest.length > 0) applyChange(cluster, partition, { leader: next, isr: rest })
+    const next = partition.leader === id ? partition.replicas.find((other) => rest.includes(other) && cluster.isLive(other)) : partition.leader
+    if (next !== undefined && rest.length > 0) applyLeaderChange(cluster, partition, { leader: next, isr: rest })
     else if (partition.replicas.length > 1) moved = false
   }
   return moved
 }
+
+// Reassignment of partitions (KIP-455): new replicas are added and catch up. Old ones are removed only
+// after all new ones are in sync.
+
+/** Kafka's error name, or null when it was accepted. New replicas must be live; null cancels. */
+export const reassignSimPartition = (cluster: SimCluster, partition: SimPartition | undefined, replicas: readonly number[] | null): string | null => {
+  if (partition === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION'
+  if (replicas === null) return cancelReassignment(cluster, partition)
+  const from = partition.moving?.from ?? partition.replicas
+  const valid = replicas.length > 0 && new Set(replicas).size === replicas.length
+  if (!valid || excludeIds(replicas, from).some((id) => !cluster.isLive(id))) return 'INVALID_REPLICA_ASSIGNMENT'
+  // The replicas stay the same and only their order changes, with or without a leader (KafkaController.isReassignmentComplete).
+  if (partition.moving === null && from.length === replicas.length && excludeIds(replicas, from).length === 0) {
+    partition.replicas = replicas
+    return null
+  }
+  partition.moving = { from, to: replicas }
+  partition.replicas = [...replicas, ...excludeIds(from, replicas)]
+  completeReassignment(cluster, partition)
+  return null
+}
+
+const cancelReassignment = (cluster: SimCluster, partition: SimPartition): string | null => {
+  if (partition.moving === null) return 'NO_REASSIGNMENT_IN_PROGRESS'
+  shrinkReplicas(cluster, partition, partition.moving.from)
+  return null
+}
+
+// Creates, changes and deletes topics like the controller, and accepts records like a leader.
+
+interface SimTopicSpec {
+  readonly name: string
+  readonly assignments: readonly (readonly number[])[]
+  readonly configs: Readonly<Record<string, string>>
+}
+
+/** A refusal with Kafka's error name, in the form of the real adapter. */
+export const simKafkaError = (name: string, what: string): KdrError =>
+  new KdrError(`${what}: ${name}`, { code: `kafka-${name.toLowerCase().replaceAll('_', '-')}` })
+
+/** In Kafka's notation for ids (Uuid.toString): base64url. */
+export const formatSimUuid = (hex: string): string => Buffer.from(hex, 'hex').toString('base64url')
+
+export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopic => {
+  if (cluster.topics.has(plan.name)) throw simKafkaError('TOPIC_ALREADY_EXISTS', `cannot create ${plan.name}`)
+  const topic: SimTopic = {
+    name: plan.name,
+    id: formatSimUuid(cluster.random.hex(16)),
+    internal: plan.name === OFFSETS_TOPIC || plan.name === '__transaction_state',
+    configs: new Map(Object.entries(plan.configs)),
+    capped: cluster.capsMinIsr,
+    partitions: [],
+    czxid: cluster.nextZxid(),
+  }
+  for (const [index, replicas] of plan.assignments.entries()) {
+    const isr = replicas.filter((id) => cluster.isLive(id))
+    const leader = isr[0]
+    if (leader === undefined) throw simKafkaError('INVALID_REPLICA_ASSIGNMENT', `no live replica for ${plan.name}-${index}`)
+    topic.partitions.push({ topic, index, replicas, moving: null, leader, epoch: 0, isr, elr: [], lastKnownElr: [], version: 0 })
+  }
+  cluster.topics.set(plan.name, topic)
+  reconcileCluster(cluster)
+  return topic
+}
+
+/** A topic that does not exist is no error. */
+export const deleteSimTopic = (cluster: SimCluster, name: string): void => {
+  const topic = cluster.topics.get(name)
+  if (topic === undefined) return
+  cluster.topics.delete(name)
+  for (const partition of topic.partitions) cluster.forget(partition)
+  // The coordinators forget the offsets of this topic; without `__consumer_offsets`, they forget everything.
+  for (const { offsets } of cluster.groups.values()) for (const [key, row] of offsets) if (row.topic === name) offsets.delete(key)
+  if (name === OFFSETS_TOPIC) cluster.groups.clear()
+  reconcileCluster(cluster)
+}
+
+/** One-shot ElectLeaders (KIP-460) for one partition: Kafka's error name, or null when it was elected. */
+export const electSimLeader = (cluster: SimCluster, kind: 'preferred' | 'unclean', partition: SimPartition | undefined): string | null => {
+  if (partition === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION'
+  if (kind === 'unclean') return electUnclean(cluster, partition)
+  const preferred = partition.replicas[0]
+  if (preferred === undefined || !cluster.isLive(preferred) || !partition.isr.includes(preferred)) return 'PREFERRED_LEADER_NOT_AVAILABLE'
+  if (partition.leader === preferred) return 'ELECTION_NOT_NEEDED'
+  applyLeaderChange(cluster, partition, { leader: preferred, isr: partition.isr })
+  return null
+}
+
+/** The first live replica in assignment order, not the one with the longest log. */
+const electUnclean = (cluster: SimCluster, partition: SimPartition): string | null => {
+  if (partition.leader >= 0) return 'ELECTION_NOT_NEEDED'
+  const next = partition.replicas.find((id) => cluster.isLive(id))
+  if (next === undefined) return 'ELIGIBLE_LEADERS_NOT_AVAILABLE'
+  applyLeaderChange(cluster, partition, { leader: next, isr: [next], unclean: true })
+  return null
+}
+
+interface PendingAppend {
+  readonly partition: SimPartition
+  readonly leader: number
+  readonly records: readonly SimRecord[]
+}
+
+/** The leader appends the records, and its running followers fetch them. Refuses below min ISR, as for acks=all. */
+export const appendToLeader = (
+  cluster: SimCluster,
+  partition: SimPartition,
+  inputs: readonly { readonly key: Buffer | null; readonly value: Buffer | null }[],
+): PendingAppend => {
+  if (partition.isr.length < getSimMinIsr(partition)) throw simKafkaError('NOT_ENOUGH_REPLICAS', `cannot produce to ${partition.topic.name}-${partition.index}`)
+  const log = cluster.getLog(partition.leader, partition)
+  const records = inputs.map((input, at) => ({ offset: log.end + at, epoch: partition.epoch, timestamp: cluster.now, key: input.key, value: input.value }))
+  log.records.push(...records)
+  replicateToIsr(cluster, partition)
+  cluster.notifyWatchers()
+  return { partition, leader: partition.leader, records }
+}
+
+/** The present result: acknowledged once all replicas of the ISR have the records, whatever the size of the ISR is then. */
+export const getAppendStatus = (cluster: SimCluster, pending: PendingAppend): 'waiting' | 'acknowledged' | KdrError => {
+  const { partition, leader, records } = pending
+  const what = `cannot produce to ${partition.topic.name}-${partition.index}`
+  const last = records.at(-1)
+  if (last === undefined) return 'acknowledged'
+  if (cluster.partition(partition.topic.name, partition.index) !== partition) return simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
+  if (cluster.broker(leader)?.state === 'stopped') return new KdrError(`${what}: broker ${leader} closed the connection`, { code: 'broker-refused' })
+  if (partition.leader !== leader) return simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
+  if (!cluster.isUp(leader) || !partition.isr.every((id) => cluster.getLog(id, partition).has(last))) return 'waiting'
+  return partition.isr.length < getSimMinIsr(partition) ? simKafkaError('NOT_ENOUGH_REPLICAS_AFTER_APPEND', what) : 'acknowledged'
+}
+
+/** The offset up to which consumers may read: the smallest end offset in the ISR. */
+export const getSimHighWatermark = (cluster: SimCluster, partition: SimPartition): number =>
+  partition.isr.length === 0 ? 0 : Math.min(...partition.isr.map((id) => cluster.getLog(id, partition).end))

@@ -1,22 +1,25 @@
-// Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as on
-// Kubernetes.
+// The disks of simulated nodes: the volumes that the platform shows, and disks that a fault has filled.
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import type { Volume } from '../../model/member.ts'
-import type { ClaimSize, DiskReader, RoomMaker } from '../../ports/disks.ts'
-import type { Call } from './call.ts'
-import type { Cluster } from './cluster.ts'
-import { settle } from './controller.ts'
-import type { Life } from './life.ts'
-import { dataOf, dieOf, secondOf } from './lifecycle.ts'
-import { isInSecond, type SimMember, type SimPartition } from './state.ts'
+import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
+import { isProbeTopic } from '../../model/partitions.ts'
+import type { DiskSpaceWriter, DiskUsageReader, VolumeClaimSize } from '../../ports/platform.ts'
+import type { ProcessLife } from './clock.ts'
+import { getSimNode, type SimCluster } from './cluster.ts'
+import { reconcileCluster } from './controller.ts'
+import { crashWithFault, getSecondLogDir, getSimDataDir } from './lifecycle.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
+import { SIM_LAST_ZXID } from './zookeeper.ts'
+
+// Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as on
+// Kubernetes.
 
 const GIB = 1024 ** 3
-const TOTAL = 64 * GIB
-/** Size of every partition. */
-const PARTITION = GIB
+const DISK_BYTES = 64 * GIB
+const PARTITION_BYTES = GIB
 
-export interface Filling {
+export interface DiskFillOptions {
   /** Bytes that Kafka had marked for deletion. */
   readonly leftovers?: number
   /** Bytes that stay free: the broker runs on. */
@@ -27,7 +30,7 @@ export interface Filling {
   readonly fixed?: string
 }
 
-interface Filled extends Filling {
+interface FilledDisk extends DiskFillOptions {
   total: number
   leftovers: number
   /** Bytes of other topics. */
@@ -35,107 +38,147 @@ interface Filled extends Filling {
 }
 
 /** By node; kept when kdr starts again. */
-const filled = new WeakMap<SimMember, Filled>()
+const filledDisks = new WeakMap<SimNode, FilledDisk>()
 
-const isOn = (cluster: Cluster, { second }: Filling, partition: SimPartition): boolean => cluster.logDirs === 1 || isInSecond(partition) === (second === true)
+const isOnFilledDisk = (cluster: SimCluster, { second }: DiskFillOptions, partition: SimPartition): boolean =>
+  cluster.logDirs === 1 || isInSecondLogDir(partition) === (second === true)
 
-const hostedBy = (cluster: Cluster, { id }: SimMember) => [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
+const listHostedPartitions = (cluster: SimCluster, { id }: SimNode) => [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
 
-const takenOn = (cluster: Cluster, member: SimMember, filling: Filling): number =>
-  hostedBy(cluster, member).filter((partition) => isOn(cluster, filling, partition)).length * PARTITION
+const computeUsedBytes = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions): number =>
+  listHostedPartitions(cluster, node).filter((partition) => isOnFilledDisk(cluster, fill, partition)).length * PARTITION_BYTES
 
-const freeOn = (cluster: Cluster, member: SimMember, disk: Filled): number =>
-  Math.max(0, disk.total - disk.leftovers - disk.rest - takenOn(cluster, member, disk))
+const computeFreeBytes = (cluster: SimCluster, node: SimNode, disk: FilledDisk): number =>
+  Math.max(0, disk.total - disk.leftovers - disk.rest - computeUsedBytes(cluster, node, disk))
 
 /** Fills one disk. A broker without another log directory exits when nothing is left. */
-export const fillDisk = (cluster: Cluster, member: SimMember, filling: Filling = {}): void => {
-  const { leftovers = 8 * GIB, left = 0, second } = filling
-  filled.set(member, { ...filling, total: TOTAL, leftovers, rest: Math.max(0, TOTAL - leftovers - left - takenOn(cluster, member, filling)) })
+export const fillSimDisk = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions = {}): void => {
+  const { leftovers = 8 * GIB, left = 0, second } = fill
+  filledDisks.set(node, { ...fill, total: DISK_BYTES, leftovers, rest: Math.max(0, DISK_BYTES - leftovers - left - computeUsedBytes(cluster, node, fill)) })
   if (second === true) {
-    Object.assign(member.second, { broken: true, offline: true })
-    settle(cluster)
+    Object.assign(node.secondLogDir, { broken: true, offline: true })
+    reconcileCluster(cluster)
   } else if (left === 0) {
-    member.ails = 'disk-full'
-    dieOf(cluster, member, 'disk-full')
+    node.startupFault = 'disk-full'
+    crashWithFault(cluster, node, 'disk-full')
   }
 }
 
 /** The broker can use the disk again at its next start, as soon as that has free space. */
-const roomMade = (cluster: Cluster, member: SimMember, disk: Filled): void => {
-  if (freeOn(cluster, member, disk) === 0) return
-  if (disk.second === true) member.second.broken = false
-  else if (member.ails === 'disk-full') member.ails = null
+const clearDiskFullFault = (cluster: SimCluster, node: SimNode, disk: FilledDisk): void => {
+  if (computeFreeBytes(cluster, node, disk) === 0) return
+  if (disk.second === true) node.secondLogDir.broken = false
+  else if (node.startupFault === 'disk-full') node.startupFault = null
 }
 
 /** Puts the free space of a filled disk into the node's volume. */
-export const withRoom = (cluster: Cluster, member: SimMember, volumes: readonly Volume[]): readonly Volume[] => {
-  const disk = filled.get(member)
+export const applyFreeSpace = (cluster: SimCluster, node: SimNode, volumes: readonly NodeVolume[]): readonly NodeVolume[] => {
+  const disk = filledDisks.get(node)
   const [first] = volumes
   if (disk === undefined || first === undefined) return volumes
   // Only a command in its pod can tell.
-  const hidden = cluster.revives === 'always' && member.state !== 'running'
-  const seen = (bytes: number, { by }: Known<number>): Known<number> => (hidden ? unknown('its pod does not run', by) : known(bytes, by))
-  const usableBytes = seen(freeOn(cluster, member, disk), first.usableBytes)
-  const totalBytes = seen(disk.total, first.totalBytes)
+  const hidden = cluster.revives === 'always' && node.state !== 'running'
+  const toKnown = (bytes: number, { by }: Known<number>): Known<number> => (hidden ? unknown('its pod does not run', by) : known(bytes, by))
+  const usableBytes = toKnown(computeFreeBytes(cluster, node, disk), first.usableBytes)
+  const totalBytes = toKnown(disk.total, first.totalBytes)
   return volumes.map((volume, at) => (at === (disk.second === true ? 1 : 0) ? { ...volume, state: first.state, usableBytes, totalBytes } : volume))
 }
 
-const find = (cluster: Cluster, name: string): SimMember => {
-  const member = cluster.members.find((each) => each.name === name)
-  if (member === undefined) throw new KdrError(`${cluster.name} has no node ${name}`, { code: 'no-such-member', exit: 'usage' })
-  return member
+const findClaimOwner = (cluster: SimCluster, claim: string): SimNode => getSimNode(cluster, claim.replace(/^data-/, ''))
+
+const getClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
+  const owner = findClaimOwner(cluster, claim)
+  const disk = filledDisks.get(owner)
+  const bytes = disk?.total ?? DISK_BYTES
+  return { claim, bytes, wanted: bytes, fixed: disk?.fixed ?? null, pending: false, set: cluster.findStatefulSet(owner)?.name ?? null }
 }
 
-const ownerOf = (cluster: Cluster, claim: string): SimMember => find(cluster, claim.replace(/^data-/, ''))
-
-const claimOf = (cluster: Cluster, claim: string): ClaimSize => {
-  const owner = ownerOf(cluster, claim)
-  const disk = filled.get(owner)
-  const bytes = disk?.total ?? TOTAL
-  return { claim, bytes, wanted: bytes, fixed: disk?.fixed ?? null, pending: false, set: cluster.setOf(owner)?.name ?? null }
-}
-
-export const createDiskReader = (cluster: Cluster, call: Call): DiskReader => ({
-  use: (name, _, signal) =>
+export const createSimDiskReader = (cluster: SimCluster, call: SimPortCall): DiskUsageReader => ({
+  usage: (name, _, signal) =>
     call('platform.disks.use', signal, () => {
-      const member = find(cluster, name)
+      const node = getSimNode(cluster, name)
       // kdr cannot run a command in a crashed pod, and the pod still uses its volume claim.
-      if (cluster.revives === 'always' && member.state !== 'running') throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
-      const disk = filled.get(member)
-      const pathOf = (second: boolean) => (cluster.logDirs > 1 && second ? secondOf(member) : dataOf(member))
-      const partitions = hostedBy(cluster, member).map((partition) => ({
-        path: pathOf(isInSecond(partition)),
+      if (cluster.revives === 'always' && node.state !== 'running') throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
+      const disk = filledDisks.get(node)
+      const getLogDir = (second: boolean) => (cluster.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node))
+      const partitions = listHostedPartitions(cluster, node).map((partition) => ({
+        path: getLogDir(isInSecondLogDir(partition)),
         topic: partition.topic.name,
         partition: partition.index,
-        bytes: PARTITION,
+        bytes: PARTITION_BYTES,
       }))
       const bytes = disk?.leftovers ?? 0
-      return { partitions, leftovers: bytes === 0 ? [] : [{ path: pathOf(disk?.second === true), count: 8, bytes }], others: [], reserved: [] }
+      return { partitions, leftovers: bytes === 0 ? [] : [{ path: getLogDir(disk?.second === true), count: 8, bytes }], others: [], reserved: [] }
     }),
-  clearsUnseen: cluster.revives === 'always',
-  claim: cluster.revives === 'always' ? (name, signal) => call('platform.disks.claim', signal, () => claimOf(cluster, name)) : null,
+  canClearUninspected: cluster.revives === 'always',
+  claim: cluster.revives === 'always' ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name)) : null,
 })
 
-export const createRoomMaker = (cluster: Cluster, life: Life, call: Call): RoomMaker => ({
+export const createSimDiskWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): DiskSpaceWriter => ({
   clear: (name, signal) =>
     call('platform.room.clear', signal, () => {
-      const member = find(cluster, name)
-      if (member.state !== 'stopped') throw new KdrError(`${name} runs`, { code: 'member-changed', exit: 'refused' })
-      cluster.note('kdr', life.number, 'wipe', `leftovers on ${name}`)
-      const disk = filled.get(member)
+      const node = getSimNode(cluster, name)
+      if (node.state !== 'stopped') throw new KdrError(`${name} runs`, { code: 'member-changed', exit: 'refused' })
+      cluster.recordEffect('kdr', life.number, 'wipe', `leftovers on ${name}`)
+      const disk = filledDisks.get(node)
       const bytes = disk?.leftovers ?? 0
       if (disk === undefined) return { bytes, enough: null }
       disk.leftovers = 0
-      roomMade(cluster, member, disk)
-      return { bytes, enough: freeOn(cluster, member, disk) > 0 }
+      clearDiskFullFault(cluster, node, disk)
+      return { bytes, enough: computeFreeBytes(cluster, node, disk) > 0 }
     }),
   grow: (claim, bytes, signal) =>
     call('platform.room.grow', signal, () => {
-      const member = ownerOf(cluster, claim.claim)
-      cluster.note('kdr', life.number, 'scale', claim.claim)
-      const disk = filled.get(member)
+      const node = findClaimOwner(cluster, claim.claim)
+      cluster.recordEffect('kdr', life.number, 'scale', claim.claim)
+      const disk = filledDisks.get(node)
       if (disk === undefined) return
       disk.total = bytes
-      roomMade(cluster, member, disk)
+      clearDiskFullFault(cluster, node, disk)
     }),
 })
+
+export const SIM_PLATFORM_SOURCE = 'simulated process table'
+
+/** No pod mounts its disk, and this life has not read it. */
+export const isDiskUninspected = (cluster: SimCluster, life: ProcessLife, node: SimNode): boolean =>
+  cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.claimed && life.inspectedDisks.get(node.name)?.boot !== node.boot
+
+export const SIM_NO_POD_REASON = 'its pod does not run, so kdr cannot read its disk from inside'
+const UNMOUNTED_REASON = 'an empty folder on the disk of its parent: perhaps nothing is mounted there'
+
+const hasClusterId = ({ role, disk, formatted }: SimNode): boolean => role !== 'zookeeper' && (disk === 'intact' || (role === 'controller' && formatted))
+
+const toBacking = ({ name, claimed }: SimNode): VolumeBacking =>
+  claimed
+    ? { claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Retain', node: null }
+    : { claim: `data-${name}`, phase: 'Missing', volume: null, reclaim: null, node: null }
+
+const findPartitionFolder = (cluster: SimCluster, { role, disk, id }: SimNode): Pick<NodeVolume, 'partitionFolder'> => {
+  if (role !== 'broker' || disk !== 'intact') return {}
+  for (const { topic, index, replicas } of cluster.partitions())
+    if (replicas.includes(id) && !isProbeTopic(topic.name)) return { partitionFolder: `${topic.name}-${index}` }
+  return {}
+}
+
+/** A schema registry has no volumes: it keeps its data in its topic. */
+export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: SimNode): readonly NodeVolume[] => {
+  if (node.role === 'schema-registry') return []
+  const path = getSimDataDir(node)
+  const hidden = isDiskUninspected(cluster, life, node) ? SIM_NO_POD_REASON : node.unmounted ? UNMOUNTED_REASON : null
+  const toKnown = <T>(value: T, by = SIM_PLATFORM_SOURCE) => (hidden === null ? known(value, by) : unknown<T>(hidden, SIM_PLATFORM_SOURCE))
+  const first: NodeVolume = {
+    name: 'data',
+    path,
+    state: node.claimed ? toKnown(node.disk) : known('gone', SIM_PLATFORM_SOURCE),
+    ...(node.role === 'zookeeper' && node.disk === 'intact' ? { zxid: BigInt(SIM_LAST_ZXID) } : {}),
+    ...(hidden === null ? findPartitionFolder(cluster, node) : {}),
+    usableBytes: known(node.startupFault === 'disk-full' ? 0 : 48 * GIB, SIM_PLATFORM_SOURCE),
+    totalBytes: known(64 * GIB, SIM_PLATFORM_SOURCE),
+    clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
+    backing: cluster.revives === 'always' ? toBacking(node) : null,
+  }
+  if (node.role !== 'broker' || cluster.logDirs === 1) return [first]
+  const error = 'ls: reading directory: Input/output error'
+  return [first, { ...first, name: 'data2', path: getSecondLogDir(node), state: node.secondLogDir.broken ? unknown(error, SIM_PLATFORM_SOURCE) : first.state }]
+}

@@ -1,26 +1,94 @@
-// The Faults port over the simulated cluster: which nodes each fault hits, as in a lab of real processes.
-import { REGISTRY_DEFAULTS } from '../../model/registry.ts'
-import { COMMON_FAULTS, DISK_FAULTS, type Fault, type Faults, impossible, REGISTRY_FAULTS, SET_FAULTS } from '../../ports/faults.ts'
-import { breakQuorum, kill, pause, QUORUM_FAULTS, stopGracefully, wipe } from './break-members.ts'
-import type { Call } from './call.ts'
-import type { Cluster } from './cluster.ts'
-import { loseEverything } from './disasters.ts'
-import { fillDisk } from './disks.ts'
-import { until } from './kafka-logs.ts'
-import { startMember } from './lifecycle.ts'
-import { reassignOne } from './reassign.ts'
-import { makeSchemas, registriesOf, registryLeader } from './registry.ts'
-import { isUp, type SimMember } from './state.ts'
-import { dropTopic } from './topics.ts'
+// The Faults port over the simulated cluster: which nodes each fault hits and how, as in a lab of real processes.
+import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
+import { COMMON_FAULTS, DISK_FAULTS, type Fault, type FaultInjector, impossibleFaultError, REGISTRY_FAULTS, STATEFULSET_FAULTS } from '../../ports/faults.ts'
+import type { SimCluster } from './cluster.ts'
+import { deleteSimTopic, formatSimUuid, reassignSimPartition } from './controller.ts'
+import { fillSimDisk } from './disks.ts'
+import { waitForSimState } from './kafka-client.ts'
+import { killSimNode, pauseSimNode, startSimNode, terminateSimNode } from './lifecycle.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
+import { isNodeUp, type SimNode } from './state.ts'
 
-interface Wish {
+export const injectSimKill = (cluster: SimCluster, node: SimNode): void => {
+  cluster.recordEffect('fault', 0, 'kill', node.name)
+  killSimNode(cluster, node)
+}
+
+const injectStop = async (cluster: SimCluster, node: SimNode, signal: AbortSignal): Promise<void> => {
+  cluster.recordEffect('fault', 0, 'stop', node.name)
+  const boot = node.boot
+  terminateSimNode(cluster, node)
+  if (!(await waitForSimState(cluster, 120_000, signal, () => node.boot !== boot || node.state === 'stopped'))) killSimNode(cluster, node)
+}
+
+const injectWipe = (cluster: SimCluster, node: SimNode): void => {
+  if (node.state !== 'stopped') injectSimKill(cluster, node)
+  cluster.recordEffect('fault', 0, 'wipe', node.name)
+  cluster.wipe(node.id)
+  node.disk = 'blank'
+  node.cleanShutdown = false
+  cluster.notifyWatchers()
+}
+
+const injectPause = (cluster: SimCluster, node: SimNode): void => {
+  cluster.recordEffect('fault', 0, 'pause', node.name)
+  pauseSimNode(cluster, node)
+}
+
+const listNodesWithRole = (cluster: SimCluster, role: SimNode['role']): readonly SimNode[] => {
+  const nodes = cluster.nodes.filter((node) => node.role === role)
+  if (nodes.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
+  return nodes
+}
+
+interface SimQuorumFault {
+  readonly role: 'zookeeper' | 'controller'
+  /** How many nodes are hit; null: all. */
+  readonly count: number | null
+  /** Which disks are emptied. */
+  readonly wiped: 'none' | 'hit' | 'all but the first'
+}
+
+const QUORUM_FAULTS: Readonly<Partial<Record<Fault, SimQuorumFault>>> = {
+  'stop-zookeeper': { role: 'zookeeper', count: null, wiped: 'none' },
+  'stop-controllers': { role: 'controller', count: null, wiped: 'none' },
+  'kill-zookeeper': { role: 'zookeeper', count: 1, wiped: 'none' },
+  'kill-controller': { role: 'controller', count: 1, wiped: 'none' },
+  'wipe-zookeeper-majority': { role: 'zookeeper', count: null, wiped: 'all but the first' },
+  'wipe-controller-majority': { role: 'controller', count: null, wiped: 'all but the first' },
+  'wipe-controller': { role: 'controller', count: 1, wiped: 'hit' },
+  'lose-zookeeper': { role: 'zookeeper', count: null, wiped: 'hit' },
+}
+
+const injectQuorumFault = (cluster: SimCluster, { role, count, wiped }: SimQuorumFault): readonly SimNode[] => {
+  const all = listNodesWithRole(cluster, role)
+  const running = all.filter(({ state }) => state === 'running')
+  const hit = count === null ? all : running.slice(-count)
+  if (hit.length === 0) throw impossibleFaultError(`no ${role} of ${cluster.name} runs`, 'nothing-to-break')
+  // Scales the StatefulSet to 0: otherwise it would recreate its nodes at once.
+  const set = cluster.statefulSets.find((each) => each.role === role)
+  if (set !== undefined && count === null) Object.assign(set, { replicas: 0, version: set.version + 1 })
+  for (const node of hit) injectSimKill(cluster, node)
+  const emptied = wiped === 'hit' ? hit : wiped === 'none' ? [] : all.slice(1)
+  for (const node of emptied) {
+    cluster.recordEffect('fault', 0, 'wipe', node.name)
+    node.disk = 'blank'
+    node.formatted = false
+    node.claimed = set === undefined
+  }
+  cluster.notifyWatchers()
+  return hit
+}
+
+interface SimFaultTargets {
   readonly count: number
   readonly broker: number | undefined
   /** States in which the named broker can be broken in this way. Without a name, a running broker is taken. */
-  readonly from: readonly SimMember['state'][]
+  readonly from: readonly SimNode['state'][]
 }
 
-const WISHES: Readonly<Record<string, Omit<Wish, 'broker'>>> = {
+const BROKER_FAULTS: Readonly<Record<string, Omit<SimFaultTargets, 'broker'>>> = {
   'kill-broker': { count: 1, from: ['running', 'paused'] },
   'hang-broker': { count: 1, from: ['running'] },
   'wipe-broker': { count: 1, from: ['running', 'paused', 'stopped'] },
@@ -30,138 +98,162 @@ const WISHES: Readonly<Record<string, Omit<Wish, 'broker'>>> = {
 }
 
 /** The named broker first, then running ones, the highest id first. */
-const choose = (cluster: Cluster, { count, broker: wanted, from }: Wish): readonly SimMember[] => {
-  const asked = wanted === undefined ? undefined : cluster.broker(wanted)
-  if (wanted !== undefined && asked === undefined) throw impossible(`${cluster.name} has no broker ${wanted}`, 'no-such-broker')
-  if (asked !== undefined && !from.includes(asked.state)) throw impossible(`broker ${asked.id} of ${cluster.name} is ${asked.state}`, 'nothing-to-break')
-  const others = cluster.brokers.filter((broker) => broker.state === 'running' && broker !== asked).sort((a, b) => b.id - a.id)
-  const chosen = [...(asked === undefined ? [] : [asked]), ...others].slice(0, count)
-  if (chosen.length < count) throw impossible(`only ${chosen.length} brokers of ${cluster.name} run; ${count} are needed`, 'nothing-to-break')
+const chooseBrokers = (cluster: SimCluster, { count, broker: brokerId, from }: SimFaultTargets): readonly SimNode[] => {
+  const named = brokerId === undefined ? undefined : cluster.broker(brokerId)
+  if (brokerId !== undefined && named === undefined) throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
+  if (named !== undefined && !from.includes(named.state))
+    throw impossibleFaultError(`broker ${named.id} of ${cluster.name} is ${named.state}`, 'nothing-to-break')
+  const others = cluster.brokers.filter((broker) => broker.state === 'running' && broker !== named).sort((a, b) => b.id - a.id)
+  const chosen = [...(named === undefined ? [] : [named]), ...others].slice(0, count)
+  if (chosen.length < count) throw impossibleFaultError(`only ${chosen.length} brokers of ${cluster.name} run; ${count} are needed`, 'nothing-to-break')
   return chosen
 }
 
 /** Waits until exactly these brokers are registered. */
-const alone = (cluster: Cluster, ids: readonly number[], signal: AbortSignal): Promise<boolean> =>
-  until(cluster, 120_000, signal, () => [...cluster.registrations.keys()].sort().join() === ids.join() && cluster.governed)
+const waitForRegistered = (cluster: SimCluster, ids: readonly number[], signal: AbortSignal): Promise<boolean> =>
+  waitForSimState(cluster, 120_000, signal, () => [...cluster.registrations.keys()].sort().join() === ids.join() && cluster.hasActiveController)
 
-const revive = async (cluster: Cluster, member: SimMember, signal: AbortSignal): Promise<void> => {
-  cluster.note('fault', 0, 'start', member.name)
-  startMember(cluster, member)
-  await until(cluster, 120_000, signal, () => member.serving)
+const startAndWait = async (cluster: SimCluster, node: SimNode, signal: AbortSignal): Promise<void> => {
+  cluster.recordEffect('fault', 0, 'start', node.name)
+  startSimNode(cluster, node)
+  await waitForSimState(cluster, 120_000, signal, () => node.serving)
 }
 
 /**
  * As in a lab: the broker that falls behind first is the one that comes back, and the others' disks decide what can be elected.
  */
-const inTurn = async (cluster: Cluster, fault: 'lose-isr' | 'isr-apart', wanted: number | undefined, signal: AbortSignal): Promise<readonly SimMember[]> => {
-  const [last, ...others] = choose(cluster, { count: cluster.brokers.length, broker: wanted, from: ['running'] })
+const injectIsrFault = async (
+  cluster: SimCluster,
+  fault: 'lose-isr' | 'isr-apart',
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
+  const [last, ...others] = chooseBrokers(cluster, { count: cluster.brokers.length, broker: brokerId, from: ['running'] })
   const survivor = others.at(-1)
-  if (last === undefined || survivor === undefined) throw impossible(`${cluster.name} has too few brokers`, 'nothing-to-break')
-  const rest = [last, ...others.filter((member) => member !== survivor)]
+  if (last === undefined || survivor === undefined) throw impossibleFaultError(`${cluster.name} has too few brokers`, 'nothing-to-break')
+  const rest = [last, ...others.filter((node) => node !== survivor)]
   if (fault === 'lose-isr') {
-    for (const member of others) kill(cluster, member)
-    await alone(cluster, [last.id], signal)
-    wipe(cluster, last)
+    for (const node of others) injectSimKill(cluster, node)
+    await waitForRegistered(cluster, [last.id], signal)
+    injectWipe(cluster, last)
   } else {
-    kill(cluster, survivor)
-    await alone(cluster, rest.map(({ id }) => id).sort(), signal)
-    for (const member of rest) kill(cluster, member)
+    injectSimKill(cluster, survivor)
+    await waitForRegistered(cluster, rest.map(({ id }) => id).sort(), signal)
+    for (const node of rest) injectSimKill(cluster, node)
   }
-  await until(cluster, 120_000, signal, () => cluster.registrations.size === 0)
-  await revive(cluster, survivor, signal)
+  await waitForSimState(cluster, 120_000, signal, () => cluster.registrations.size === 0)
+  await startAndWait(cluster, survivor, signal)
   return rest
 }
 
 /** All brokers but one die and are not recreated; then the StatefulSet is scaled to 0. Only the last broker has all records. */
-const scaleToZero = async (cluster: Cluster, wanted: number | undefined, signal: AbortSignal): Promise<readonly SimMember[]> => {
-  const set = cluster.sets.find(({ role }) => role === 'broker')
-  if (set === undefined) throw impossible(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
-  const [last, ...others] = choose(cluster, { count: cluster.brokers.length, broker: wanted, from: ['running'] })
+const injectScaleToZero = async (cluster: SimCluster, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  const set = cluster.statefulSets.find(({ role }) => role === 'broker')
+  if (set === undefined) throw impossibleFaultError(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
+  const [last, ...others] = chooseBrokers(cluster, { count: cluster.brokers.length, broker: brokerId, from: ['running'] })
   if (last === undefined) return []
   set.held = true
-  for (const member of others) kill(cluster, member)
-  await alone(cluster, [last.id], signal)
-  kill(cluster, last)
-  await until(cluster, 120_000, signal, () => cluster.registrations.size === 0)
+  for (const node of others) injectSimKill(cluster, node)
+  await waitForRegistered(cluster, [last.id], signal)
+  injectSimKill(cluster, last)
+  await waitForSimState(cluster, 120_000, signal, () => cluster.registrations.size === 0)
   set.replicas = 0
   set.version += 1
   set.held = false
   return [last, ...others]
 }
 
-const inject = async (cluster: Cluster, fault: Fault, wanted: number | undefined, signal: AbortSignal): Promise<readonly SimMember[]> => {
-  if (fault === 'lose-everything') return loseEverything(cluster)
-  const quorum = QUORUM_FAULTS[fault]
-  if (quorum !== undefined) return breakQuorum(cluster, quorum)
-  if (fault === 'lose-isr' || fault === 'isr-apart') return inTurn(cluster, fault, wanted, signal)
-  if (fault === 'scale-to-zero') return scaleToZero(cluster, wanted, signal)
-  const wish = Object.entries(WISHES).find(([name]) => name === fault)?.[1]
-  if (wish === undefined) throw impossible(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
-  const members = choose(cluster, { ...wish, broker: wanted })
-  for (const member of members) {
-    if (fault === 'kill-broker' || fault === 'kill-two') kill(cluster, member)
-    if (fault === 'hang-broker') pause(cluster, member)
-    if (fault === 'wipe-broker') wipe(cluster, member)
-    if (fault === 'stop-broker') await stopGracefully(cluster, member, signal)
-    if (fault === 'fill-disk') fillDisk(cluster, member)
+/** Empties only mounted disks: an unmounted disk keeps its data. */
+export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
+  const lost = cluster.nodes.filter(({ role }) => role !== 'schema-registry')
+  // Without this, a StatefulSet would recreate its nodes at once.
+  for (const set of cluster.statefulSets) Object.assign(set, { replicas: 0, version: set.version + 1 })
+  for (const node of cluster.nodes) injectSimKill(cluster, node)
+  for (const node of lost) {
+    if (node.unmounted || node.released) continue
+    cluster.recordEffect('fault', 0, 'wipe', node.name)
+    if (node.role === 'broker') cluster.wipe(node.id)
+    Object.assign(node, { disk: 'blank', formatted: false, cleanShutdown: false, claimed: cluster.findStatefulSet(node) === null })
   }
-  return members
+  cluster.forgetEverything(formatSimUuid(cluster.random.hex(16)))
+  for (const app of cluster.applications) app.wrote = false
+  cluster.notifyWatchers()
+  return lost
 }
 
-const registriesUp = (cluster: Cluster): readonly SimMember[] => {
-  const members = registriesOf(cluster).filter(({ state }) => state === 'running')
-  if (members.length === 0) throw impossible(`no schema registry of ${cluster.name} runs`, 'nothing-to-break')
-  return members
+const injectClusterFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
+  const quorum = QUORUM_FAULTS[fault]
+  if (quorum !== undefined) return injectQuorumFault(cluster, quorum)
+  if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
+  if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
+  const targets = Object.entries(BROKER_FAULTS).find(([name]) => name === fault)?.[1]
+  if (targets === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
+  const nodes = chooseBrokers(cluster, { ...targets, broker: brokerId })
+  for (const node of nodes) {
+    if (fault === 'kill-broker' || fault === 'kill-two') injectSimKill(cluster, node)
+    if (fault === 'hang-broker') injectPause(cluster, node)
+    if (fault === 'wipe-broker') injectWipe(cluster, node)
+    if (fault === 'stop-broker') await injectStop(cluster, node, signal)
+    if (fault === 'fill-disk') fillSimDisk(cluster, node)
+  }
+  return nodes
+}
+
+const listRunningRegistries = (cluster: SimCluster): readonly SimNode[] => {
+  const nodes = listSimRegistries(cluster).filter(({ state }) => state === 'running')
+  if (nodes.length === 0) throw impossibleFaultError(`no schema registry of ${cluster.name} runs`, 'nothing-to-break')
+  return nodes
 }
 
 /** Like a real loss: the topic is recreated empty while the registries are down, and no error reports it. */
-const loseSchemas = async (cluster: Cluster, signal: AbortSignal): Promise<readonly SimMember[]> => {
-  const members = registriesUp(cluster)
-  for (const member of members) await stopGracefully(cluster, member, signal)
-  dropTopic(cluster, REGISTRY_DEFAULTS.topic)
-  makeSchemas(cluster)
-  cluster.note('fault', 0, 'delete-topic', REGISTRY_DEFAULTS.topic)
-  for (const member of members) startMember(cluster, member)
-  await until(cluster, 60_000, signal, () => members.every(isUp))
-  return members
+const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  const nodes = listRunningRegistries(cluster)
+  for (const node of nodes) await injectStop(cluster, node, signal)
+  deleteSimTopic(cluster, REGISTRY_DEFAULTS.topic)
+  createSimSchemasTopic(cluster)
+  cluster.recordEffect('fault', 0, 'delete-topic', REGISTRY_DEFAULTS.topic)
+  for (const node of nodes) startSimNode(cluster, node)
+  await waitForSimState(cluster, 60_000, signal, () => nodes.every(isNodeUp))
+  return nodes
 }
 
 /** As in a real lab: only one broker has the topic, and that broker dies. */
-const killLastHost = (cluster: Cluster, wanted: number | undefined): readonly SimMember[] => {
+const killSchemasHost = (cluster: SimCluster, brokerId: number | undefined): readonly SimNode[] => {
   const partition = cluster.partition(REGISTRY_DEFAULTS.topic, 0)
-  const host = cluster.brokers.find(({ id, state }) => id === (wanted ?? partition?.replicas.at(-1)) && state === 'running')
-  if (partition === undefined || host === undefined) throw impossible(`no running broker has ${REGISTRY_DEFAULTS.topic}`, 'nothing-to-break')
+  const host = cluster.brokers.find(({ id, state }) => id === (brokerId ?? partition?.replicas.at(-1)) && state === 'running')
+  if (partition === undefined || host === undefined) throw impossibleFaultError(`no running broker has ${REGISTRY_DEFAULTS.topic}`, 'nothing-to-break')
   partition.topic.configs.set('min.insync.replicas', '1')
-  reassignOne(cluster, partition, [host.id])
-  kill(cluster, host)
+  reassignSimPartition(cluster, partition, [host.id])
+  injectSimKill(cluster, host)
   return [host]
 }
 
-const injectRegistry = async (cluster: Cluster, fault: Fault, broker: number | undefined, signal: AbortSignal): Promise<readonly SimMember[] | null> => {
-  if (fault === 'lose-schemas') return loseSchemas(cluster, signal)
-  if (fault === 'schemas-leaderless') return killLastHost(cluster, broker)
+const injectRegistryFault = async (cluster: SimCluster, fault: Fault, broker: number | undefined, signal: AbortSignal): Promise<readonly SimNode[] | null> => {
+  if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
+  if (fault === 'schemas-leaderless') return killSchemasHost(cluster, broker)
   if (fault === 'stop-registry') {
-    const members = registriesUp(cluster)
-    for (const member of members) await stopGracefully(cluster, member, signal)
-    return members
+    const nodes = listRunningRegistries(cluster)
+    for (const node of nodes) await injectStop(cluster, node, signal)
+    return nodes
   }
   if (fault !== 'kill-registry') return null
-  const member = registryLeader(cluster) ?? registriesUp(cluster)[0]
-  if (member !== undefined) kill(cluster, member)
-  return member === undefined ? [] : [member]
+  const node = electRegistryLeader(cluster) ?? listRunningRegistries(cluster)[0]
+  if (node !== undefined) injectSimKill(cluster, node)
+  return node === undefined ? [] : [node]
 }
 
-export const createFaults = (cluster: Cluster, call: Call): Faults => ({
-  known: [
+export const createSimFaults = (cluster: SimCluster, call: SimPortCall): FaultInjector => ({
+  supported: [
     ...COMMON_FAULTS,
     ...DISK_FAULTS,
     'lose-everything',
-    ...(registriesOf(cluster).length === 0 ? [] : REGISTRY_FAULTS),
-    ...(cluster.sets.length === 0 ? [] : SET_FAULTS),
+    ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
+    ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),
   ],
   inject: (fault, options, signal) =>
     call('faults.inject', signal, async () => {
-      const members = (await injectRegistry(cluster, fault, options.broker, signal)) ?? (await inject(cluster, fault, options.broker, signal))
-      return members.map((member) => member.name)
+      const nodes = (await injectRegistryFault(cluster, fault, options.broker, signal)) ?? (await injectClusterFault(cluster, fault, options.broker, signal))
+      return nodes.map((node) => node.name)
     }),
 })

@@ -1,53 +1,187 @@
-// Reads from Kafka in the simulated cluster: what a client sees. Metadata keeps its old answers while the cluster has no quorum.
+// The Kafka ports over the simulated cluster: Metadata, the quorum, configurations, elections, and probes on kdr's own
+// topics. Metadata keeps its old answers while the cluster has no quorum.
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
+import { type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import type { LogDir } from '../../model/survey.ts'
-import type { Configs, KafkaReader, Ping, ProducersAnswer, Reassigning, TopicPartition } from '../../ports/kafka.ts'
-import type { Call } from './call.ts'
-import type { Cluster } from './cluster.ts'
-import { answerEpoch, answerOffset, anyBroker, fetchFrom, fromLeader, outwait, PATIENCE, unreachable, until } from './kafka-logs.ts'
-import { dataOf, secondOf } from './lifecycle.ts'
-import { askControllers, glance, metadata, metadataOffset, onRecord, quorum } from './metadata.ts'
-import { describeGroup } from './registry-group.ts'
+import type {
+  BrokerPing,
+  ConfigValues,
+  ControllerMetadata,
+  KafkaProbe,
+  KafkaReader,
+  KafkaWriter,
+  MetadataView,
+  PartialMetadata,
+  ProducersResult,
+  QuorumState,
+  RecordInput,
+  TopicPartition,
+} from '../../ports/kafka.ts'
+import type { ProcessLife } from './clock.ts'
+import type { SimCluster } from './cluster.ts'
+import {
+  appendToLeader,
+  createSimTopic,
+  deleteSimTopic,
+  electSimLeader,
+  getAppendStatus,
+  isUncleanAllowed,
+  reassignSimPartition,
+  reconcileCluster,
+  simKafkaError,
+} from './controller.ts'
+import {
+  connectToAnyBroker,
+  findConnectError,
+  handleFetch,
+  handleListOffsets,
+  handleOffsetForEpoch,
+  readFromSimLeader,
+  SIM_CLIENT_TIMEOUT_MS,
+  SIM_REQUEST_TIMEOUT_MS,
+  waitForClientTimeout,
+  waitForSimController,
+  waitForSimState,
+} from './kafka-client.ts'
+import { getSecondLogDir, getSimDataDir } from './lifecycle.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { FIRST_FETCH_DELAY_MS } from './quorum.ts'
+import { describeSimGroup } from './registry.ts'
+import { getAdvertisedAddress, isActiveInQuorum, type SimNode, type SimPartition, type SimTopic } from './state.ts'
 
-const SIZE = { total: 64 * 1024 ** 3, usable: 48 * 1024 ** 3 }
+const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInfo => ({
+  name: topic.name,
+  id: topic.id,
+  internal: topic.internal,
+  minIsr: known(Number(topic.configs.get('min.insync.replicas') ?? '1'), by),
+  minIsrCapped: topic.capped,
+  uncleanElection: known(isUncleanAllowed(cluster, topic), by),
+  cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
+})
 
-const pingOne = async (cluster: Cluster, endpoint: string, signal: AbortSignal): Promise<Ping> => {
-  const member = cluster.brokers.find((broker) => broker.address === endpoint)
-  const silent = (detail: string): Ping => ({ endpoint, answer: 'silent', id: null, detail })
-  if (member === undefined || member.state === 'stopped' || (member.state === 'running' && !member.serving)) {
-    return { endpoint, answer: 'refused', id: null, detail: `connect ECONNREFUSED ${endpoint}` }
+const toPartitionRow = (partition: SimPartition): PartitionRow => ({
+  topic: partition.topic.name,
+  partition: partition.index,
+  leader: partition.leader,
+  leaderEpoch: partition.epoch,
+  replicas: partition.replicas,
+  isr: partition.isr,
+  elr: partition.elr,
+  lastKnownElr: partition.lastKnownElr,
+})
+
+const buildPartitionTable = (cluster: SimCluster, by: string, hidden: readonly string[] = []): PartitionTable =>
+  PartitionTable.of(
+    [...cluster.topics.values()].filter(({ name }) => !hidden.includes(name)).map((topic) => toTopicInfo(cluster, topic, by)),
+    [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(toPartitionRow),
+  )
+
+const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView => {
+  const by = `Metadata from ${answering.address}`
+  const brokers = cluster.announced.flatMap((id) => {
+    const node = cluster.broker(id)
+    return node === undefined ? [] : [{ id, endpoint: getAdvertisedAddress(node), rack: node.rack }]
+  })
+  return {
+    clusterId: cluster.clusterId,
+    controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
+    brokers,
+    partitions: buildPartitionTable(cluster, by, cluster.misbehaviour.hiddenTopics),
+    complete: cluster.misbehaviour.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
+    by: answering.address,
   }
-  if (member.state === 'paused' || cluster.misbehaviour.pingIsLost()) {
-    await outwait(cluster, signal)
-    return silent('no answer to ApiVersions in time')
-  }
-  return { endpoint, answer: 'ready', id: member.id, detail: 'answered ApiVersions' }
 }
 
-const logDirs = async (cluster: Cluster, brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
+const filterMetadata = ({ clusterId, controllerId, brokers, by, partitions }: MetadataView, topics: readonly string[]): PartialMetadata => ({
+  clusterId,
+  controllerId,
+  brokers,
+  rows: topics.flatMap((topic) => [...partitions.rowsOf(topic)]),
+  by,
+})
+
+const INITIAL_METADATA_RECORDS = 1000n
+/** An idle leader writes a record every 500 ms (metadata.max.idle.interval.ms). */
+const countIdleRecords = (length: number): bigint => BigInt(Math.floor(length / 500))
+
+const describeQuorum = (cluster: SimCluster): QuorumState | null => {
+  if (cluster.mode === 'zookeeper') return null
+  const { leader, epoch, voters: nodes } = cluster.ensemble
+  if (leader === null) throw new KdrError('no controller of the quorum leads', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+  const { emptied, emptiedAt, electedAt } = cluster.ensemble
+  const end = emptied ? countIdleRecords(cluster.time.now() - emptiedAt) : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
+  const voters = nodes.map((node) => {
+    const behind = cluster.ensemble.lastFetchAgo(node)
+    return { id: node.id, logEndOffset: behind === null ? -1n : behind === 0 ? end : end - 60n, lastFetchAgo: behind, lastCaughtUpAgo: behind }
+  })
+  // Brokers find a new leader a moment after its election. One that has lost its log refuses their fetches.
+  const fetching =
+    emptied || cluster.time.now() < electedAt + FIRST_FETCH_DELAY_MS ? [] : cluster.brokers.filter(({ state, combined }) => state === 'running' && !combined)
+  const observers = fetching.map(({ id }) => ({ id, logEndOffset: end, lastFetchAgo: 0, lastCaughtUpAgo: 0 }))
+  return { leaderId: leader, leaderEpoch: epoch, highWatermark: end - 1n, voters, observers }
+}
+
+/** The last record of the metadata log that serving brokers have applied. */
+const getMetadataOffset = ({ ensemble, time }: SimCluster): bigint =>
+  INITIAL_METADATA_RECORDS + countIdleRecords(ensemble.emptied ? ensemble.emptiedAt : time.now()) - 1n
+
+/** Throws where none of these controllers answers, or where there is no leader. */
+const connectToController = (cluster: SimCluster, controllers: readonly string[]): SimNode => {
+  const { leader, nodes } = cluster.ensemble
+  const found = nodes.find((node) => controllers.includes(node.address) && isActiveInQuorum(node))
+  if (found === undefined || leader === null) throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+  return found
+}
+
+const readControllerMetadata = (cluster: SimCluster, controllers: readonly string[]): ControllerMetadata => {
+  const { address: by } = connectToController(cluster, controllers)
+  if (cluster.ensemble.emptied) return { partitions: PartitionTable.of([], []), registered: [], by }
+  return { partitions: buildPartitionTable(cluster, `the log of controller ${by}`), registered: cluster.announced, by }
+}
+
+const LOG_DIR_BYTES = { total: 64 * 1024 ** 3, usable: 48 * 1024 ** 3 }
+
+const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSignal): Promise<BrokerPing> => {
+  const node = cluster.brokers.find((broker) => broker.address === endpoint)
+  const silent = (detail: string): BrokerPing => ({ endpoint, answer: 'silent', id: null, detail })
+  if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving)) {
+    return { endpoint, answer: 'refused', id: null, detail: `connect ECONNREFUSED ${endpoint}` }
+  }
+  if (node.state === 'paused' || cluster.misbehaviour.pingIsLost()) {
+    await waitForClientTimeout(cluster, signal)
+    return silent('no answer to ApiVersions in time')
+  }
+  return { endpoint, answer: 'ready', id: node.id, detail: 'answered ApiVersions' }
+}
+
+const describeLogDirs = async (
+  cluster: SimCluster,
+  brokers: readonly number[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
   const answers = await Promise.all(
     brokers.map(async (id): Promise<readonly [number, Known<readonly LogDir[]>]> => {
       const by = `DescribeLogDirs from broker ${id}`
-      const problem = await unreachable(cluster, id, signal)
-      const member = cluster.broker(id)
-      if (problem !== null || member === undefined) return [id, unknown(problem ?? 'no such broker', by)]
-      const error = cluster.misbehaviour.losesDir(id) ? 'KAFKA_STORAGE_ERROR' : null
-      // Kafka tells no sizes of a directory that has failed.
+      const problem = await findConnectError(cluster, id, signal)
+      const node = cluster.broker(id)
+      if (problem !== null || node === undefined) return [id, unknown(problem ?? 'no such broker', by)]
+      const error = cluster.misbehaviour.hasFailedDir(id) ? 'KAFKA_STORAGE_ERROR' : null
+      // Kafka reports no sizes for a directory that has failed.
       const dir = (path: string, why: string | null) => ({
         path,
         error: why,
-        usableBytes: why === null ? SIZE.usable : null,
-        totalBytes: why === null ? SIZE.total : null,
+        usableBytes: why === null ? LOG_DIR_BYTES.usable : null,
+        totalBytes: why === null ? LOG_DIR_BYTES.total : null,
       })
-      const second = cluster.logDirs === 1 ? [] : [dir(secondOf(member), member.second.offline ? 'KAFKA_STORAGE_ERROR' : null)]
-      return [id, known([dir(dataOf(member), error), ...second], by)]
+      const second = cluster.logDirs === 1 ? [] : [dir(getSecondLogDir(node), node.secondLogDir.offline ? 'KAFKA_STORAGE_ERROR' : null)]
+      return [id, known([dir(getSimDataDir(node), error), ...second], by)]
     }),
   )
   return new Map(answers)
 }
 
-const reassigning = (cluster: Cluster): readonly Reassigning[] =>
+const listReassignments = (cluster: SimCluster): readonly OngoingReassignment[] =>
   [...cluster.partitions()].flatMap(({ topic, index, replicas, moving }) => {
     if (moving === null) return []
     const adding = moving.to.filter((id) => !moving.from.includes(id))
@@ -55,87 +189,204 @@ const reassigning = (cluster: Cluster): readonly Reassigning[] =>
   })
 
 /** The overrides, and defaults for the settings that kdr reads. */
-const configs = async (cluster: Cluster, type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal) => {
-  await anyBroker(cluster, signal)
+const describeConfigs = async (cluster: SimCluster, type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal) => {
+  await connectToAnyBroker(cluster, signal)
   const answers = await Promise.all(
-    names.map(async (name): Promise<readonly [string, Known<Configs>]> => {
+    names.map(async (name): Promise<readonly [string, Known<ConfigValues>]> => {
       const by = `DescribeConfigs of ${name}`
-      const problem = type === 'broker' ? await unreachable(cluster, Number(name), signal) : null
-      const own = type === 'broker' ? cluster.configsOf(name) : cluster.topics.get(name)?.configs
+      const problem = type === 'broker' ? await findConnectError(cluster, Number(name), signal) : null
+      const own = type === 'broker' ? cluster.getBrokerConfigs(name) : cluster.topics.get(name)?.configs
       if (problem !== null || own === undefined) return [name, unknown(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)]
-      const files: Readonly<Record<string, string>> = { ...DEFAULTS, ...(cluster.rights.acls === null ? {} : SECURED), ...cluster.misbehaviour.files }
-      return [name, known(new Map(keys.map((key) => [key, own.get(key) ?? cluster.configsOf('')?.get(key) ?? files[key] ?? null])), by)]
+      const files: Readonly<Record<string, string>> = {
+        ...DEFAULT_CONFIGS,
+        ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
+        ...cluster.misbehaviour.files,
+      }
+      return [name, known(new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])), by)]
     }),
   )
   return new Map(answers)
 }
 
-const DEFAULTS: Readonly<Record<string, string>> = {
+const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
   'unclean.leader.election.enable': 'false',
   'min.insync.replicas': '1',
   'cleanup.policy': 'delete',
   'delete.retention.ms': '86400000',
   'authorizer.class.name': '',
 }
-const SECURED = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
+const AUTHORIZER_CONFIGS = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 
-const producers = (cluster: Cluster, at: TopicPartition, signal: AbortSignal): Promise<ProducersAnswer> =>
-  fromLeader(cluster, at, signal, (partition) => {
+const describeProducers = (cluster: SimCluster, at: TopicPartition, signal: AbortSignal): Promise<ProducersResult> =>
+  readFromSimLeader(cluster, at, signal, (partition) => {
     const open = cluster.hanging.get(partition)
     return known(open === undefined ? [] : [open], `DescribeProducers from broker ${partition.leader}`)
   }).then((answer) => ({ topic: at.topic, partition: at.partition, producers: answer }))
 
-export const createKafkaReader = (cluster: Cluster, call: Call): KafkaReader => ({
-  ping: (endpoints, signal) => call('kafka.ping', signal, () => Promise.all(endpoints.map((endpoint) => pingOne(cluster, endpoint, signal)))),
-  metadata: (signal) => call('kafka.metadata', signal, async () => metadata(cluster, await anyBroker(cluster, signal))),
-  glance: (topics, signal) => call('kafka.glance', signal, async () => glance(metadata(cluster, await anyBroker(cluster, signal)), topics)),
-  logDirs: (brokers, signal) => call('kafka.logDirs', signal, () => logDirs(cluster, brokers, signal)),
+export const createSimKafkaReader = (cluster: SimCluster, call: SimPortCall): KafkaReader => ({
+  ping: (endpoints, signal) => call('kafka.ping', signal, () => Promise.all(endpoints.map((endpoint) => pingBroker(cluster, endpoint, signal)))),
+  metadata: (signal) => call('kafka.metadata', signal, async () => buildMetadata(cluster, await connectToAnyBroker(cluster, signal))),
+  partialMetadata: (topics, signal) =>
+    call('kafka.glance', signal, async () => filterMetadata(buildMetadata(cluster, await connectToAnyBroker(cluster, signal)), topics)),
+  logDirs: (brokers, signal) => call('kafka.logDirs', signal, () => describeLogDirs(cluster, brokers, signal)),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
-      if (controllers === null) await anyBroker(cluster, signal)
-      else askControllers(cluster, controllers)
-      return quorum(cluster)
+      if (controllers === null) await connectToAnyBroker(cluster, signal)
+      else connectToController(cluster, controllers)
+      return describeQuorum(cluster)
     }),
   metadataOffset: (endpoint, signal) =>
     call('kafka.metadataOffset', signal, async () => {
-      const { answer, detail } = await pingOne(cluster, endpoint, signal)
+      const { answer, detail } = await pingBroker(cluster, endpoint, signal)
       if (answer !== 'ready') throw new KdrError(detail, { code: answer === 'silent' ? 'broker-silent' : 'broker-refused' })
-      return cluster.mode === 'kraft' ? metadataOffset(cluster) : null
+      return cluster.mode === 'kraft' ? getMetadataOffset(cluster) : null
     }),
-  onRecord: (controllers, signal) => call('kafka.onRecord', signal, async () => onRecord(cluster, controllers)),
+  controllerMetadata: (controllers, signal) => call('kafka.onRecord', signal, async () => readControllerMetadata(cluster, controllers)),
   offsets: (question, partitions, signal) =>
-    call('kafka.offsets', signal, () => Promise.all(partitions.map((at) => answerOffset(cluster, question, at, signal)))),
-  endOfEpoch: (partitions, signal) => call('kafka.endOfEpoch', signal, () => Promise.all(partitions.map((at) => answerEpoch(cluster, at, signal)))),
+    call('kafka.offsets', signal, () => Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal)))),
+  endOfEpoch: (partitions, signal) => call('kafka.endOfEpoch', signal, () => Promise.all(partitions.map((at) => handleOffsetForEpoch(cluster, at, signal)))),
   reassigning: (signal) =>
     call('kafka.reassigning', signal, async () => {
-      await anyBroker(cluster, signal)
-      if (!(await until(cluster, PATIENCE, signal, () => cluster.governed)))
+      await connectToAnyBroker(cluster, signal)
+      if (!(await waitForSimState(cluster, SIM_CLIENT_TIMEOUT_MS, signal, () => cluster.hasActiveController)))
         throw new KdrError('no controller listed the reassignments', { code: 'no-controller' })
-      return reassigning(cluster)
+      return listReassignments(cluster)
     }),
-  configs: (type, names, keys, signal) => call('kafka.configs', signal, () => configs(cluster, type, names, keys, signal)),
-  producers: (partitions, signal) => call('kafka.producers', signal, () => Promise.all(partitions.map((at) => producers(cluster, at, signal)))),
+  configs: (type, names, keys, signal) => call('kafka.configs', signal, () => describeConfigs(cluster, type, names, keys, signal)),
+  producers: (partitions, signal) => call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
   transactions: (signal) =>
     call('kafka.transactions', signal, async () => {
-      await anyBroker(cluster, signal)
-      const problems = await Promise.all(cluster.announced.map((id) => unreachable(cluster, id, signal)))
-      const problem = problems.find((words) => words !== null)
+      await connectToAnyBroker(cluster, signal)
+      const problems = await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal)))
+      const problem = problems.find((text) => text !== null)
       if (problem !== undefined) throw new KdrError(`not every coordinator listed its transactions: ${problem}`, { code: 'transactions-incomplete' })
       return []
     }),
   groups: (signal) =>
     call('kafka.groups', signal, async () => {
-      await anyBroker(cluster, signal)
-      const problems = await Promise.all(cluster.announced.map((id) => unreachable(cluster, id, signal)))
-      const problem = problems.find((words) => words !== null)
+      await connectToAnyBroker(cluster, signal)
+      const problems = await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal)))
+      const problem = problems.find((text) => text !== null)
       if (problem !== undefined) throw new KdrError(`not every broker listed its groups: ${problem}`, { code: 'groups-incomplete' })
       return [...cluster.groups].map(([id, { state }]) => ({ id, state }))
     }),
   describeGroup: (group, signal) =>
     call('kafka.describeGroup', signal, async () => {
-      await anyBroker(cluster, signal)
-      return describeGroup(cluster, group)
+      await connectToAnyBroker(cluster, signal)
+      return describeSimGroup(cluster, group)
     }),
-  fetch: (at, offset, options, signal) => call('kafka.fetch', signal, () => fetchFrom(cluster, at, offset, options, signal)),
+  fetch: (at, offset, options, signal) => call('kafka.fetch', signal, () => handleFetch(cluster, at, offset, options, signal)),
   close: async () => undefined,
+})
+
+const assertProbeTopic = (topic: string): void => {
+  if (!topic.startsWith('__kdr_')) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
+}
+
+const produce = async (cluster: SimCluster, at: TopicPartition, inputs: readonly RecordInput[], signal: AbortSignal): Promise<bigint> => {
+  const what = `cannot produce to ${at.topic}-${at.partition}`
+  const partition = cluster.partition(at.topic, at.partition)
+  if (partition === undefined || partition.leader < 0) throw new KdrError(`${what}: the partition has no leader`, { code: 'no-leader' })
+  const leader = cluster.broker(partition.leader)
+  if (leader?.state === 'paused') {
+    await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => leader.state !== 'paused')
+    throw new KdrError(`${what}: broker ${leader.id} did not answer in time`, { code: 'broker-silent' })
+  }
+  if (!cluster.isUp(partition.leader) || leader?.misadvertised === true)
+    throw new KdrError(`${what}: broker ${partition.leader} refused the connection`, { code: 'broker-refused' })
+  const pending = appendToLeader(cluster, partition, inputs)
+  let status = getAppendStatus(cluster, pending)
+  await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
+    status = getAppendStatus(cluster, pending)
+    return status !== 'waiting'
+  })
+  if (status === 'waiting') throw simKafkaError('REQUEST_TIMED_OUT', what)
+  if (status !== 'acknowledged') throw status
+  cluster.history.acknowledge(partition, pending.records)
+  return BigInt(pending.records[0]?.offset ?? cluster.getLog(pending.leader, partition).end)
+}
+
+/** null deletes a setting. */
+export const applyConfigChanges = (configs: Map<string, string>, changes: Readonly<Record<string, string | null>>): void => {
+  for (const [key, value] of Object.entries(changes)) {
+    if (value === null) configs.delete(key)
+    else configs.set(key, value)
+  }
+}
+
+export const createSimKafkaProbe = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaProbe => ({
+  createTopic: async (name, assignments, configs, signal) => {
+    assertProbeTopic(name)
+    await call(
+      'probe.createTopic',
+      signal,
+      async () => {
+        await waitForSimController(cluster, `cannot create ${name}`, signal)
+        createSimTopic(cluster, { name, assignments, configs })
+        cluster.recordEffect('kdr', life.number, 'create-topic', name)
+      },
+      cluster.random.between(40, 120),
+    )
+  },
+  deleteTopic: async (name, signal) => {
+    assertProbeTopic(name)
+    await call(
+      'probe.deleteTopic',
+      signal,
+      async () => {
+        await waitForSimController(cluster, `cannot delete ${name}`, signal)
+        deleteSimTopic(cluster, name)
+        cluster.recordEffect('kdr', life.number, 'delete-topic', name)
+      },
+      cluster.random.between(20, 60),
+    )
+  },
+  produce: async (at, records, signal) => {
+    assertProbeTopic(at.topic)
+    return call('probe.produce', signal, () => produce(cluster, at, records, signal))
+  },
+})
+
+export const createSimKafkaWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaWriter => ({
+  append: (at, records, signal) =>
+    call('kafka.append', signal, async () => {
+      const base = await produce(cluster, at, records, signal)
+      cluster.recordEffect('kdr', life.number, 'append', `${at.topic}-${at.partition}`)
+      return base
+    }),
+  electLeaders: (kind, partitions, signal) =>
+    call('kafka.electLeaders', signal, async () => {
+      await waitForSimController(cluster, 'cannot elect leaders', signal)
+      const refused = new Map<string, string>()
+      for (const at of partitions) {
+        const name = `${at.topic}-${at.partition}`
+        const error = electSimLeader(cluster, kind, cluster.partition(at.topic, at.partition))
+        if (error !== null) refused.set(name, error)
+        else cluster.recordEffect('kdr', life.number, 'elect', `${kind} ${name}`)
+      }
+      reconcileCluster(cluster)
+      return refused
+    }),
+  alterConfigs: (resource, changes, signal) =>
+    call('kafka.alterConfigs', signal, async () => {
+      await waitForSimController(cluster, `cannot change ${resource.type} ${resource.name}`, signal)
+      const configs = resource.type === 'topic' ? cluster.topics.get(resource.name)?.configs : cluster.getBrokerConfigs(resource.name)
+      if (configs === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
+      applyConfigChanges(configs, changes)
+      cluster.recordEffect('kdr', life.number, 'alter-configs', resource.name)
+      reconcileCluster(cluster)
+    }),
+  reassign: (moves, signal) =>
+    call('kafka.reassign', signal, async () => {
+      await waitForSimController(cluster, 'cannot reassign partitions', signal)
+      const refused = new Map<string, string>()
+      for (const { topic, partition, replicas } of moves) {
+        const name = `${topic}-${partition}`
+        const error = reassignSimPartition(cluster, cluster.partition(topic, partition), replicas)
+        if (error !== null) refused.set(name, error)
+        else cluster.recordEffect('kdr', life.number, 'reassign', `${name} ${replicas?.join() ?? 'cancelled'}`)
+      }
+      reconcileCluster(cluster)
+      return refused
+    }),
 })

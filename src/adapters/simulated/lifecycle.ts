@@ -1,263 +1,347 @@
-// What happens to processes: start, registration, controlled shutdown, death and silence.
-import { type Cluster, type Registration, SESSION_TIMEOUT } from './cluster.ts'
-import { moveAway, registeredUnclean, settle } from './controller.ts'
+// What happens to simulated processes: start, registration, controlled shutdown, exit and hang, and the StatefulSets
+// that create their pods.
+import { KdrError } from '../../errors.ts'
+import { extendOrdinalRange, parsePodOrdinal } from '../../model/node.ts'
+import type { WorkloadWriter } from '../../ports/platform.ts'
+import type { ProcessLife } from './clock.ts'
+import { SIM_SESSION_TIMEOUT_MS, type SimCluster, type SimRegistration } from './cluster.ts'
+import { moveLeadershipAway, reconcileCluster, removeFromElr } from './controller.ts'
 import {
-  AILING,
-  exitedAgain,
-  inconsistentClusterId,
-  KRAFT_BROKER,
-  KRAFT_CONTROLLER,
-  type Lines,
-  nodeExists,
-  noQuorum,
-  notFormatted,
-  noZooKeeper,
-  SCHEMA_REGISTRY,
-  stamp,
-  ZOOKEEPER_BROKER,
-  ZOOKEEPER_SERVER,
+  formatLog4jTime,
+  formatNodeExistsLog,
+  formatNoQuorumLog,
+  formatNoZooKeeperLog,
+  formatScriptedExitLog,
+  formatUnformattedLog,
+  formatWrongClusterIdLog,
+  KRAFT_BROKER_LOG,
+  KRAFT_CONTROLLER_LOG,
+  type LifecycleLogLines,
+  SCHEMA_REGISTRY_LOG,
+  STARTUP_FAULT_LOGS,
+  ZOOKEEPER_BROKER_LOG,
+  ZOOKEEPER_SERVER_LOG,
 } from './log-lines.ts'
-import { bootRegistry, registryGone } from './registry.ts'
-import { type Ailment, hasNoPod, isUp, type SimMember } from './state.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { bootRegistry, onRegistryExit } from './registry.ts'
+import { hasNoPod, isInOrdinalRange, isNodeUp, type SimNode, type SimStatefulSet, type StartupFault } from './state.ts'
 
 /** Defaults of zookeeper.connection.timeout.ms and of initial.broker.registration.timeout.ms. */
-const PATIENCE = { zookeeper: 18_000, kraft: 60_000 } as const
+const REGISTRATION_TIMEOUT_MS = { zookeeper: 18_000, kraft: 60_000 } as const
 /** A controlled shutdown without a working controller: three tries of up to 30 s (G4). */
-const HOPELESS_SHUTDOWN = 90_000
+const NO_CONTROLLER_SHUTDOWN_MS = 90_000
 /** For a partition without another possible leader: three tries, 5 s apart. */
-const STUCK_SHUTDOWN = 15_000
+const STUCK_SHUTDOWN_MS = 15_000
 
-const linesOf = (cluster: Cluster, member: SimMember): Lines => {
-  if (member.role === 'zookeeper') return ZOOKEEPER_SERVER
-  if (member.role === 'controller') return KRAFT_CONTROLLER
-  if (member.role === 'schema-registry') return SCHEMA_REGISTRY
-  return cluster.mode === 'zookeeper' ? ZOOKEEPER_BROKER : KRAFT_BROKER
+const getLogLines = (cluster: SimCluster, node: SimNode): LifecycleLogLines => {
+  if (node.role === 'zookeeper') return ZOOKEEPER_SERVER_LOG
+  if (node.role === 'controller') return KRAFT_CONTROLLER_LOG
+  if (node.role === 'schema-registry') return SCHEMA_REGISTRY_LOG
+  return cluster.mode === 'zookeeper' ? ZOOKEEPER_BROKER_LOG : KRAFT_BROKER_LOG
 }
 
-export const dataOf = (member: SimMember): string => `/var/lib/${member.name}/data`
-export const secondOf = (member: SimMember): string => `${dataOf(member)}2`
+export const getSimDataDir = (node: SimNode): string => `/var/lib/${node.name}/data`
+export const getSecondLogDir = (node: SimNode): string => `${getSimDataDir(node)}2`
 
-const log = (cluster: Cluster, member: SimMember, lines: readonly string[]): void => {
-  for (const line of lines) member.log.push(/^[A-Z]+ /.test(line) ? `${stamp(cluster.now)} ${line}` : line)
+const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[]): void => {
+  for (const line of lines) node.log.push(/^[A-Z]+ /.test(line) ? `${formatLog4jTime(cluster.now)} ${line}` : line)
 }
 
 /** Runs `then` unless this incarnation has ended or hangs by then. */
-const later = (cluster: Cluster, member: SimMember, length: number, then: () => void): void => {
-  const boot = member.boot
+const scheduleWhileRunning = (cluster: SimCluster, node: SimNode, length: number, then: () => void): void => {
+  const boot = node.boot
   cluster.time.after(length, () => {
-    if (member.boot === boot && member.state === 'running') then()
+    if (node.boot === boot && node.state === 'running') then()
   })
 }
 
-export const startMember = (cluster: Cluster, member: SimMember): void => {
-  member.boot += 1
-  member.pid = cluster.random.between(2000, 30_000)
-  member.startedAt = cluster.now
-  member.state = 'running'
-  member.claimed = true
-  member.second.offline = member.second.broken
-  member.previousLog = member.log
-  member.log = []
-  log(cluster, member, linesOf(cluster, member).starting(member.id, dataOf(member)))
-  const { ails } = member
-  if (ails !== null) later(cluster, member, 400, () => exit(cluster, member, 1, AILING[ails](dataOf(member))))
-  else if (member.role === 'broker') bootBroker(cluster, member)
-  else if (member.role === 'controller' && !member.formatted) later(cluster, member, 400, () => exit(cluster, member, 1, notFormatted(dataOf(member))))
-  else bootOther(cluster, member)
+export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
+  node.boot += 1
+  node.pid = cluster.random.between(2000, 30_000)
+  node.startedAt = cluster.now
+  node.state = 'running'
+  node.claimed = true
+  node.secondLogDir.offline = node.secondLogDir.broken
+  node.previousLog = node.log
+  node.log = []
+  appendLog(cluster, node, getLogLines(cluster, node).starting(node.id, getSimDataDir(node)))
+  const { startupFault: fault } = node
+  if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, STARTUP_FAULT_LOGS[fault](getSimDataDir(node))))
+  else if (node.role === 'broker') bootBroker(cluster, node)
+  else if (node.role === 'controller' && !node.formatted)
+    scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, formatUnformattedLog(getSimDataDir(node))))
+  else bootNonBroker(cluster, node)
 }
 
-const bootOther = (cluster: Cluster, member: SimMember): void => {
-  const ready = () => serve(cluster, member)
+const bootNonBroker = (cluster: SimCluster, node: SimNode): void => {
+  const ready = () => startServing(cluster, node)
   const process = {
-    later: (length: number, then: () => void) => later(cluster, member, length, then),
-    exit: (lines: readonly string[]) => exit(cluster, member, 1, lines),
+    later: (length: number, then: () => void) => scheduleWhileRunning(cluster, node, length, then),
+    exit: (lines: readonly string[]) => exitProcess(cluster, node, 1, lines),
     serve: ready,
   }
-  const boot = member.role === 'schema-registry' ? () => bootRegistry(cluster, member, process) : ready
-  later(cluster, member, cluster.random.between(900, 1800) + cluster.misbehaviour.startDelay(), boot)
+  const boot = node.role === 'schema-registry' ? () => bootRegistry(cluster, node, process) : ready
+  scheduleWhileRunning(cluster, node, cluster.random.between(900, 1800) + cluster.misbehaviour.startDelay(), boot)
 }
 
-const serve = (cluster: Cluster, member: SimMember): void => {
-  member.serving = true
-  log(cluster, member, linesOf(cluster, member).started(member.id))
-  if (member.role !== 'broker') joinQuorum(cluster, member)
-  settle(cluster)
-  cluster.setOf(member)?.review()
+const startServing = (cluster: SimCluster, node: SimNode): void => {
+  node.serving = true
+  appendLog(cluster, node, getLogLines(cluster, node).started(node.id))
+  if (node.role !== 'broker') joinQuorum(cluster, node)
+  reconcileCluster(cluster)
+  cluster.findStatefulSet(node)?.reconcile()
 }
 
-const joinQuorum = (cluster: Cluster, member: SimMember): void => {
-  member.voting = true
-  cluster.ensemble.review()
+const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
+  node.voting = true
+  cluster.ensemble.reconcile()
 }
 
-const hasPart = ({ role, combined }: SimMember): boolean => role !== 'broker' || combined
+const isNotOnlyBroker = ({ role, combined }: SimNode): boolean => role !== 'broker' || combined
 
-const bootBroker = (cluster: Cluster, member: SimMember): void => {
+const bootBroker = (cluster: SimCluster, node: SimNode): void => {
   // A blank KRaft broker is formatted before it starts, as container entrypoints and the process platform do.
-  const format = member.disk === 'blank' && cluster.mode === 'kraft' ? cluster.random.between(1200, 1800) : 0
+  const format = node.disk === 'blank' && cluster.mode === 'kraft' ? cluster.random.between(1200, 1800) : 0
   // A combined node gets the quorum's data from the other controllers, or from none.
-  if (member.combined) later(cluster, member, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, member))
-  else member.disk = 'intact'
-  log(cluster, member, linesOf(cluster, member).recovering(dataOf(member), member.cleanShutdown))
-  const recovery = member.cleanShutdown ? 0 : cluster.random.between(300, 900)
+  if (node.combined) scheduleWhileRunning(cluster, node, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
+  else node.disk = 'intact'
+  appendLog(cluster, node, getLogLines(cluster, node).recovering(getSimDataDir(node), node.cleanShutdown))
+  const recovery = node.cleanShutdown ? 0 : cluster.random.between(300, 900)
   const boot = format + cluster.random.between(2200, 3800) + recovery + cluster.misbehaviour.startDelay()
-  later(cluster, member, boot, () => register(cluster, member, 0))
-  const again = cluster.misbehaviour.exitAfter(member.id)
-  if (again !== null) later(cluster, member, again, () => exit(cluster, member, 1, exitedAgain(member.id)))
+  scheduleWhileRunning(cluster, node, boot, () => registerBroker(cluster, node, 0))
+  const exitDelay = cluster.misbehaviour.exitAfter(node.id)
+  if (exitDelay !== null) scheduleWhileRunning(cluster, node, exitDelay, () => exitProcess(cluster, node, 1, formatScriptedExitLog(node.id)))
 }
 
-const register = (cluster: Cluster, member: SimMember, waited: number): void => {
+const registerBroker = (cluster: SimCluster, node: SimNode, waited: number): void => {
   const { serving } = cluster.ensemble
   const zookeeper = cluster.mode === 'zookeeper'
   // In ZooKeeper mode, NODEEXISTS is fatal. In KRaft, a broker repeats its registration until the old session is fenced.
-  if (serving && cluster.ensemble.emptied) exit(cluster, member, 1, cluster.ensemble.keepsId ? noQuorum(member.id) : inconsistentClusterId(cluster.clusterId))
-  else if (serving && zookeeper && cluster.registrations.has(member.id)) exit(cluster, member, 1, nodeExists(member.id))
-  else if (serving && !cluster.registrations.has(member.id)) joinCluster(cluster, member)
-  else if (serving || waited < PATIENCE[cluster.mode]) later(cluster, member, 500, () => register(cluster, member, waited + 500))
-  else exit(cluster, member, 1, zookeeper ? noZooKeeper(member.id) : noQuorum(member.id))
+  if (serving && cluster.ensemble.emptied)
+    exitProcess(cluster, node, 1, cluster.ensemble.keepsId ? formatNoQuorumLog(node.id) : formatWrongClusterIdLog(cluster.clusterId))
+  else if (serving && zookeeper && cluster.registrations.has(node.id)) exitProcess(cluster, node, 1, formatNodeExistsLog(node.id))
+  else if (serving && !cluster.registrations.has(node.id)) joinCluster(cluster, node)
+  else if (serving || waited < REGISTRATION_TIMEOUT_MS[cluster.mode])
+    scheduleWhileRunning(cluster, node, 500, () => registerBroker(cluster, node, waited + 500))
+  else exitProcess(cluster, node, 1, zookeeper ? formatNoZooKeeperLog(node.id) : formatNoQuorumLog(node.id))
 }
 
 /** In ZooKeeper mode a broker is visible before it serves. In KRaft it is fenced until it does. */
-const joinCluster = (cluster: Cluster, member: SimMember): void => {
+const joinCluster = (cluster: SimCluster, node: SimNode): void => {
   const join = () => {
-    cluster.registrations.set(member.id, { broker: member.id, boot: member.boot, czxid: cluster.nextZxid(), since: cluster.now, silent: false })
+    cluster.registrations.set(node.id, { broker: node.id, boot: node.boot, czxid: cluster.nextZxid(), since: cluster.now, silent: false })
   }
-  cluster.loadLogs(member.id)
+  cluster.loadLogs(node.id)
   if (cluster.mode === 'zookeeper') join()
-  else if (!member.cleanShutdown) registeredUnclean(cluster, member.id)
-  member.cleanShutdown = false
-  settle(cluster)
-  later(cluster, member, cluster.random.between(400, 900), () => {
+  else if (!node.cleanShutdown) removeFromElr(cluster, node.id)
+  node.cleanShutdown = false
+  reconcileCluster(cluster)
+  scheduleWhileRunning(cluster, node, cluster.random.between(400, 900), () => {
     if (cluster.mode === 'kraft') join()
-    serve(cluster, member)
+    startServing(cluster, node)
   })
 }
 
 /** Asks the process to stop, like SIGTERM. A hung process does not react. */
-export const terminateMember = (cluster: Cluster, member: SimMember): void => {
-  if (member.state !== 'running') return
-  if (member.role === 'broker' && member.serving) shutDown(cluster, member)
-  else later(cluster, member, cluster.random.between(200, 500), () => exit(cluster, member, 143, []))
+export const terminateSimNode = (cluster: SimCluster, node: SimNode): void => {
+  if (node.state !== 'running') return
+  if (node.role === 'broker' && node.serving) runControlledShutdown(cluster, node)
+  else scheduleWhileRunning(cluster, node, cluster.random.between(200, 500), () => exitProcess(cluster, node, 143, []))
 }
 
 /** Controlled shutdown: takes as long as the controller needs to move the broker's leaderships. */
-const shutDown = (cluster: Cluster, member: SimMember): void => {
-  const lines = linesOf(cluster, member)
-  log(cluster, member, lines.stopping(member.id))
-  const governed = cluster.governed
-  cluster.leaving.add(member.id)
-  const moved = governed && moveAway(cluster, member.id)
-  settle(cluster)
-  const stuck = cluster.mode === 'zookeeper' && !moved ? STUCK_SHUTDOWN : 0
-  later(cluster, member, cluster.random.between(800, 1500) + (governed ? stuck : HOPELESS_SHUTDOWN), () => {
-    member.cleanShutdown = true
-    log(cluster, member, lines.stopped(member.id))
-    exit(cluster, member, 143, [])
+const runControlledShutdown = (cluster: SimCluster, node: SimNode): void => {
+  const lines = getLogLines(cluster, node)
+  appendLog(cluster, node, lines.stopping(node.id))
+  const governed = cluster.hasActiveController
+  cluster.leaving.add(node.id)
+  const moved = governed && moveLeadershipAway(cluster, node.id)
+  reconcileCluster(cluster)
+  const stuck = cluster.mode === 'zookeeper' && !moved ? STUCK_SHUTDOWN_MS : 0
+  scheduleWhileRunning(cluster, node, cluster.random.between(800, 1500) + (governed ? stuck : NO_CONTROLLER_SHUTDOWN_MS), () => {
+    node.cleanShutdown = true
+    appendLog(cluster, node, lines.stopped(node.id))
+    exitProcess(cluster, node, 143, [])
   })
 }
 
-export const killMember = (cluster: Cluster, member: SimMember): void => {
-  if (member.state === 'stopped') return
+export const killSimNode = (cluster: SimCluster, node: SimNode): void => {
+  if (node.state === 'stopped') return
   // A new pod counts its exits from 0.
-  if (cluster.setOf(member) !== null) member.exits = 0
-  gone(cluster, member, { code: 137, signal: 'SIGKILL', oomKilled: false })
+  if (cluster.findStatefulSet(node) !== null) node.exits = 0
+  onProcessEnd(cluster, node, { code: 137, signal: 'SIGKILL', oomKilled: false })
 }
 
-/** Kills the node with the log lines of this problem, of which it will die at every start from now on. */
-export const dieOf = (cluster: Cluster, member: SimMember, ails: Ailment): void => {
-  if (member.state !== 'stopped') exit(cluster, member, 1, AILING[ails](dataOf(member)))
+/** Ends the node with the log lines of this fault. */
+export const crashWithFault = (cluster: SimCluster, node: SimNode, fault: StartupFault): void => {
+  if (node.state !== 'stopped') exitProcess(cluster, node, 1, STARTUP_FAULT_LOGS[fault](getSimDataDir(node)))
 }
 
 /** Like SIGSTOP: the process exists and its sockets accept connections, but nothing answers. */
-export const pauseMember = (cluster: Cluster, member: SimMember): void => {
-  if (member.state !== 'running') return
-  member.state = 'paused'
-  silence(cluster, member)
-  if (hasPart(member)) cluster.ensemble.review()
-  settle(cluster)
+export const pauseSimNode = (cluster: SimCluster, node: SimNode): void => {
+  if (node.state !== 'running') return
+  node.state = 'paused'
+  stopHeartbeats(cluster, node)
+  if (isNotOnlyBroker(node)) cluster.ensemble.reconcile()
+  reconcileCluster(cluster)
 }
 
-const exit = (cluster: Cluster, member: SimMember, code: number, lines: readonly string[]): void => {
-  if (code !== 143) member.exits += 1
-  log(cluster, member, lines)
-  cluster.note('world', 0, 'exit', member.name)
-  gone(cluster, member, { code, signal: code === 143 ? 'SIGTERM' : null, oomKilled: false })
+const exitProcess = (cluster: SimCluster, node: SimNode, code: number, lines: readonly string[]): void => {
+  if (code !== 143) node.exits += 1
+  appendLog(cluster, node, lines)
+  cluster.recordEffect('world', 0, 'exit', node.name)
+  onProcessEnd(cluster, node, { code, signal: code === 143 ? 'SIGTERM' : null, oomKilled: false })
 }
 
-const gone = (cluster: Cluster, member: SimMember, lastExit: SimMember['lastExit']): void => {
-  member.state = 'stopped'
-  member.serving = false
-  member.voting = false
-  member.startedAt = null
-  member.boot += 1
-  member.lastExit = lastExit
-  if (member.role === 'schema-registry') registryGone(cluster, member, lastExit?.code === 143)
-  else if (member.role === 'broker') {
-    cluster.leaving.delete(member.id)
-    if (!member.cleanShutdown)
-      for (const partition of cluster.partitions()) if (partition.replicas.includes(member.id)) cluster.logOf(member.id, partition).die(cluster.now)
+const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['lastExit']): void => {
+  node.state = 'stopped'
+  node.serving = false
+  node.voting = false
+  node.startedAt = null
+  node.boot += 1
+  node.lastExit = lastExit
+  if (node.role === 'schema-registry') onRegistryExit(cluster, node, lastExit?.code === 143)
+  else if (node.role === 'broker') {
+    cluster.leaving.delete(node.id)
+    if (!node.cleanShutdown)
+      for (const partition of cluster.partitions()) if (partition.replicas.includes(node.id)) cluster.getLog(node.id, partition).revertToCheckpoint(cluster.now)
   }
-  if (member.role === 'broker' && member.cleanShutdown && cluster.ensemble.serving) cluster.registrations.delete(member.id)
-  else silence(cluster, member)
-  if (hasPart(member)) cluster.ensemble.review()
-  settle(cluster)
-  const set = cluster.setOf(member)
-  if (set !== null && hasNoPod(member)) set.review()
-  else if (cluster.revives === 'always') revive(cluster, member)
+  if (node.role === 'broker' && node.cleanShutdown && cluster.ensemble.serving) cluster.registrations.delete(node.id)
+  else stopHeartbeats(cluster, node)
+  if (isNotOnlyBroker(node)) cluster.ensemble.reconcile()
+  reconcileCluster(cluster)
+  const set = cluster.findStatefulSet(node)
+  if (set !== null && hasNoPod(node)) set.reconcile()
+  else if (cluster.revives === 'always') scheduleRestart(cluster, node)
 }
 
 /** Like a kubelet: restarts at once after a deletion, and 10 s, 20 s, 40 s … up to 5 min after exits. */
-const revive = (cluster: Cluster, member: SimMember): void => {
-  const { boot } = member
-  const wait = member.exits === 0 ? cluster.random.between(1500, 2500) : Math.min(10_000 * 2 ** (member.exits - 1), 300_000)
+const scheduleRestart = (cluster: SimCluster, node: SimNode): void => {
+  const { boot } = node
+  const wait = node.exits === 0 ? cluster.random.between(1500, 2500) : Math.min(10_000 * 2 ** (node.exits - 1), 300_000)
   cluster.time.after(wait, () => {
-    if (member.boot === boot && member.state === 'stopped') startMember(cluster, member)
+    if (node.boot === boot && node.state === 'stopped') startSimNode(cluster, node)
   })
 }
 
 /** Ends the heartbeats: the session then ends at its timeout, and not before. */
-const silence = (cluster: Cluster, member: SimMember): void => {
-  const registration = member.role === 'broker' ? cluster.registrations.get(member.id) : undefined
+const stopHeartbeats = (cluster: SimCluster, node: SimNode): void => {
+  const registration = node.role === 'broker' ? cluster.registrations.get(node.id) : undefined
   if (registration === undefined || registration.silent) return
   registration.silent = true
-  expireAfter(cluster, registration, SESSION_TIMEOUT - cluster.random.between(0, 1500))
+  scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS - cluster.random.between(0, 1500))
 }
 
-const expireAfter = (cluster: Cluster, registration: Registration, length: number): void => {
+const scheduleSessionExpiry = (cluster: SimCluster, registration: SimRegistration, length: number): void => {
   cluster.time.after(length, () => {
     if (!cluster.ensemble.serving || cluster.registrations.get(registration.broker) !== registration) return
     cluster.registrations.delete(registration.broker)
-    settle(cluster)
+    reconcileCluster(cluster)
   })
 }
 
 /** A new leader of the quorum gives every session its full time again. */
-export const ensembleChanged = (cluster: Cluster): void => {
+export const onQuorumChange = (cluster: SimCluster): void => {
   if (cluster.ensemble.emptied) {
-    // The tree that is gone also held the sessions.
+    // The sessions were lost with the quorum's data.
     cluster.registrations.clear()
     cluster.controller = null
   }
   if (cluster.ensemble.serving) {
-    for (const registration of cluster.registrations.values()) if (registration.silent) expireAfter(cluster, registration, SESSION_TIMEOUT)
+    for (const registration of cluster.registrations.values()) if (registration.silent) scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS)
   }
-  settle(cluster)
+  reconcileCluster(cluster)
 }
 
 /** The simulation begins with nodes that have run for a while. */
-export const bringUp = (cluster: Cluster, member: SimMember, startedAt: number): void => {
-  member.boot = 1
-  member.pid = cluster.random.between(2000, 30_000)
-  member.startedAt = startedAt
-  member.state = 'running'
-  member.serving = true
-  member.voting = hasPart(member)
-  member.cleanShutdown = false
-  const lines = linesOf(cluster, member)
-  const all = [...lines.starting(member.id, dataOf(member)), ...lines.recovering(dataOf(member), true), ...lines.started(member.id)]
-  for (const line of all) member.log.push(`${stamp(startedAt)} ${line}`)
-  if (member.role !== 'broker') return
-  const registration: Registration = { broker: member.id, boot: 1, czxid: cluster.nextZxid(), since: startedAt, silent: false }
-  cluster.registrations.set(member.id, registration)
-  if (!isUp(member)) throw new Error(`${member.name} did not come up`)
+export const initRunningNode = (cluster: SimCluster, node: SimNode, startedAt: number): void => {
+  node.boot = 1
+  node.pid = cluster.random.between(2000, 30_000)
+  node.startedAt = startedAt
+  node.state = 'running'
+  node.serving = true
+  node.voting = isNotOnlyBroker(node)
+  node.cleanShutdown = false
+  const lines = getLogLines(cluster, node)
+  const all = [...lines.starting(node.id, getSimDataDir(node)), ...lines.recovering(getSimDataDir(node), true), ...lines.started(node.id)]
+  for (const line of all) node.log.push(`${formatLog4jTime(startedAt)} ${line}`)
+  if (node.role !== 'broker') return
+  const registration: SimRegistration = { broker: node.id, boot: 1, czxid: cluster.nextZxid(), since: startedAt, silent: false }
+  cluster.registrations.set(node.id, registration)
+  if (!isNodeUp(node)) throw new Error(`${node.name} did not come up`)
 }
+
+// StatefulSets of brokers and ZooKeeper servers. They create pods in order or all at once, and remove pods outside their ordinal range. The writes and their
+// preconditions are those of Kubernetes.
+
+/** Takes as long as Kubernetes needs to start a pod. */
+const schedulePodCreation = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): void => {
+  const { boot } = node
+  cluster.time.after(cluster.random.between(1500, 2500), () => {
+    if (!set.held && isInOrdinalRange(set, node) && hasNoPod(node) && node.boot === boot && canCreatePod(cluster, set, node)) startSimNode(cluster, node)
+  })
+}
+
+const listPods = (cluster: SimCluster, set: SimStatefulSet): readonly SimNode[] => cluster.nodes.filter((node) => cluster.findStatefulSet(node) === set)
+
+const canCreatePod = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): boolean =>
+  !set.ordered ||
+  listPods(cluster, set).every((other) => !isInOrdinalRange(set, other) || parsePodOrdinal(other.name) >= parsePodOrdinal(node.name) || isNodeUp(other))
+
+/** The controller's loop: the lowest ordinal first. */
+export const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void => {
+  if (set.held) return
+  for (const node of listPods(cluster, set)) {
+    if (!isInOrdinalRange(set, node)) {
+      node.exits = 0
+      terminateSimNode(cluster, node)
+    } else if (hasNoPod(node) && canCreatePod(cluster, set, node)) schedulePodCreation(cluster, set, node)
+  }
+}
+
+/** Scales the StatefulSet so that it includes this ordinal. */
+export const scaleToInclude = (set: SimStatefulSet, { name, role }: SimNode): void => {
+  const { first, replicas } = extendOrdinalRange(set, { name, roles: [role] })
+  set.first = first
+  set.replicas = replicas
+  set.version += 1
+  set.reconcile()
+}
+
+const findUnchangedStatefulSet = ({ statefulSets }: SimCluster, { name, version }: { readonly name: string; readonly version: string }): SimStatefulSet => {
+  const set = statefulSets.find((each) => each.name === name)
+  if (set !== undefined && version === String(set.version)) return set
+  throw new KdrError(`StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${set?.version ?? 'gone'})`, {
+    code: 'workload-changed',
+    exit: 'refused',
+    hint: 'look again',
+  })
+}
+
+const rejectUnsupported = async (): Promise<never> => {
+  throw new KdrError('the simulation has no such write', { code: 'not-on-this-platform', exit: 'usage' })
+}
+
+export const createSimWorkloadWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): WorkloadWriter => ({
+  scale: (of, replicas, signal) =>
+    call('workloads.scale', signal, () => {
+      const set = findUnchangedStatefulSet(cluster, of)
+      cluster.recordEffect('kdr', life.number, 'scale', set.name)
+      set.replicas = replicas
+      set.version += 1
+      set.reconcile()
+    }),
+  recreate: (of, { podManagementPolicy, replicas }, keep, signal) =>
+    call('workloads.recreate', signal, () => {
+      const set = findUnchangedStatefulSet(cluster, of)
+      keep(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: set.ordered ? 'OrderedReady' : 'Parallel' })}\n`)
+      cluster.recordEffect('kdr', life.number, 'recreate', set.name)
+      set.ordered = podManagementPolicy === 'OrderedReady'
+      set.replicas = replicas
+      set.version += 1
+      set.reconcile()
+    }),
+  rollout: rejectUnsupported,
+  apply: rejectUnsupported,
+  rebind: rejectUnsupported,
+})

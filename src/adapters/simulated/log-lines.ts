@@ -1,11 +1,11 @@
 // Log lines in the wording of Kafka and ZooKeeper, so that kdr recognises them like those of real logs.
 import { formatInstant, type Instant } from '../../units.ts'
-import type { Ailment } from './state.ts'
+import type { StartupFault } from './state.ts'
 
 /** `[2026-01-15 03:00:00,000]`, log4j's pattern in Kafka's own configuration. */
-export const stamp = (at: Instant): string => `[${formatInstant(at).replace('T', ' ').replace('.', ',').replace('Z', '')}]`
+export const formatLog4jTime = (at: Instant): string => `[${formatInstant(at).replace('T', ' ').replace('.', ',').replace('Z', '')}]`
 
-export interface Lines {
+export interface LifecycleLogLines {
   readonly starting: (id: number, data: string) => readonly string[]
   readonly recovering: (data: string, clean: boolean) => readonly string[]
   readonly started: (id: number) => readonly string[]
@@ -13,7 +13,7 @@ export interface Lines {
   readonly stopped: (id: number) => readonly string[]
 }
 
-const recovering = (data: string, clean: boolean): readonly string[] =>
+const formatRecoveryLines = (data: string, clean: boolean): readonly string[] =>
   clean
     ? [`INFO Skipping recovery of 11 logs from ${data} since clean shutdown file was found (kafka.log.LogManager)`]
     : [
@@ -22,13 +22,13 @@ const recovering = (data: string, clean: boolean): readonly string[] =>
       ]
 
 /** Broker under ZooKeeper (3.5). */
-export const ZOOKEEPER_BROKER: Lines = {
+export const ZOOKEEPER_BROKER_LOG: LifecycleLogLines = {
   starting: (id, data) => [
     'INFO Registered kafka:type=kafka.Log4jController MBean (kafka.utils.Log4jControllerRegistration$)',
     'INFO starting (kafka.server.KafkaServer)',
     `INFO KafkaConfig values: broker.id = ${id} log.dirs = ${data} (kafka.server.KafkaConfig)`,
   ],
-  recovering,
+  recovering: formatRecoveryLines,
   started: (id) => [`INFO [KafkaServer id=${id}] started (kafka.server.KafkaServer)`],
   stopping: (id) => [
     `INFO [KafkaServer id=${id}] shutting down (kafka.server.KafkaServer)`,
@@ -41,13 +41,13 @@ export const ZOOKEEPER_BROKER: Lines = {
 }
 
 /** Broker under KRaft (4.x). */
-export const KRAFT_BROKER: Lines = {
+export const KRAFT_BROKER_LOG: LifecycleLogLines = {
   starting: (id, data) => [
     'INFO Registered kafka:type=kafka.Log4jController MBean (kafka.utils.Log4jControllerRegistration$)',
     `INFO [BrokerServer id=${id}] Transition from SHUTDOWN to STARTING (kafka.server.BrokerServer)`,
     `INFO KafkaConfig values: node.id = ${id} log.dirs = ${data} (kafka.server.KafkaConfig)`,
   ],
-  recovering,
+  recovering: formatRecoveryLines,
   started: (id) => [
     `INFO [BrokerServer id=${id}] Transition from STARTING to STARTED (kafka.server.BrokerServer)`,
     `INFO [KafkaRaftServer nodeId=${id}] Kafka Server started (kafka.server.KafkaRaftServer)`,
@@ -62,90 +62,90 @@ export const KRAFT_BROKER: Lines = {
   ],
 }
 
-const none = (): readonly string[] => []
+const noLines = (): readonly string[] => []
 
-export const KRAFT_CONTROLLER: Lines = {
+export const KRAFT_CONTROLLER_LOG: LifecycleLogLines = {
   starting: (id) => [`INFO [ControllerServer id=${id}] Starting controller (kafka.server.ControllerServer)`],
-  recovering: none,
+  recovering: noLines,
   started: (id) => [`INFO [KafkaRaftServer nodeId=${id}] Kafka Server started (kafka.server.KafkaRaftServer)`],
   stopping: (id) => [`INFO [ControllerServer id=${id}] shutting down (kafka.server.ControllerServer)`],
-  stopped: none,
+  stopped: noLines,
 }
 
-export const ZOOKEEPER_SERVER: Lines = {
+export const ZOOKEEPER_SERVER_LOG: LifecycleLogLines = {
   starting: (id, data) => [`INFO Starting quorum peer, myid=${id}, dataDir=${data} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`],
-  recovering: none,
+  recovering: noLines,
   started: (id) => [`INFO [QuorumPeer[myid=${id}]] Peer state changed: following - broadcast (org.apache.zookeeper.server.quorum.QuorumPeer)`],
-  stopping: none,
-  stopped: none,
+  stopping: noLines,
+  stopped: noLines,
 }
 
 /** The znode of an earlier incarnation still exists: `KafkaZkClient.checkedEphemeralCreate`. */
-export const nodeExists = (id: number): readonly string[] => [
+export const formatNodeExistsLog = (id: number): readonly string[] => [
   `ERROR Error while creating ephemeral at /brokers/ids/${id}, node already exists and owner '72057594037927937' does not match current session '72057594037927941' (kafka.zk.KafkaZkClient$CheckedEphemeral)`,
   `ERROR [KafkaServer id=${id}] Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)`,
   'org.apache.zookeeper.KeeperException$NodeExistsException: KeeperErrorCode = NodeExists',
 ]
 
-export const noZooKeeper = (id: number): readonly string[] => [
+export const formatNoZooKeeperLog = (id: number): readonly string[] => [
   `ERROR [KafkaServer id=${id}] Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)`,
   'kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out waiting for connection while in state: CONNECTING',
 ]
 
-export const noQuorum = (id: number): readonly string[] => [
+export const formatNoQuorumLog = (id: number): readonly string[] => [
   `ERROR [BrokerLifecycleManager id=${id}] Shutting down because we were unable to register with the controller quorum. (kafka.server.BrokerLifecycleManager)`,
   `ERROR [BrokerServer id=${id}] Fatal error during broker startup. Prepare to shutdown (kafka.server.BrokerServer)`,
 ]
 
 /** A recreated tree has another cluster id than the broker's disk: `KafkaServer.startup`. */
-export const inconsistentClusterId = (own: string): readonly string[] => [
+export const formatWrongClusterIdLog = (own: string): readonly string[] => [
   'ERROR Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)',
   `kafka.common.InconsistentClusterIdException: The Cluster ID of the quorum doesn't match stored clusterId Some(${own}) in meta.properties.`,
 ]
 
 /** A controller's disk without meta.properties: `KafkaRaftServer.initializeLogDirs`. */
-export const notFormatted = (data: string): readonly string[] => [
+export const formatUnformattedLog = (data: string): readonly string[] => [
   'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
   `java.lang.RuntimeException: No readable meta.properties files found in ${data}.`,
 ]
 
 /** A folder that belongs to no partition: `LogManager.loadLogs`. */
-const strangeFolder = (data: string): readonly string[] => [
+const formatStrayFolderLog = (data: string): readonly string[] => [
   `ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)`,
   `org.apache.kafka.common.KafkaException: Found directory ${data}/broken, 'broken' is not in the form of topic-partition or topic-partition.uniqueId-delete (if marked for deletion).`,
 ]
 
-const diskFull = (data: string): readonly string[] => [
+const formatDiskFullLog = (data: string): readonly string[] => [
   `ERROR Error while writing to checkpoint file ${data}/replication-offset-checkpoint (org.apache.kafka.storage.internals.log.LogDirFailureChannel)`,
   'java.io.IOException: No space left on device',
   `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
 ]
 
-const badConfiguration = (): readonly string[] => [
+const formatBadConfigLog = (): readonly string[] => [
   'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
   'org.apache.kafka.common.config.ConfigException: Invalid value 7d for configuration log.retention.hours: Not a number of type INT',
 ]
 
 /** The newest log file is empty, as after a full disk: `ZKDatabase.loadDataBase`. */
-const tornLog = (): readonly string[] => [
+const formatTornTxnLog = (): readonly string[] => [
   'ERROR Unable to load database on disk (org.apache.zookeeper.server.quorum.QuorumPeer)',
   'java.io.EOFException',
   'ERROR Unexpected exception, exiting abnormally (org.apache.zookeeper.server.quorum.QuorumPeerMain)',
 ]
 
 /** The last log lines of a node that cannot start. */
-export const AILING: Readonly<Record<Ailment, (data: string) => readonly string[]>> = {
-  'strange-folder': strangeFolder,
-  'disk-full': diskFull,
-  'bad-configuration': badConfiguration,
-  'torn-log': tornLog,
+export const STARTUP_FAULT_LOGS: Readonly<Record<StartupFault, (data: string) => readonly string[]>> = {
+  'strange-folder': formatStrayFolderLog,
+  'disk-full': formatDiskFullLog,
+  'bad-configuration': formatBadConfigLog,
+  'torn-log': formatTornTxnLog,
 }
 
 /** For the scripted exit, which a restart cures. */
-export const exitedAgain = (id: number): readonly string[] => [`ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`]
+export const formatScriptedExitLog = (id: number): readonly string[] => [`ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`]
 
 /** Confluent's Schema Registry (7.5). */
-export const SCHEMA_REGISTRY: Lines = {
+export const SCHEMA_REGISTRY_LOG: LifecycleLogLines = {
   starting: () => ['INFO SchemaRegistryConfig values: (io.confluent.kafka.schemaregistry.rest.SchemaRegistryConfig)'],
   recovering: () => [],
   started: () => ['INFO Server started, listening for requests... (io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain)'],
@@ -153,7 +153,7 @@ export const SCHEMA_REGISTRY: Lines = {
   stopped: () => ['INFO Shutting down schema registry (io.confluent.kafka.schemaregistry.storage.KafkaSchemaRegistry)'],
 }
 
-export const registryTimedOut = (): readonly string[] => [
+export const formatRegistryTimeoutLog = (): readonly string[] => [
   'ERROR Error starting the schema registry (io.confluent.kafka.schemaregistry.rest.SchemaRegistryRestApplication)',
   'io.confluent.kafka.schemaregistry.exceptions.SchemaRegistryTimeoutException: Timed out waiting for join group to complete',
 ]

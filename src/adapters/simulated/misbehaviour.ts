@@ -1,26 +1,26 @@
-// What may go wrong in addition to the injected disaster. Everything is off by default, and either scripted
-// (`times`) or random by the seed (`probability`), so that the engine meets the problems of real clusters.
+// What may go wrong in addition to the injected disaster. Everything is off by default, and either scripted (`times`)
+// or random by the seed (`probability`), so that the engine meets the problems of real clusters.
 import type { Millis } from '../../units.ts'
-import type { Random } from './random.ts'
+import { type ProcessLife, type SeededRandom, sleepVirtual, type VirtualTime } from './clock.ts'
 
-interface Chance {
+interface FaultChance {
   /** 0 to 1; default: 1. */
   readonly probability?: number
   /** The highest number of times; once when neither is given. */
   readonly times?: number
 }
 
-export interface SimulatedFaults {
+export interface MisbehaviourOptions {
   /** Names of port calls that never answer, such as `kafka.metadata`: only a deadline ends them. */
-  readonly hang?: readonly (Chance & { readonly call: string })[]
+  readonly hang?: readonly (FaultChance & { readonly call: string })[]
   /** A start takes longer by this. */
-  readonly slowStart?: Chance & { readonly by: Millis }
+  readonly slowStart?: FaultChance & { readonly by: Millis }
   /** A broker exits again this long after its start. */
-  readonly exitAfterStart?: Chance & { readonly after: Millis; readonly broker?: number }
+  readonly exitAfterStart?: FaultChance & { readonly after: Millis; readonly broker?: number }
   /** A replica needs longer by this to catch up. */
-  readonly slowCatchUp?: Chance & { readonly by: Millis }
+  readonly slowCatchUp?: FaultChance & { readonly by: Millis }
   /** A healthy broker does not answer a ping in time. */
-  readonly silentPing?: Chance
+  readonly silentPing?: FaultChance
   /** An open transaction that no coordinator knows, as after a lost marker. */
   readonly hangingTransaction?: { readonly topic: string; readonly partition: number }
   /** The platform cannot read the nodes' own configuration files. */
@@ -52,15 +52,15 @@ export interface Misbehaviour {
   readonly elects: boolean
   readonly showsFiles: boolean
   readonly files: Readonly<Record<string, string>>
-  losesDir(broker: number): boolean
+  hasFailedDir(broker: number): boolean
   hidesDisk(broker: number): boolean
   readonly hiddenTopics: readonly string[]
   /** How many leader epochs the stored state of this partition is behind, after it was lost and restored. */
-  recordBehind(topic: string, partition: number): number
+  getStaleEpochs(topic: string, partition: number): number
 }
 
-/** Draws from one chance again and again, but not more often than allowed. */
-const draw = (chance: Chance | undefined, random: Random): (() => boolean) => {
+/** Returns a function that says whether the fault happens this time, at most `times` times. */
+const createTrigger = (chance: FaultChance | undefined, random: SeededRandom): (() => boolean) => {
   if (chance === undefined) return () => false
   let left = chance.times ?? (chance.probability === undefined ? 1 : Number.POSITIVE_INFINITY)
   return () => {
@@ -70,12 +70,12 @@ const draw = (chance: Chance | undefined, random: Random): (() => boolean) => {
   }
 }
 
-export const createMisbehaviour = (faults: SimulatedFaults, random: Random): Misbehaviour => {
-  const hangs = (faults.hang ?? []).map((hang) => ({ call: hang.call, drawn: draw(hang, random) }))
-  const slowStart = draw(faults.slowStart, random)
-  const slowCatchUp = draw(faults.slowCatchUp, random)
-  const exits = draw(faults.exitAfterStart, random)
-  const silent = draw(faults.silentPing, random)
+export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRandom): Misbehaviour => {
+  const hangs = (faults.hang ?? []).map((hang) => ({ call: hang.call, drawn: createTrigger(hang, random) }))
+  const slowStart = createTrigger(faults.slowStart, random)
+  const slowCatchUp = createTrigger(faults.slowCatchUp, random)
+  const exits = createTrigger(faults.exitAfterStart, random)
+  const silent = createTrigger(faults.silentPing, random)
   return {
     hangs: (call) => hangs.some((hang) => hang.call === call && hang.drawn()),
     startDelay: () => (slowStart() ? (faults.slowStart?.by ?? 0) : 0),
@@ -89,12 +89,41 @@ export const createMisbehaviour = (faults: SimulatedFaults, random: Random): Mis
     elects: faults.noElection !== true,
     showsFiles: faults.unseenFiles !== true,
     files: faults.files ?? {},
-    losesDir: (broker) => faults.failedDir?.broker === broker,
+    hasFailedDir: (broker) => faults.failedDir?.broker === broker,
     hidesDisk: (broker) => faults.hiddenDisks?.includes(broker) === true,
     hiddenTopics: faults.hiddenTopics ?? [],
-    recordBehind: (topic, partition) => {
+    getStaleEpochs: (topic, partition) => {
       const { recordBehind: old } = faults
       return old?.topic === topic && old.partition === partition ? old.by : 0
     },
+  }
+}
+
+// Every port call takes a few virtual milliseconds, hangs where the script says so, and fails in a killed process.
+
+/** Runs one call by its name; `signal` ends it early. `length`: its duration, in virtual ms. */
+export type SimPortCall = <T>(name: string, signal: AbortSignal, body: () => T | Promise<T>, length?: Millis) => Promise<T>
+
+const hangUntilAborted = (signal: AbortSignal): Promise<never> =>
+  new Promise((_, reject) => {
+    if (signal.aborted) return reject(signal.reason)
+    signal.addEventListener('abort', () => reject(signal.reason), { once: true })
+  })
+
+export const createPortCall = (time: VirtualTime, random: SeededRandom, life: ProcessLife, misbehaviour: Misbehaviour): SimPortCall => {
+  return async (name, signal, body, length) => {
+    life.throwIfKilled()
+    signal.throwIfAborted()
+    const ended = time.begin()
+    try {
+      if (misbehaviour.hangs(name)) await hangUntilAborted(signal)
+      await sleepVirtual(time, length ?? random.between(2, 6), signal)
+      life.throwIfKilled()
+      const answer = await body()
+      life.throwIfKilled()
+      return answer
+    } finally {
+      ended()
+    }
   }
 }

@@ -1,39 +1,31 @@
 // One deterministic world with all ports: the same seed and the same calls give exactly the same run.
 // Lives of the kdr process begin and end in it; the world, its disks and the run folders stay.
-import type { TargetIdentity } from '../../model/member.ts'
-import type { SchemaKey } from '../../model/schemas.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { SchemaKey } from '../../model/schema-registry.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { Faults } from '../../ports/faults.ts'
+import type { FaultInjector } from '../../ports/faults.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
-import type { Lock, RunStore } from '../../ports/run-store.ts'
+import type { RunLock, RunStore } from '../../ports/run-store.ts'
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
 import type { Instant } from '../../units.ts'
-import { type ApplicationOptions, createServices } from './applications.ts'
-import { createBackupReader } from './backup.ts'
-import { createRestoreWriter } from './backup-write.ts'
-import { buildCluster, type TopicOptions } from './build.ts'
-import { createCall } from './call.ts'
-import { createClock, VirtualTime } from './clock.ts'
-import type { Cluster, Mode } from './cluster.ts'
-import { createCoordinationReader } from './coordination.ts'
-import { createDisasters, type Disasters } from './disasters.ts'
-import { createFaults } from './faults.ts'
-import { createKafkaReader } from './kafka.ts'
-import { createKafkaProbe, createKafkaWriter } from './kafka-write.ts'
-import { Life } from './life.ts'
-import { createLock, LockTable } from './lock.ts'
-import type { SimulatedFaults } from './misbehaviour.ts'
-import { createPlatformReader, createPlatformWriter, identityOf } from './platform.ts'
-import { createRandom, type Random } from './random.ts'
-import { catchUp, registriesOf } from './registry.ts'
-import { createRegistryReader, createRegistryWriter } from './registry-port.ts'
-import type { RightsOptions } from './rights.ts'
-import { CrashPlan, createFiles, createRunStore, Disk } from './store.ts'
-import type { AcknowledgedRecord, World } from './truth.ts'
+import { createSimBackupReader, createSimRestoreWriter } from './backup.ts'
+import { buildSimCluster, type SimTopicOptions } from './build.ts'
+import { createSeededRandom, createSimClock, ProcessLife, type SeededRandom, VirtualTime } from './clock.ts'
+import type { SimCluster, SimQuorumKind, SimSecurityOptions } from './cluster.ts'
+import { createSimServiceProbe, type SimApplicationOptions } from './deployment.ts'
+import { createSimFaults } from './faults.ts'
+import { createSimKafkaProbe, createSimKafkaReader, createSimKafkaWriter } from './kafka.ts'
+import { createPortCall, type MisbehaviourOptions } from './misbehaviour.ts'
+import { createSimPlatformReader, createSimPlatformWriter, getSimIdentity } from './platform.ts'
+import { listSimRegistries, refreshRegistryCache } from './registry.ts'
+import { createSimRegistryReader, createSimRegistryWriter } from './registry-api.ts'
+import { createSimFileReader, createSimLock, createSimRunStore, JournalCrashPlan, SimLockTable, SimRunDisk } from './run-store.ts'
+import type { AcknowledgedRecord, SimInspector } from './state.ts'
+import { createSimZooKeeperReader } from './zookeeper.ts'
 
 export interface SimulationOptions {
   readonly seed: number
-  readonly mode: Mode
+  readonly mode: SimQuorumKind
   /** When virtual time begins; default: always the same moment. */
   readonly begins?: Instant
   /** Default: 3. */
@@ -43,8 +35,8 @@ export interface SimulationOptions {
   /** Partitions of the topic `orders`; default: 6. */
   readonly partitions?: number
   /** Replaces `orders` and `__consumer_offsets`. */
-  readonly topics?: readonly TopicOptions[]
-  readonly faults?: SimulatedFaults
+  readonly topics?: readonly SimTopicOptions[]
+  readonly faults?: MisbehaviourOptions
   /** `always`: every process that ends is restarted, with growing pauses, like pods. Default: `never`. */
   readonly revives?: 'never' | 'always'
   /** Number of schema registries with the topic `_schemas`; default: none. */
@@ -54,9 +46,9 @@ export interface SimulationOptions {
   /** Brokers are pods kafka-0 …, ZooKeeper servers zookeeper-0 …, of StatefulSets that create them in order and restart them. */
   readonly set?: boolean
   /** Programs that use the cluster; default: none. */
-  readonly applications?: readonly ApplicationOptions[]
+  readonly applications?: readonly SimApplicationOptions[]
   /** ACLs (with them, there is an authorizer), quotas and SCRAM users; default: none. */
-  readonly rights?: RightsOptions
+  readonly rights?: SimSecurityOptions
   /** Offsets that groups have committed at the beginning; default: none. */
   readonly groups?: readonly GroupOffsets[]
   /** Replaces 1, 2, 3 …; then `brokers` is ignored. */
@@ -83,11 +75,11 @@ export interface Simulation {
   readonly identity: TargetIdentity
   readonly ports: ReadPorts
   readonly write: WritePorts
-  readonly faults: Faults
+  readonly faults: FaultInjector
   readonly clock: Clock
   readonly store: RunStore
-  readonly lock: Lock
-  readonly world: World
+  readonly lock: RunLock
+  readonly world: SimInspector
   /** Contents of the operator's files, by path; all lives read the same. */
   readonly files: Map<string, string>
   /** `host:port` of every broker. */
@@ -95,11 +87,12 @@ export interface Simulation {
   /** Client addresses; empty in KRaft mode. */
   readonly zookeeperServers: readonly string[]
   /** An operator's `kafka-storage format` on a controller's empty disk. */
-  format(member: string): void
+  format(node: string): void
   /** Puts a folder on a node's disk with which it cannot start, or removes it again. */
-  spoil(member: string, broken: boolean): void
-  readonly disasters: Disasters
-  /** Kills this life right after its nth journal line is durable: `append` throws `Killed`, and so does every later call. */
+  spoil(node: string, broken: boolean): void
+  /** The simulated state itself, which tests damage in ways that no lab can. */
+  readonly state: SimCluster
+  /** Kills this life right after its nth journal line is durable: `append` throws `ProcessKilledError`, and so does every later call. */
   crashAfterLine(line: number): void
   /** Kills this life half-way through its nth journal line, which stays incomplete. */
   crashBeforeLine(line: number): void
@@ -111,108 +104,108 @@ export interface Simulation {
   beside(): Simulation
 }
 
-interface Stage {
-  readonly cluster: Cluster
-  readonly disk: Disk
-  readonly locks: LockTable
-  readonly random: Random
+interface SimSharedState {
+  readonly cluster: SimCluster
+  readonly disk: SimRunDisk
+  readonly locks: SimLockTable
+  readonly random: SeededRandom
   readonly files: Map<string, string>
   /** What the identifiers of its runs come from. */
   readonly origin: string
   lives: number
 }
 
-const defaultTopics = (partitions: number): readonly TopicOptions[] => [
+const buildDefaultTopics = (partitions: number): readonly SimTopicOptions[] => [
   { name: 'orders', partitions, configs: { 'min.insync.replicas': '2' } },
   { name: '__consumer_offsets', partitions: 5, configs: { 'min.insync.replicas': '2', 'cleanup.policy': 'compact' } },
 ]
 
-const versionWords = ({ subject, version, id, deleted }: SchemaKey): string => `${subject} ${version} ${id}${deleted ? ' deleted' : ''}`
+const formatSchemaVersion = ({ subject, version, id, deleted }: SchemaKey): string => `${subject} ${version} ${id}${deleted ? ' deleted' : ''}`
 
 /** The real state of the world, for invariants. */
-const inspect = (cluster: Cluster): World => {
+const createInspector = (cluster: SimCluster): SimInspector => {
   const acknowledged = (): readonly AcknowledgedRecord[] =>
-    [...cluster.truth.acknowledged].flatMap(([partition, records]) =>
+    [...cluster.history.acknowledged].flatMap(([partition, records]) =>
       records.map((record) => ({
         topic: partition.topic.name,
         partition: partition.index,
         offset: record.offset,
         value: record.value,
-        copies: partition.replicas.filter((id) => cluster.keeps(id, partition, record)).length,
-        readable: partition.leader < 0 ? null : cluster.ownLog(partition.leader, partition).has(record),
+        copies: partition.replicas.filter((id) => cluster.hasRecord(id, partition, record)).length,
+        readable: partition.leader < 0 ? null : cluster.getLogAfterRestart(partition.leader, partition).has(record),
       })),
     )
   return {
-    effects: cluster.truth.effects,
-    elections: cluster.truth.elections,
-    harms: cluster.truth.harms,
+    effects: cluster.history.effects,
+    elections: cluster.history.elections,
+    harms: cluster.history.harms,
     acknowledged,
     lost: () => acknowledged().filter((record) => record.copies === 0 || record.readable === false),
-    members: () => cluster.members,
+    members: () => cluster.nodes,
     partitions: () => [...cluster.partitions()],
     emptied: () => cluster.ensemble.emptied,
     hosts: (broker, partition) => cluster.hosts(broker, partition),
     registered: () => [...cluster.registrations.keys()].sort((a, b) => a - b),
-    registries: () => registriesOf(cluster).map((member) => catchUp(cluster, member).set().versions.map(versionWords)),
+    registries: () => listSimRegistries(cluster).map((node) => refreshRegistryCache(cluster, node).toSchemaSet().versions.map(formatSchemaVersion)),
     log: (broker, topic, index) => {
       const partition = cluster.partition(topic, index)
       if (partition === undefined) throw new Error(`there is no partition ${topic}-${index}`)
-      return cluster.logOf(broker, partition)
+      return cluster.getLog(broker, partition)
     },
   }
 }
 
-const begin = (stage: Stage): Simulation => {
-  const { cluster } = stage
-  stage.lives += 1
-  const life = new Life(stage.lives)
-  const plan = new CrashPlan()
-  const call = createCall(cluster.time, stage.random, life, cluster.misbehaviour)
-  const clock = createClock(cluster.time, createRandom(life.number, `identifiers of ${stage.origin}`), life)
-  const addresses = (role: string) => cluster.members.filter((member) => member.role === role).map((member) => member.address)
+const startProcessLife = (shared: SimSharedState): Simulation => {
+  const { cluster } = shared
+  shared.lives += 1
+  const life = new ProcessLife(shared.lives)
+  const plan = new JournalCrashPlan()
+  const call = createPortCall(cluster.time, shared.random, life, cluster.misbehaviour)
+  const clock = createSimClock(cluster.time, createSeededRandom(life.number, `identifiers of ${shared.origin}`), life)
+  const addresses = (role: string) => cluster.nodes.filter((node) => node.role === role).map((node) => node.address)
   return {
-    identity: identityOf(cluster),
+    identity: getSimIdentity(cluster),
     ports: {
       clock,
-      platform: createPlatformReader(cluster, life, call),
-      kafka: createKafkaReader(cluster, call),
-      backup: createBackupReader(cluster, call),
-      coordination: cluster.mode === 'zookeeper' ? createCoordinationReader(cluster, call) : null,
+      platform: createSimPlatformReader(cluster, life, call),
+      kafka: createSimKafkaReader(cluster, call),
+      backup: createSimBackupReader(cluster, call),
+      coordination: cluster.mode === 'zookeeper' ? createSimZooKeeperReader(cluster, call) : null,
       connect: null,
-      registry: createRegistryReader(cluster, call),
-      files: createFiles(stage.files, life),
+      registry: createSimRegistryReader(cluster, call),
+      files: createSimFileReader(shared.files, life),
     },
     write: {
-      platform: createPlatformWriter(cluster, life, call),
-      kafka: createKafkaWriter(cluster, life, call),
-      probe: createKafkaProbe(cluster, life, call),
-      restore: createRestoreWriter(cluster, life, call),
-      registry: createRegistryWriter(cluster, life, call),
-      services: createServices(cluster, call),
+      platform: createSimPlatformWriter(cluster, life, call),
+      kafka: createSimKafkaWriter(cluster, life, call),
+      probe: createSimKafkaProbe(cluster, life, call),
+      restore: createSimRestoreWriter(cluster, life, call),
+      registry: createSimRegistryWriter(cluster, life, call),
+      services: createSimServiceProbe(cluster, call),
     },
-    faults: createFaults(cluster, call),
+    faults: createSimFaults(cluster, call),
     clock,
-    store: createRunStore(stage.disk, life, plan),
-    lock: createLock(stage.locks, life, () => clock.now()),
-    world: inspect(cluster),
-    files: stage.files,
+    store: createSimRunStore(shared.disk, life, plan),
+    lock: createSimLock(shared.locks, life, () => clock.now()),
+    world: createInspector(cluster),
+    files: shared.files,
     endpoints: addresses('broker'),
     zookeeperServers: addresses('zookeeper'),
     format: (name) => {
-      for (const member of cluster.members) if (member.name === name) member.formatted = true
+      for (const node of cluster.nodes) if (node.name === name) node.formatted = true
     },
     spoil: (name, broken) => {
-      for (const member of cluster.members) if (member.name === name) member.ails = broken ? 'strange-folder' : null
+      for (const node of cluster.nodes) if (node.name === name) node.startupFault = broken ? 'strange-folder' : null
     },
-    disasters: createDisasters(cluster),
+    state: cluster,
     crashAfterLine: (line) => plan.set({ line, torn: false }),
     crashBeforeLine: (line) => plan.set({ line, torn: true }),
     kill: () => life.kill(),
     reboot: () => {
       life.kill()
-      return begin(stage)
+      return startProcessLife(shared)
     },
-    beside: () => begin(stage),
+    beside: () => startProcessLife(shared),
   }
 }
 
@@ -230,7 +223,7 @@ export const createSimulation = (options: SimulationOptions): Simulation => {
     words: options.words ?? ['srvr', 'mntr', 'ruok'],
     capsMinIsr: options.capsMinIsr ?? options.mode === 'kraft',
     cluster: options.cluster ?? 'simulated',
-    topics: options.topics ?? defaultTopics(options.partitions ?? 6),
+    topics: options.topics ?? buildDefaultTopics(options.partitions ?? 6),
     faults: options.faults ?? {},
     revives: options.revives ?? (options.set === true ? 'always' : 'never'),
     registries: options.registries ?? 0,
@@ -240,14 +233,14 @@ export const createSimulation = (options: SimulationOptions): Simulation => {
     rights: options.rights ?? {},
     groups: options.groups ?? [],
   }
-  const cluster = buildCluster(world, new VirtualTime(options.begins))
-  return begin({
+  const cluster = buildSimCluster(world, new VirtualTime(options.begins))
+  return startProcessLife({
     cluster,
     // Runs that are kept side by side need names of their own.
     origin: options.begins === undefined ? cluster.origin : `${cluster.origin} from ${options.begins}`,
-    disk: new Disk(),
-    locks: new LockTable(),
-    random: createRandom(options.seed, 'calls'),
+    disk: new SimRunDisk(),
+    locks: new SimLockTable(),
+    random: createSeededRandom(options.seed, 'calls'),
     files: new Map(),
     lives: 0,
   })

@@ -1,54 +1,140 @@
-// The platform of the simulation: its nodes are processes, with the same preconditions as real ones.
+// The platform ports of the simulation: its nodes are processes, with the same preconditions as real ones.
 import { Duplex } from 'node:stream'
 import { KdrError } from '../../errors.ts'
-import { fed } from '../../model/kafka-tools.ts'
-import type { TargetIdentity } from '../../model/member.ts'
-import { missingReplica, type ReplicaOnDisk } from '../../model/replicas.ts'
-import type { MemberRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
+import { pipeToolInput } from '../../model/kafka-tools.ts'
+import { known, unknown } from '../../model/known.ts'
+import type { ClusterNode, NodeWorkload, TargetIdentity } from '../../model/node.ts'
+import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { formatDuration } from '../../units.ts'
-import type { Call } from './call.ts'
-import type { Cluster } from './cluster.ts'
-import { createDiskReader, createRoomMaker } from './disks.ts'
-import { harmOfStart, harmOfStop } from './harm.ts'
-import { until } from './kafka-logs.ts'
-import type { Life } from './life.ts'
-import { dataOf, killMember, startMember, terminateMember } from './lifecycle.ts'
-import { memberView } from './member-view.ts'
-import { createRebuildReader, createRebuildWriter } from './rebuild.ts'
-import { createWorkloads, placeIn } from './set.ts'
-import { hasNoPod, type SimMember, type SimPartition, uidOf } from './state.ts'
-import { restoreFrom, snapshotOf } from './znode-file.ts'
+import type { ProcessLife } from './clock.ts'
+import { getSimNode, type SimCluster } from './cluster.ts'
+import { getSimMinIsr } from './controller.ts'
+import { createSimRebuildReader, createSimRebuildWriter } from './deployment.ts'
+import { applyFreeSpace, createSimDiskReader, createSimDiskWriter, isDiskUninspected, listSimVolumes, SIM_NO_POD_REASON, SIM_PLATFORM_SOURCE } from './disks.ts'
+import { waitForSimState } from './kafka-client.ts'
+import { createSimWorkloadWriter, getSimDataDir, killSimNode, scaleToInclude, startSimNode, terminateSimNode } from './lifecycle.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import {
+  getProcessUid,
+  hasNoPod,
+  isActiveInQuorum,
+  isInOrdinalRange,
+  isNodeUp,
+  listSimRoles,
+  type SimNode,
+  type SimPartition,
+  type SimStatefulSet,
+} from './state.ts'
+import { buildSimSnapshot, restoreSimSnapshot } from './zookeeper.ts'
 
-export const identityOf = (cluster: Cluster): TargetIdentity => ({
+const getWaitingReason = (cluster: SimCluster, node: SimNode) => {
+  const { name, state, exits } = node
+  const set = cluster.findStatefulSet(node)
+  if (set !== null && hasNoPod(node))
+    return isInOrdinalRange(set, node)
+      ? { reason: 'NotCreated', message: `StatefulSet ${set.name} has ${set.replicas} replicas, but pod ${name} does not exist` }
+      : { reason: 'ScaledDown', message: `StatefulSet ${set.name} has ${set.replicas} replicas, too few for ${name}; its volume claims still exist` }
+  return cluster.revives === 'always' && state === 'stopped' && exits > 0 ? { reason: 'CrashLoopBackOff', message: `it exited ${exits} times` } : null
+}
+
+const toWorkload = (set: SimStatefulSet | null): NodeWorkload | null =>
+  set === null
+    ? null
+    : {
+        kind: 'StatefulSet',
+        name: set.name,
+        version: String(set.version),
+        replicas: set.replicas,
+        first: set.first,
+        ordered: set.ordered,
+        deletesClaims: { whenScaled: false, whenDeleted: false },
+      }
+
+const isZooKeeperBroker = ({ mode, misbehaviour }: SimCluster, { role }: SimNode): boolean =>
+  role === 'broker' && mode === 'zookeeper' && misbehaviour.showsFiles
+
+const formatZooKeeperConnect = ({ ensemble, chroot }: SimCluster): string => `${ensemble.nodes.map(({ address }) => address).join()}${chroot}`
+
+const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): ClusterNode => ({
+  name: node.name,
+  roles: listSimRoles(node),
+  id:
+    isDiskUninspected(cluster, life, node) || (cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.disk === 'blank')
+      ? unknown(SIM_NO_POD_REASON, SIM_PLATFORM_SOURCE)
+      : known(node.id, `${getSimDataDir(node)}/../node.properties`),
+  uid: known(getProcessUid(node), SIM_PLATFORM_SOURCE),
+  state: known(node.state, SIM_PLATFORM_SOURCE),
+  startedAt: known(node.startedAt, SIM_PLATFORM_SOURCE),
+  restarts: known(node.exits, SIM_PLATFORM_SOURCE),
+  lastExit: known(node.lastExit, SIM_PLATFORM_SOURCE),
+  waiting: known(getWaitingReason(cluster, node), SIM_PLATFORM_SOURCE),
+  revives: getWaitingReason(cluster, node)?.reason === 'ScaledDown' ? 'never' : cluster.revives,
+  node: known('simulated', SIM_PLATFORM_SOURCE),
+  nodeTrouble: known(null, SIM_PLATFORM_SOURCE),
+  disruption: known(null, SIM_PLATFORM_SOURCE),
+  workload: known(toWorkload(cluster.findStatefulSet(node)), SIM_PLATFORM_SOURCE),
+  addresses: [node.address],
+  volumes: applyFreeSpace(cluster, node, listSimVolumes(cluster, life, node)),
+  configured: cluster.misbehaviour.showsFiles ? known(cluster.misbehaviour.files, SIM_PLATFORM_SOURCE) : unknown('its image keeps it', SIM_PLATFORM_SOURCE),
+  ...(isZooKeeperBroker(cluster, node) ? { zookeeperConnect: formatZooKeeperConnect(cluster) } : {}),
+  owner: known(null, SIM_PLATFORM_SOURCE),
+  signals: unknown('logs were not read', SIM_PLATFORM_SOURCE),
+})
+
+// Harm that kdr must never do to a working node. It is judged by the real state at that moment, which no port shows.
+
+/** Partitions that accept writes with acks=all now, but would not without this broker. */
+const listAtMinIsr = (cluster: SimCluster, { id }: SimNode): readonly string[] =>
+  [...cluster.partitions()].flatMap((partition) => {
+    const minIsr = Math.max(getSimMinIsr(partition), 1)
+    const { isr, leader, topic, index } = partition
+    return leader >= 0 && isr.includes(id) && isr.length === minIsr ? [`${topic.name}-${index}`] : []
+  })
+
+/** What the cluster loses when this node is stopped now; empty: nothing. */
+const listStopHarms = (cluster: SimCluster, node: SimNode): readonly string[] => {
+  const { ensemble } = cluster
+  if (ensemble.serving && ensemble.keepsId && node.role === 'broker' && isNodeUp(node))
+    return [`${node.name} was stopped, and cannot start again: the quorum has forgotten the cluster`]
+  if (!ensemble.serving || ensemble.emptied) return []
+  const voters = ensemble.voters.filter(isActiveInQuorum)
+  const majority = Math.floor(ensemble.voters.length / 2) + 1
+  const harms = voters.includes(node) && voters.length === majority ? [`${node.name} was stopped, and the quorum lost its majority`] : []
+  const short = node.role === 'broker' && isNodeUp(node) && cluster.isLive(node.id) ? listAtMinIsr(cluster, node) : []
+  return [...harms, ...(short.length > 0 ? [`${node.name} was stopped, and ${short.join(', ')} fell below min ISR`] : [])]
+}
+
+/** What a start of this node destroys now: a node that joins a quorum without its old data loses its own, too. */
+const listStartHarms = ({ ensemble }: SimCluster, node: SimNode): readonly string[] => {
+  const hasData = ensemble.hasOldData(node) || (ensemble.keepsId && node.role === 'broker' && node.disk === 'intact')
+  return ensemble.serving && hasData ? [`${node.name} was started, and lost its data to a quorum that had lost its own`] : []
+}
+
+export const getSimIdentity = (cluster: SimCluster): TargetIdentity => ({
   platform: 'simulated',
   cluster: cluster.name,
   identity: `simulated/${cluster.name}/${cluster.origin}`,
 })
 
-const commands = (cluster: Cluster): PlatformCommands => ({
+const buildCommands = (cluster: SimCluster): PlatformCommands => ({
   list: () => `(simulated) list members of ${cluster.name}`,
-  logs: (member) => `(simulated) logs of ${member}`,
-  stop: (member, grace) => `(simulated) stop ${member} within ${formatDuration(grace)}`,
-  start: (member) => `(simulated) start ${member}`,
-  restart: (member, grace) => `(simulated) restart ${member} within ${formatDuration(grace)}`,
-  reconnect: (member) => `(simulated) reconnect ${member}`,
-  format: (member, clusterId) => `(simulated) format ${member} for ${clusterId}`,
-  kafka: (tool, args, input) => fed([`${tool}.sh`, ...args].join(' '), input),
+  logs: (node) => `(simulated) logs of ${node}`,
+  stop: (node, grace) => `(simulated) stop ${node} within ${formatDuration(grace)}`,
+  start: (node) => `(simulated) start ${node}`,
+  restart: (node, grace) => `(simulated) restart ${node} within ${formatDuration(grace)}`,
+  reconnect: (node) => `(simulated) reconnect ${node}`,
+  format: (node, clusterId) => `(simulated) format ${node} for ${clusterId}`,
+  kafka: (tool, args, input) => pipeToolInput([`${tool}.sh`, ...args].join(' '), input),
 })
 
-const find = (cluster: Cluster, name: string): SimMember => {
-  const member = cluster.members.find((candidate) => candidate.name === name)
-  if (member === undefined) throw new KdrError(`${cluster.name} has no node ${name}`, { code: 'no-such-member', exit: 'usage' })
-  return member
-}
-
 /** Throws `member-changed` when the node is no longer the incarnation that kdr saw. */
-const findUnchanged = (cluster: Cluster, ref: MemberRef): SimMember => {
-  const member = find(cluster, ref.name)
-  const uid = uidOf(member)
-  if (uid === ref.uid) return member
-  const words = (value: string | null) => value ?? 'not running'
-  throw new KdrError(`${ref.name} changed since kdr checked it: it was ${words(ref.uid)} and is ${words(uid)}`, {
+const getUnchangedNode = (cluster: SimCluster, ref: NodeRef): SimNode => {
+  const node = getSimNode(cluster, ref.name)
+  const uid = getProcessUid(node)
+  if (uid === ref.uid) return node
+  const formatUid = (value: string | null) => value ?? 'not running'
+  throw new KdrError(`${ref.name} changed since kdr checked it: it was ${formatUid(ref.uid)} and is ${formatUid(uid)}`, {
     code: 'member-changed',
     exit: 'refused',
     hint: 'look again',
@@ -56,16 +142,16 @@ const findUnchanged = (cluster: Cluster, ref: MemberRef): SimMember => {
 }
 
 /** The snapshot of a ZooKeeper server. For other nodes, only a line with the state of the disk. */
-async function* contentsOf(cluster: Cluster, { name, role, disk }: SimMember): AsyncGenerator<Uint8Array> {
-  yield role === 'zookeeper' && disk === 'intact' ? snapshotOf(cluster) : Buffer.from(`${name}: ${disk}`)
+async function* streamDiskContents(cluster: SimCluster, { name, role, disk }: SimNode): AsyncGenerator<Uint8Array> {
+  yield role === 'zookeeper' && disk === 'intact' ? buildSimSnapshot(cluster) : Buffer.from(`${name}: ${disk}`)
 }
 
 const OTHER_TOPIC_ID = 'b3RoZXItdG9waWMtaWQtMQ'
 
-const replicaOf = (cluster: Cluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
-  const { records, end, damage } = cluster.logOf(broker, partition)
-  const highWatermark = cluster.checkpointOf(broker, partition)
-  if (damage?.kind === 'missing') return missingReplica(partition.topic.name, partition.index, highWatermark)
+const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
+  const { records, end, damage } = cluster.getLog(broker, partition)
+  const highWatermark = cluster.getCheckpoint(broker, partition)
+  if (damage?.kind === 'missing') return buildMissingReplica(partition.topic.name, partition.index, highWatermark)
   const last = records.at(-1)
   return {
     topic: partition.topic.name,
@@ -82,8 +168,8 @@ const replicaOf = (cluster: Cluster, broker: number, partition: SimPartition): R
   }
 }
 
-const replicasOf = (cluster: Cluster, { id, disk }: SimMember): readonly ReplicaOnDisk[] =>
-  disk === 'blank' ? [] : [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id)).map((partition) => replicaOf(cluster, id, partition))
+const listReplicasOnDisk = (cluster: SimCluster, { id, disk }: SimNode): readonly ReplicaOnDisk[] =>
+  disk === 'blank' ? [] : [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id)).map((partition) => toReplicaOnDisk(cluster, id, partition))
 
 /** There is nothing to connect to, because the simulation's ports work without sockets. */
 const dial = (host: string, port: number): Duplex => {
@@ -92,108 +178,109 @@ const dial = (host: string, port: number): Duplex => {
   return stream
 }
 
-export const createPlatformReader = (cluster: Cluster, life: Life, call: Call): PlatformReader => ({
+export const createSimPlatformReader = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): PlatformReader => ({
   kind: 'simulated',
-  commands: commands(cluster),
-  identity: (signal) => call('platform.identity', signal, () => identityOf(cluster)),
-  members: (signal) => call('platform.members', signal, () => cluster.members.map((member) => memberView(cluster, life, member))),
+  commands: buildCommands(cluster),
+  identity: (signal) => call('platform.identity', signal, () => getSimIdentity(cluster)),
+  members: (signal) => call('platform.members', signal, () => cluster.nodes.map((node) => toClusterNode(cluster, life, node))),
   logs: (name, options, signal) =>
     call('platform.logs', signal, () => {
-      const member = find(cluster, name)
-      return (options.previous ? member.previousLog : member.log).slice(-options.tail)
+      const node = getSimNode(cluster, name)
+      return (options.previous ? node.previousLog : node.log).slice(-options.tail)
     }),
-  data: (name, signal) =>
+  archiveDataDirs: (name, signal) =>
     call('platform.data', signal, () => {
-      const member = find(cluster, name)
-      return [{ path: dataOf(member), tar: contentsOf(cluster, member) }]
+      const node = getSimNode(cluster, name)
+      return [{ path: getSimDataDir(node), tar: streamDiskContents(cluster, node) }]
     }),
   replicas: (name, signal) =>
     call('platform.replicas', signal, () => {
-      const member = find(cluster, name)
-      const looked = life.looked.get(name)
-      if (cluster.misbehaviour.hidesDisk(member.id)) throw new KdrError(`cannot read the disk of ${name}: permission denied`, { code: 'data-unreachable' })
-      if (member.unmounted) throw new KdrError(`the disk of ${name} is not mounted`, { code: 'data-unreachable' })
-      if (cluster.setOf(member) === null || !hasNoPod(member) || (looked?.boot === member.boot && looked.replicas)) return replicasOf(cluster, member)
+      const node = getSimNode(cluster, name)
+      const inspected = life.inspectedDisks.get(name)
+      if (cluster.misbehaviour.hidesDisk(node.id)) throw new KdrError(`cannot read the disk of ${name}: permission denied`, { code: 'data-unreachable' })
+      if (node.unmounted) throw new KdrError(`the disk of ${name} is not mounted`, { code: 'data-unreachable' })
+      if (cluster.findStatefulSet(node) === null || !hasNoPod(node) || (inspected?.boot === node.boot && inspected.replicas))
+        return listReplicasOnDisk(cluster, node)
       throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })
     }),
   events: (_since, signal) => call('platform.events', signal, () => []),
   dial,
   permissions: (_need, signal) => call('platform.permissions', signal, () => []),
-  rebuild: createRebuildReader(cluster, call),
-  disks: createDiskReader(cluster, call),
+  rebuild: createSimRebuildReader(cluster, call),
+  disks: createSimDiskReader(cluster, call),
   close: async () => undefined,
 })
 
 /** Keeps the old data under another name. The other nodes of the quorum will send theirs. */
-const setAside = (member: SimMember): string => {
-  member.disk = 'blank'
-  if (member.ails === 'torn-log') member.ails = null
+const moveDataAside = (node: SimNode): string => {
+  node.disk = 'blank'
+  if (node.startupFault === 'torn-log') node.startupFault = null
   return 'version-2.kept-1'
 }
 
-const notHere = (words: string): never => {
-  throw new KdrError(words, { code: 'not-on-this-platform', exit: 'usage' })
+const throwUnsupported = (message: string): never => {
+  throw new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 }
 
-export const createPlatformWriter = (cluster: Cluster, life: Life, call: Call): PlatformWriter => ({
+export const createSimPlatformWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): PlatformWriter => ({
   stop: (ref, options, signal) =>
     call('platform.stop', signal, async () => {
-      const member = findUnchanged(cluster, ref)
-      if (member.state === 'stopped') return
-      cluster.note('kdr', life.number, 'stop', member.name)
-      cluster.truth.harms.push(...harmOfStop(cluster, member))
-      const boot = member.boot
-      terminateMember(cluster, member)
+      const node = getUnchangedNode(cluster, ref)
+      if (node.state === 'stopped') return
+      cluster.recordEffect('kdr', life.number, 'stop', node.name)
+      cluster.history.harms.push(...listStopHarms(cluster, node))
+      const boot = node.boot
+      terminateSimNode(cluster, node)
       // A paused process cannot act on SIGTERM, so it is killed at once, as on the process platform.
-      const grace = member.state === 'paused' ? 0 : options.grace
-      await until(cluster, grace, signal, () => member.boot !== boot || member.state === 'paused')
-      if (member.boot === boot) killMember(cluster, member)
+      const grace = node.state === 'paused' ? 0 : options.grace
+      await waitForSimState(cluster, grace, signal, () => node.boot !== boot || node.state === 'paused')
+      if (node.boot === boot) killSimNode(cluster, node)
     }),
   start: (ref, signal) =>
     call(
       'platform.start',
       signal,
       () => {
-        const member = findUnchanged(cluster, ref)
-        if (member.state !== 'stopped') throw new KdrError(`${ref.name} already runs`, { code: 'member-changed', exit: 'refused' })
-        cluster.note('kdr', life.number, 'start', member.name)
-        cluster.truth.harms.push(...harmOfStart(cluster, member))
-        member.exits = 0
-        const set = cluster.setOf(member)
-        if (set === null) startMember(cluster, member)
-        else placeIn(set, member)
+        const node = getUnchangedNode(cluster, ref)
+        if (node.state !== 'stopped') throw new KdrError(`${ref.name} already runs`, { code: 'member-changed', exit: 'refused' })
+        cluster.recordEffect('kdr', life.number, 'start', node.name)
+        cluster.history.harms.push(...listStartHarms(cluster, node))
+        node.exits = 0
+        const set = cluster.findStatefulSet(node)
+        if (set === null) startSimNode(cluster, node)
+        else scaleToInclude(set, node)
       },
       cluster.random.between(30, 90),
     ),
-  reconnect: async ({ name }) => notHere(`${find(cluster, name).name} has no network of its own`),
-  exec: async ({ name }) => notHere(`${find(cluster, name).name} has no container to run a command in`),
+  reconnect: async ({ name }) => throwUnsupported(`${getSimNode(cluster, name).name} has no network of its own`),
+  exec: async ({ name }) => throwUnsupported(`${getSimNode(cluster, name).name} has no container to run a command in`),
   inspect: (ref, { replicas }, signal) =>
     call(
       'platform.inspect',
       signal,
       () => {
-        const member = find(cluster, ref.name)
-        if (cluster.setOf(member) === null) notHere(`no need to mount the disk of ${ref.name}`)
-        if (!hasNoPod(findUnchanged(cluster, ref))) throw new KdrError(`${ref.name} has a pod`, { code: 'member-changed', exit: 'refused' })
-        if (!member.claimed) throw new KdrError(`the volume claim of ${ref.name} does not exist`, { code: 'disk-unreachable' })
-        cluster.note('kdr', life.number, 'look', member.name)
-        life.looked.set(member.name, { boot: member.boot, replicas })
+        const node = getSimNode(cluster, ref.name)
+        if (cluster.findStatefulSet(node) === null) throwUnsupported(`no need to mount the disk of ${ref.name}`)
+        if (!hasNoPod(getUnchangedNode(cluster, ref))) throw new KdrError(`${ref.name} has a pod`, { code: 'member-changed', exit: 'refused' })
+        if (!node.claimed) throw new KdrError(`the volume claim of ${ref.name} does not exist`, { code: 'disk-unreachable' })
+        cluster.recordEffect('kdr', life.number, 'look', node.name)
+        life.inspectedDisks.set(node.name, { boot: node.boot, replicas })
       },
       cluster.random.between(2000, 6000),
     ),
-  place: (ref, files, signal) =>
+  installZooKeeperData: (ref, files, signal) =>
     call('platform.place', signal, () => {
-      const member = findUnchanged(cluster, ref)
-      cluster.note('kdr', life.number, 'place', member.name)
-      if (files.length === 0) return setAside(member)
-      restoreFrom(cluster, files)
+      const node = getUnchangedNode(cluster, ref)
+      cluster.recordEffect('kdr', life.number, 'place', node.name)
+      if (files.length === 0) return moveDataAside(node)
+      restoreSimSnapshot(cluster, files)
       cluster.ensemble.restored()
-      member.disk = 'intact'
-      member.claimed = true
-      life.looked.set(member.name, { boot: member.boot, replicas: false })
+      node.disk = 'intact'
+      node.claimed = true
+      life.inspectedDisks.set(node.name, { boot: node.boot, replicas: false })
       return null
     }),
-  builder: createRebuildWriter(cluster, life, call),
-  room: createRoomMaker(cluster, life, call),
-  workloads: cluster.sets.length === 0 ? null : createWorkloads(cluster, life, call),
+  builder: createSimRebuildWriter(cluster, life, call),
+  diskSpace: createSimDiskWriter(cluster, life, call),
+  workloads: cluster.statefulSets.length === 0 ? null : createSimWorkloadWriter(cluster, life, call),
 })

@@ -1,72 +1,78 @@
-// Schema registries with the simulated `_schemas`: the memory of each, their leader, and what a start
+// Schema registries on the simulated `_schemas`: the cache of each, their group and its leader, and what a start
 // needs. Reads come from memory and always work; writes need a leader and the topic.
 import { KdrError } from '../../errors.ts'
-import { coordinatorPartition, OFFSETS_TOPIC } from '../../model/groups.ts'
-import { REGISTRY_DEFAULTS } from '../../model/registry.ts'
-import { SchemaFold } from '../../model/schema-records.ts'
+import { computeCoordinatorPartition, type GroupDescription, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { SchemasTopicState } from '../../model/schema-records.ts'
+import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
 import type { Millis } from '../../units.ts'
-import type { Cluster } from './cluster.ts'
-import { registryTimedOut } from './log-lines.ts'
-import { isUp, type Registries, type SimMember, type SimPartition } from './state.ts'
-import { append, judgeAppend, makeTopic } from './topics.ts'
+import type { SimCluster } from './cluster.ts'
+import { appendToLeader, createSimTopic, getAppendStatus } from './controller.ts'
+import { formatRegistryTimeoutLog } from './log-lines.ts'
+import { isNodeUp, type SimNode, type SimPartition, type SimRegistryGroup } from './state.ts'
 
 /** kafkastore.init.timeout.ms: for joining the group and reading `_schemas` to its end. */
-const INIT_TIMEOUT: Millis = 60_000
+const INIT_TIMEOUT_MS: Millis = 60_000
 /** How long the coordinator needs to notice a dead member (session.timeout.ms of the group). */
-const GROUP_SESSION: Millis = 10_000
+const GROUP_SESSION_TIMEOUT_MS: Millis = 10_000
 /** How long the remaining members need to join again (heartbeat.interval.ms of the group). */
-const REJOIN: Millis = 3000
-const POLL: Millis = 500
+const REJOIN_DELAY_MS: Millis = 3000
+const POLL_INTERVAL_MS: Millis = 500
 
-export const createRegistries = (sameUrl: boolean): Registries => ({ memories: new Map(), joined: new Set(), rebalancing: false, leader: null, sameUrl })
+export const createRegistryGroup = (sameUrl: boolean): SimRegistryGroup => ({
+  memories: new Map(),
+  joined: new Set(),
+  rebalancing: false,
+  leader: null,
+  sameUrl,
+})
 
-export const registriesOf = (cluster: Cluster): readonly SimMember[] => cluster.members.filter(({ role }) => role === 'schema-registry')
+export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodes.filter(({ role }) => role === 'schema-registry')
 
-export const urlOf = (member: SimMember): string => `http://${member.address}`
+export const getSimRegistryUrl = (node: SimNode): string => `http://${node.address}`
 
-export const advertisedBy = (cluster: Cluster, member: SimMember): string => {
-  const [first] = registriesOf(cluster)
-  return urlOf(cluster.registries.sameUrl && first !== undefined ? first : member)
+const getAdvertisedUrl = (cluster: SimCluster, node: SimNode): string => {
+  const [first] = listSimRegistries(cluster)
+  return getSimRegistryUrl(cluster.registries.sameUrl && first !== undefined ? first : node)
 }
 
-const online = (cluster: Cluster, partition: SimPartition | undefined): partition is SimPartition =>
-  partition !== undefined && partition.leader >= 0 && cluster.up(partition.leader)
+const hasServingLeader = (cluster: SimCluster, partition: SimPartition | undefined): partition is SimPartition =>
+  partition !== undefined && partition.leader >= 0 && cluster.isUp(partition.leader)
 
-const topicOf = (cluster: Cluster): SimPartition | undefined => cluster.partition(REGISTRY_DEFAULTS.topic, 0)
+const findSchemasPartition = (cluster: SimCluster): SimPartition | undefined => cluster.partition(REGISTRY_DEFAULTS.topic, 0)
 
 /** A group's partition of `__consumer_offsets`, where its leader answers. */
-export const groupPartition = (cluster: Cluster, group: string = REGISTRY_DEFAULTS.group): SimPartition | null => {
+const findGroupPartition = (cluster: SimCluster, group: string = REGISTRY_DEFAULTS.group): SimPartition | null => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
-  const partition = partitions.length === 0 ? undefined : partitions[coordinatorPartition(group, partitions.length)]
-  return online(cluster, partition) ? partition : null
+  const partition = partitions.length === 0 ? undefined : partitions[computeCoordinatorPartition(group, partitions.length)]
+  return hasServingLeader(cluster, partition) ? partition : null
 }
 
 /** The group elects it while its coordinator answers. With duplicate URLs, it elects none (SchemaRegistryCoordinator). */
-export const registryLeader = (cluster: Cluster): SimMember | null => {
+export const electRegistryLeader = (cluster: SimCluster): SimNode | null => {
   const { registries } = cluster
-  const joined = registriesOf(cluster).filter(({ name }) => registries.joined.has(name))
+  const joined = listSimRegistries(cluster).filter(({ name }) => registries.joined.has(name))
   const current = joined.find(({ name }) => name === registries.leader)
   if (current !== undefined) return current
-  const elected = groupPartition(cluster) === null || (registries.sameUrl && joined.length > 1) ? undefined : joined[0]
+  const elected = findGroupPartition(cluster) === null || (registries.sameUrl && joined.length > 1) ? undefined : joined[0]
   registries.leader = elected?.name ?? null
   return elected ?? null
 }
 
 /** Reads new records of the topic. From a recreated topic, a running registry reads nothing. */
-export const catchUp = (cluster: Cluster, member: SimMember): SchemaFold => {
-  const memory = cluster.registries.memories.get(member.name)
-  if (memory === undefined) return new SchemaFold()
-  const partition = topicOf(cluster)
-  if (!online(cluster, partition) || partition.topic.id !== memory.topic) return memory.fold
-  const { records } = cluster.logOf(partition.leader, partition)
+export const refreshRegistryCache = (cluster: SimCluster, node: SimNode): SchemasTopicState => {
+  const memory = cluster.registries.memories.get(node.name)
+  if (memory === undefined) return new SchemasTopicState()
+  const partition = findSchemasPartition(cluster)
+  if (!hasServingLeader(cluster, partition) || partition.topic.id !== memory.topic) return memory.fold
+  const { records } = cluster.getLog(partition.leader, partition)
   for (; memory.next < records.length; memory.next += 1) {
     const record = records[memory.next]
-    if (record !== undefined) memory.fold.take(record)
+    if (record !== undefined) memory.fold.apply(record)
   }
   return memory.fold
 }
 
-interface Process {
+interface RegistryProcessHooks {
   /** Not called if this incarnation has ended by then. */
   readonly later: (length: Millis, then: () => void) => void
   readonly exit: (lines: readonly string[]) => void
@@ -74,64 +80,93 @@ interface Process {
 }
 
 /** Needs the topic's leader and the group's coordinator. Silently creates an empty topic if it is missing. */
-export const bootRegistry = (cluster: Cluster, member: SimMember, process: Process, waited = 0): void => {
-  if (topicOf(cluster) === undefined && cluster.governed && cluster.registrations.size > 0) makeSchemas(cluster)
-  if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.governed && cluster.registrations.size > 0) makeOffsets(cluster)
-  const partition = topicOf(cluster)
-  if (online(cluster, partition) && groupPartition(cluster) !== null) {
-    cluster.registries.memories.set(member.name, { fold: new SchemaFold(), topic: partition.topic.id, next: 0 })
-    catchUp(cluster, member)
-    cluster.registries.joined.add(member.name)
+export const bootRegistry = (cluster: SimCluster, node: SimNode, process: RegistryProcessHooks, waited = 0): void => {
+  if (findSchemasPartition(cluster) === undefined && cluster.hasActiveController && cluster.registrations.size > 0) createSimSchemasTopic(cluster)
+  if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.hasActiveController && cluster.registrations.size > 0) createSimOffsetsTopic(cluster)
+  const partition = findSchemasPartition(cluster)
+  if (hasServingLeader(cluster, partition) && findGroupPartition(cluster) !== null) {
+    cluster.registries.memories.set(node.name, { fold: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
+    refreshRegistryCache(cluster, node)
+    cluster.registries.joined.add(node.name)
     process.serve()
-  } else if (waited >= INIT_TIMEOUT) process.exit(registryTimedOut())
-  else process.later(POLL, () => bootRegistry(cluster, member, process, waited + POLL))
+  } else if (waited >= INIT_TIMEOUT_MS) process.exit(formatRegistryTimeoutLog())
+  else process.later(POLL_INTERVAL_MS, () => bootRegistry(cluster, node, process, waited + POLL_INTERVAL_MS))
 }
 
-const firstBrokers = (cluster: Cluster): readonly number[] => [...cluster.registrations.keys()].sort((a, b) => a - b).slice(0, 3)
+const listFirstBrokers = (cluster: SimCluster): readonly number[] => [...cluster.registrations.keys()].sort((a, b) => a - b).slice(0, 3)
 
 /** Brokers create the topic when the first client asks for a coordinator (AutoTopicCreationManager). */
-const makeOffsets = (cluster: Cluster): void => {
-  const replicas = firstBrokers(cluster)
-  makeTopic(cluster, { name: OFFSETS_TOPIC, assignments: Array.from({ length: 5 }, () => replicas), configs: { 'cleanup.policy': 'compact' } })
-  cluster.note('world', 0, 'create-topic', OFFSETS_TOPIC)
+const createSimOffsetsTopic = (cluster: SimCluster): void => {
+  const replicas = listFirstBrokers(cluster)
+  createSimTopic(cluster, { name: OFFSETS_TOPIC, assignments: Array.from({ length: 5 }, () => replicas), configs: { 'cleanup.policy': 'compact' } })
+  cluster.recordEffect('world', 0, 'create-topic', OFFSETS_TOPIC)
 }
 
-export const makeSchemas = (cluster: Cluster): void => {
-  const replicas = firstBrokers(cluster)
+export const createSimSchemasTopic = (cluster: SimCluster): void => {
+  const replicas = listFirstBrokers(cluster)
   const minIsr = String(Math.min(2, replicas.length))
-  makeTopic(cluster, { name: REGISTRY_DEFAULTS.topic, assignments: [replicas], configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr } })
-  cluster.note('world', 0, 'create-topic', REGISTRY_DEFAULTS.topic)
+  createSimTopic(cluster, { name: REGISTRY_DEFAULTS.topic, assignments: [replicas], configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr } })
+  cluster.recordEffect('world', 0, 'create-topic', REGISTRY_DEFAULTS.topic)
 }
 
 /** Its memory is lost. The group notices at once when the registry left in order, else after the session's timeout. */
-export const registryGone = (cluster: Cluster, member: SimMember, graceful: boolean): void => {
+export const onRegistryExit = (cluster: SimCluster, node: SimNode, graceful: boolean): void => {
   const { memories, joined } = cluster.registries
-  memories.delete(member.name)
-  if (graceful) joined.delete(member.name)
+  memories.delete(node.name)
+  if (graceful) joined.delete(node.name)
   else
-    cluster.time.after(GROUP_SESSION, () => {
-      if (isUp(member) || !joined.delete(member.name)) return
+    cluster.time.after(GROUP_SESSION_TIMEOUT_MS, () => {
+      if (isNodeUp(node) || !joined.delete(node.name)) return
       cluster.registries.rebalancing = true
-      cluster.time.after(REJOIN, () => {
+      cluster.time.after(REJOIN_DELAY_MS, () => {
         cluster.registries.rebalancing = false
       })
     })
 }
 
-const refused = (code: number, words: string): KdrError => new KdrError(words, { code: `registry-${code}` })
+export const simRegistryError = (code: number, text: string): KdrError => new KdrError(text, { code: `registry-${code}` })
 
 /** Writes as the leader does: the whole ISR acknowledges the record, then the leader reads it. */
-export const writeRecord = (cluster: Cluster, leader: SimMember, key: object, value: object | null): void => {
-  const partition = topicOf(cluster)
-  if (!online(cluster, partition)) throw refused(50001, 'Error in the backend data store: the topic has no leader')
+export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: object, value: object | null): void => {
+  const partition = findSchemasPartition(cluster)
+  if (!hasServingLeader(cluster, partition)) throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
   const bytes = (json: object) => Buffer.from(JSON.stringify(json))
   try {
-    const made = append(cluster, partition, [{ key: bytes(key), value: value === null ? null : bytes(value) }])
-    const verdict = judgeAppend(cluster, made)
+    const made = appendToLeader(cluster, partition, [{ key: bytes(key), value: value === null ? null : bytes(value) }])
+    const verdict = getAppendStatus(cluster, made)
     if (verdict !== 'acknowledged') throw verdict
-    cluster.truth.acknowledge(partition, made.records)
+    cluster.history.acknowledge(partition, made.records)
   } catch {
-    throw refused(50001, 'Error in the backend data store: Kafka did not confirm the record')
+    throw simRegistryError(50001, 'Error in the backend data store: Kafka did not confirm the record')
   }
-  catchUp(cluster, leader)
+  refreshRegistryCache(cluster, leader)
+}
+
+/** Only the registries' group (SchemaRegistryProtocol) has members. Throws `no-coordinator`. */
+export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescription => {
+  if (findGroupPartition(cluster, group) === null) throw new KdrError(`group ${group} has no coordinator`, { code: 'no-coordinator' })
+  return group === REGISTRY_DEFAULTS.group && listSimRegistries(cluster).length > 0
+    ? describeRegistryGroup(cluster)
+    : { state: 'Dead', protocolType: '', members: [] }
+}
+
+const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
+  const joined = listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
+  const identity = (node: SimNode) => {
+    const { hostname, port } = new URL(getAdvertisedUrl(cluster, node))
+    return { version: 1, host: hostname, port: Number(port), master_eligibility: true, scheme: 'http' }
+  }
+  const leader = electRegistryLeader(cluster)
+  const assignment = {
+    version: 1,
+    error: cluster.registries.sameUrl && joined.length > 1 ? 1 : 0,
+    master: leader === null ? null : `${leader.name}-1`,
+    master_identity: leader === null ? null : identity(leader),
+  }
+  const bytes = (value: object) => Buffer.from(JSON.stringify(value))
+  return {
+    state: joined.length === 0 ? 'Empty' : cluster.registries.rebalancing ? 'PreparingRebalance' : 'Stable',
+    protocolType: 'sr',
+    members: joined.map((node) => ({ id: `${node.name}-1`, metadata: bytes(identity(node)), assignment: bytes(assignment) })),
+  }
 }

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import os from 'node:os'
 
-const userName = (): string => {
+const getUserName = (): string => {
   try {
     return os.userInfo().username
   } catch {
@@ -11,22 +11,26 @@ const userName = (): string => {
   }
 }
 
-export const actor = (): { readonly user: string; readonly host: string; readonly pid: number } => ({ user: userName(), host: os.hostname(), pid: process.pid })
+export const getLocalActor = (): { readonly user: string; readonly host: string; readonly pid: number } => ({
+  user: getUserName(),
+  host: os.hostname(),
+  pid: process.pid,
+})
 
-const fromProc = (pid: number): string | null => {
+const readStartFromProc = (pid: number): string | null => {
   const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8')
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   if (fields[0] === 'Z' || fields[0] === 'X') return null
   return `${fs.readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()}/${fields[19]}`
 }
 
-const fromPs = (pid: number): string | null =>
+const readStartFromPs = (pid: number): string | null =>
   execFileSync('ps', ['-o', 'lstart=', '-p', String(pid)], { encoding: 'utf8', env: { ...process.env, LC_ALL: 'C' } }).trim() || null
 
 /** Identifies one process among all with the same id: boot and start time. null when no such process runs. */
-export const processStartOf = (pid: number): string | null => {
+export const readProcessStart = (pid: number): string | null => {
   try {
-    return fs.existsSync('/proc/self/stat') ? fromProc(pid) : fromPs(pid)
+    return fs.existsSync('/proc/self/stat') ? readStartFromProc(pid) : readStartFromPs(pid)
   } catch {
     return null
   }

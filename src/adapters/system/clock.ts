@@ -5,27 +5,27 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Millis } from '../../units.ts'
 
 /** Node's longest timer; a longer one would fire immediately. */
-const LONGEST: Millis = 2_147_483_647
+const MAX_TIMER_MS: Millis = 2_147_483_647
 
-const sleep = (length: Millis, signal?: AbortSignal): Promise<void> =>
+const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
   new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason)
-    const stop = () => {
+    const onAbort = () => {
       clearTimeout(timer)
       reject(signal?.reason)
     }
     const timer = setTimeout(
       () => {
-        signal?.removeEventListener('abort', stop)
+        signal?.removeEventListener('abort', onAbort)
         resolve()
       },
-      Math.min(Math.max(length, 0), LONGEST),
+      Math.min(Math.max(duration, 0), MAX_TIMER_MS),
     )
-    signal?.addEventListener('abort', stop, { once: true })
+    signal?.addEventListener('abort', onAbort, { once: true })
   })
 
 /** Built by hand: AbortSignal.any over AbortSignal.timeout may be garbage-collected before it fires (nodejs/node#54614). */
-const deadline = (length: Millis, parent?: AbortSignal): AbortSignal => {
+const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()
   // A survey uses one deadline for dozens of requests: many listeners are no leak here.
   setMaxListeners(0, controller.signal)
@@ -33,26 +33,26 @@ const deadline = (length: Millis, parent?: AbortSignal): AbortSignal => {
     controller.abort(parent.reason)
     return controller.signal
   }
-  const fromParent = () => {
+  const onParentAbort = () => {
     clearTimeout(timer)
     controller.abort(parent?.reason)
   }
   const timer = setTimeout(
     () => {
-      parent?.removeEventListener('abort', fromParent)
-      controller.abort(new DOMException(`no answer within ${Math.round(length)} ms`, 'TimeoutError'))
+      parent?.removeEventListener('abort', onParentAbort)
+      controller.abort(new DOMException(`no answer within ${Math.round(duration)} ms`, 'TimeoutError'))
     },
-    Math.min(Math.max(length, 0), LONGEST),
+    Math.min(Math.max(duration, 0), MAX_TIMER_MS),
   )
   timer.unref()
-  parent?.addEventListener('abort', fromParent, { once: true })
+  parent?.addEventListener('abort', onParentAbort, { once: true })
   return controller.signal
 }
 
-export const systemClock = (): Clock => ({
+export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   sleep,
   randomHex: (bytes) => randomBytes(bytes).toString('hex'),
-  deadline,
-})
+  deadline: createDeadlineSignal,
+}

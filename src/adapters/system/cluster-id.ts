@@ -1,13 +1,13 @@
 // Ids in Kafka's format: 16 bytes as 22 characters of base64url.
 import { createHash, randomBytes } from 'node:crypto'
 
-const textOf = (bytes: Buffer): string => {
+const encodeKafkaUuid = (bytes: Buffer): string => {
   const text = bytes.toString('base64url')
   // Kafka's tools would take a leading dash for an option.
   return text.startsWith('-') ? `A${text.slice(1)}` : text
 }
 
-export const newClusterId = (): string => textOf(randomBytes(16))
+export const generateClusterId = (): string => encodeKafkaUuid(randomBytes(16))
 
-/** The same id for the same words: several nodes need it, and kdr need not store it. */
-export const derivedId = (words: string): string => textOf(createHash('sha256').update(words).digest().subarray(0, 16))
+/** The same id for the same seed: several nodes need it, and kdr need not store it. */
+export const deriveKafkaUuid = (seed: string): string => encodeKafkaUuid(createHash('sha256').update(seed).digest().subarray(0, 16))

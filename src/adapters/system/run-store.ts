@@ -1,22 +1,107 @@
-// Stores each run in a folder: journal.ndjson, appended and synced line by line, with evidence beside it. Only
-// the owner may read them. All calls go through `fs.`, so that a preloaded module can watch or break each one.
+// Stores each run in a folder: journal.ndjson, appended and synced line by line, and evidence beside it, which is never
+// overwritten. Only the owner may read them. All calls go through `fs.`, so that a preloaded module can watch or break
+// each one.
 import fs from 'node:fs'
-import 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, dirname, join, normalize, sep } from 'node:path'
 import { KdrError } from '../../errors.ts'
 import type { JournalFile, RunFolder, RunStore } from '../../ports/run-store.ts'
-import { keepBytes, keepEvidence, makeFolder, orNoRoom, syncFolder } from './evidence.ts'
-import { cannotKeep, tryRoom } from './room.ts'
+import { describeUnwritable, probeJournalSpace, requireJournalReserve, stateFolderError } from './state-folder.ts'
 
-const JOURNAL = 'journal.ndjson'
-const NAME = /^[A-Za-z0-9][\w.-]*$/
+/** A new name is durable only after its folder has been synced. */
+const syncFolder = (path: string): void => {
+  const handle = fs.openSync(path, 'r')
+  try {
+    fs.fsyncSync(handle)
+  } finally {
+    fs.closeSync(handle)
+  }
+}
+
+const makeFolderDurably = (path: string): void => {
+  if (fs.existsSync(path)) return
+  makeFolderDurably(dirname(path))
+  try {
+    fs.mkdirSync(path, { mode: 0o700 })
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && error.code === 'EEXIST')) throw error
+  }
+  syncFolder(dirname(path))
+}
+
+const writeAll = (handle: number, bytes: Buffer): void => {
+  for (let at = 0; at < bytes.length; ) at += fs.writeSync(handle, bytes, at, bytes.length - at)
+}
+
+/** `name`, or `name-2` and so on if it is taken: kdr never overwrites evidence. */
+const findFreeName = (folder: string, name: string): string => {
+  const [, stem = name, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(name) ?? []
+  let candidate = name
+  for (let count = 2; fs.existsSync(join(folder, candidate)); count += 1) candidate = `${stem}-${count}${extension}`
+  return candidate
+}
+
+const normalizeEvidenceName = (name: string): string => {
+  const plain = normalize(name)
+  if (plain.startsWith('..') || plain.startsWith(sep)) throw new KdrError(`evidence ${name} would leave the run's folder`, { code: 'bad-evidence-name' })
+  return plain
+}
+
+const writeEvidence = (folder: string, name: string, content: string): string => {
+  const relative = findFreeName(folder, join('evidence', normalizeEvidenceName(name)))
+  const path = join(folder, relative)
+  const bytes = Buffer.from(content)
+  requireJournalReserve(folder, bytes.length)
+  makeFolderDurably(dirname(path))
+  const handle = fs.openSync(path, 'wx', 0o600)
+  try {
+    writeAll(handle, bytes)
+    fs.fsyncSync(handle)
+  } catch (error) {
+    // Half a file explains nothing, and uses space that the journal needs.
+    fs.rmSync(path, { force: true })
+    throw error
+  } finally {
+    fs.closeSync(handle)
+  }
+  syncFolder(dirname(path))
+  return relative
+}
+
+/** Turns the error of a full or read-only disk into one that names the folder. */
+const toEvidenceError = (root: string, error: unknown): unknown =>
+  describeUnwritable(error) === null ? error : stateFolderError(root, 'evidence', 'no-room', error)
+
+/** Writes to a temporary name and renames the file when it is complete, because half a copy is useless. */
+const streamEvidence = async (folder: string, name: string, source: AsyncIterable<Uint8Array>): Promise<string> => {
+  const relative = findFreeName(folder, join('evidence', normalizeEvidenceName(name)))
+  const path = join(folder, relative)
+  makeFolderDurably(dirname(path))
+  const part = `${path}.part`
+  fs.rmSync(part, { force: true })
+  const handle = fs.openSync(part, 'wx', 0o600)
+  try {
+    for await (const chunk of source) writeAll(handle, Buffer.from(chunk))
+    fs.fsyncSync(handle)
+    fs.renameSync(part, path)
+  } catch (error) {
+    fs.rmSync(part, { force: true })
+    throw error
+  } finally {
+    fs.closeSync(handle)
+  }
+  syncFolder(dirname(path))
+  return relative
+}
+
+const JOURNAL_FILE = 'journal.ndjson'
+const RUN_ID_PATTERN = /^[A-Za-z0-9][\w.-]*$/
 
 /** Bytes up to and including the last line end. What follows is a line that a crash has cut. */
-const wholeLength = (bytes: Buffer): number => bytes.lastIndexOf(0x0a) + 1
+const measureCompleteLines = (bytes: Buffer): number => bytes.lastIndexOf(0x0a) + 1
 
-const openJournal = (path: string): JournalFile => {
+const openJournalFile = (path: string): JournalFile => {
   const handle = fs.openSync(path, 'r+')
-  let size = wholeLength(fs.readFileSync(path))
+  let size = measureCompleteLines(fs.readFileSync(path))
   if (fs.fstatSync(handle).size > size) {
     fs.ftruncateSync(handle, size)
     fs.fsyncSync(handle)
@@ -28,9 +113,9 @@ const openJournal = (path: string): JournalFile => {
       try {
         for (let at = 0; at < bytes.length; ) at += fs.writeSync(handle, bytes, at, bytes.length - at, size + at)
         fs.fsyncSync(handle)
-      } catch (thrown) {
-        undo(handle, size)
-        throw thrown
+      } catch (error) {
+        truncatePartialLine(handle, size)
+        throw error
       }
       size += bytes.length
     },
@@ -42,7 +127,7 @@ const openJournal = (path: string): JournalFile => {
 }
 
 /** Removes half a line, so that a later attempt does not continue it. If that fails, too, the next opening removes it. */
-const undo = (handle: number, size: number): void => {
+const truncatePartialLine = (handle: number, size: number): void => {
   try {
     fs.ftruncateSync(handle, size)
   } catch {
@@ -50,64 +135,64 @@ const undo = (handle: number, size: number): void => {
   }
 }
 
-const readLines = (path: string): { readonly lines: readonly string[]; readonly torn: boolean } => {
+const readJournalLines = (path: string): { readonly lines: readonly string[]; readonly torn: boolean } => {
   const bytes = fs.readFileSync(path)
-  const whole = wholeLength(bytes)
+  const completeBytes = measureCompleteLines(bytes)
   const lines =
-    whole === 0
+    completeBytes === 0
       ? []
       : bytes
-          .subarray(0, whole - 1)
+          .subarray(0, completeBytes - 1)
           .toString('utf8')
           .split('\n')
-  return { lines, torn: whole < bytes.length }
+  return { lines, torn: completeBytes < bytes.length }
 }
 
-const folderOf = (root: string, id: string, path: string): RunFolder => ({
+const openRunFolder = (root: string, id: string, path: string): RunFolder => ({
   id,
   path,
-  read: () => readLines(join(path, JOURNAL)),
-  open: () => openJournal(join(path, JOURNAL)),
+  read: () => readJournalLines(join(path, JOURNAL_FILE)),
+  open: () => openJournalFile(join(path, JOURNAL_FILE)),
   evidence: (name, content) => {
     try {
-      return keepEvidence(path, name, content)
-    } catch (thrown) {
-      throw orNoRoom(root, thrown)
+      return writeEvidence(path, name, content)
+    } catch (error) {
+      throw toEvidenceError(root, error)
     }
   },
   keep: (name, source) =>
-    keepBytes(path, name, source).catch((thrown: unknown) => {
-      throw orNoRoom(root, thrown)
+    streamEvidence(path, name, source).catch((error: unknown) => {
+      throw toEvidenceError(root, error)
     }),
 })
 
-const create = (root: string, runs: string, id: string): RunFolder => {
-  if (!NAME.test(id)) throw new KdrError(`${id} is not a name for a run`, { code: 'bad-run-name', exit: 'usage' })
+const createRunFolder = (root: string, runs: string, id: string): RunFolder => {
+  if (!RUN_ID_PATTERN.test(id)) throw new KdrError(`${id} is not a name for a run`, { code: 'bad-run-name', exit: 'usage' })
   const path = join(runs, id)
   let made = false
   try {
-    makeFolder(runs)
+    makeFolderDurably(runs)
     fs.mkdirSync(path, { mode: 0o700 })
     made = true
     // Reserves space first: no run is better than one whose journal ends half-way.
-    tryRoom(join(path, JOURNAL))
+    probeJournalSpace(join(path, JOURNAL_FILE))
     syncFolder(path)
     syncFolder(runs)
-  } catch (thrown) {
+  } catch (error) {
     if (made) fs.rmSync(path, { recursive: true, force: true })
-    throw cannotKeep(root, 'a journal', 'run-store-unwritable', thrown)
+    throw stateFolderError(root, 'a journal', 'run-store-unwritable', error)
   }
-  return folderOf(root, id, path)
+  return openRunFolder(root, id, path)
 }
 
 /** Runs under `<root>/runs/<run>/`; `root` is usually $XDG_STATE_HOME/kdr. Files 0600, folders 0700. */
-export const fileRunStore = (root: string): RunStore => {
+export const createFileRunStore = (root: string): RunStore => {
   const runs = join(root, 'runs')
   return {
-    create: (id) => create(root, runs, id),
+    create: (id) => createRunFolder(root, runs, id),
     find: (id) => {
       // Accepts copies and renamed folders, but no name that leads out of the folder.
-      if (basename(id) === id && id !== '..' && fs.existsSync(join(runs, id, JOURNAL))) return folderOf(root, id, join(runs, id))
+      if (basename(id) === id && id !== '..' && fs.existsSync(join(runs, id, JOURNAL_FILE))) return openRunFolder(root, id, join(runs, id))
       throw new KdrError(`there is no run ${id}`, { code: 'run-not-found', exit: 'usage', hint: 'kdr runs list' })
     },
     // Run ids begin with their time, so their order is the runs' order.
@@ -115,7 +200,7 @@ export const fileRunStore = (root: string): RunStore => {
       fs.existsSync(runs)
         ? fs
             .readdirSync(runs)
-            .filter((id) => fs.existsSync(join(runs, id, JOURNAL)))
+            .filter((id) => fs.existsSync(join(runs, id, JOURNAL_FILE)))
             .sort()
             .reverse()
         : [],

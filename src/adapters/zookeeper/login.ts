@@ -1,62 +1,123 @@
-// How kdr logs in to ZooKeeper: not at all, as a user of the scheme `digest`, or by SASL with DIGEST-MD5.
-import { KdrError, wordsOf } from '../../errors.ts'
-import { answerChallenge, type Credentials } from './digest-md5.ts'
-import { AUTH_FAILED, addAuthRequest, ERROR_NAMES, type Reader, saslRequest } from './jute.ts'
-import type { Pipeline } from './pipeline.ts'
+// How kdr logs in to ZooKeeper: not at all, as a user of the scheme `digest`, or by SASL with DIGEST-MD5 (RFC 2831).
+// Servers require DIGEST-MD5 where their JAAS section `Server` lists users.
+import { createHash, randomBytes } from 'node:crypto'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { encodeAddAuthRequest, encodeZkSaslRequest, type JuteReader, ZK_AUTH_FAILED, ZK_ERROR_NAMES, type ZkPipeline } from './protocol.ts'
 
-export interface Login {
-  /** A user of the servers' JAAS section, with DigestLoginModule. */
-  readonly sasl: Credentials | null
-  /** The user of `addauth digest user:password`. */
-  readonly digest: Credentials | null
+interface ZooKeeperCredentials {
+  readonly username: string
+  readonly password: string
 }
 
-export const NOBODY: Login = { sasl: null, digest: null }
+/** The name that every ZooKeeper server uses here (SaslServer of ZooKeeperServer). */
+const DIGEST_URI = 'zookeeper/zk-sasl-md5'
+const NONCE_COUNT = '00000001'
 
-export const LOGIN_REFUSED = 'zookeeper-login'
+/** A name that fits Latin-1 is hashed as Latin-1, whatever charset was agreed on (RFC 2831, 2.1.2.1). */
+const encodeCredential = (text: string): Buffer => Buffer.from(text, [...text].every((char) => char.charCodeAt(0) < 256) ? 'latin1' : 'utf8')
 
-const refused = (server: string, why: string): KdrError =>
+const md5 = (...parts: readonly (string | Buffer)[]): Buffer => {
+  const hash = createHash('md5')
+  for (const part of parts) hash.update(part)
+  return hash.digest()
+}
+
+const quote = (text: string): string => `"${text.replace(/["\\]/g, '\\$&')}"`
+
+const parseDigestFields = (challenge: string): ReadonlyMap<string, string> =>
+  new Map(
+    [...challenge.matchAll(/([\w-]+)=(?:"((?:[^"\\]|\\.)*)"|([^,]*))/g)].map(([, key = '', text, bare = '']): [string, string] => [
+      key,
+      text === undefined ? bare : text.replace(/\\(.)/g, '$1'),
+    ]),
+  )
+
+interface DigestResponse {
+  readonly response: string
+  /** Whether the server has proved that it knows the password, too. */
+  readonly verifyServer: (last: string) => boolean
+}
+
+/** The answer to a server's challenge. Throws Error if the text is no challenge. */
+const answerDigestChallenge = (
+  challenge: string,
+  { username, password }: ZooKeeperCredentials,
+  cnonce = randomBytes(18).toString('base64'),
+): DigestResponse => {
+  const fields = parseDigestFields(challenge)
+  const nonce = fields.get('nonce')
+  if (nonce === undefined) throw new Error('its challenge is not that of DIGEST-MD5')
+  const realm = fields.get('realm') ?? ''
+  const secret = md5(md5(encodeCredential(username), ':', encodeCredential(realm), ':', encodeCredential(password)), `:${nonce}:${cnonce}`).toString('hex')
+  const proof = (verb: string) => md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${md5(`${verb}:${DIGEST_URI}`).toString('hex')}`).toString('hex')
+  const response = [
+    'charset=utf-8',
+    `username=${quote(username)}`,
+    `realm=${quote(realm)}`,
+    `nonce=${quote(nonce)}`,
+    `nc=${NONCE_COUNT}`,
+    `cnonce=${quote(cnonce)}`,
+    `digest-uri=${quote(DIGEST_URI)}`,
+    'maxbuf=65536',
+    `response=${proof('AUTHENTICATE')}`,
+    'qop=auth',
+  ].join(',')
+  return { response, verifyServer: (last) => parseDigestFields(last).get('rspauth') === proof('') }
+}
+
+export interface ZooKeeperLogin {
+  /** A user of the servers' JAAS section, with DigestLoginModule. */
+  readonly sasl: ZooKeeperCredentials | null
+  /** The user of `addauth digest user:password`. */
+  readonly digest: ZooKeeperCredentials | null
+}
+
+export const ANONYMOUS_ZK_LOGIN: ZooKeeperLogin = { sasl: null, digest: null }
+
+export const ZK_LOGIN_ERROR_CODE = 'zookeeper-login'
+
+const loginRefusedError = (server: string, why: string): KdrError =>
   new KdrError(`ZooKeeper ${server} refused the login: ${why}`, {
-    code: LOGIN_REFUSED,
+    code: ZK_LOGIN_ERROR_CODE,
     exit: 'usage',
     hint: 'check zookeeper.sasl and zookeeper.digest of the configuration: user, password and mechanism (DIGEST-MD5; Kerberos is not supported)',
   })
 
-const ask = <T>(server: string, line: Pipeline, build: (xid: number) => Buffer, parse: (reader: Reader) => T): Promise<T> =>
+const sendLoginRequest = <T>(server: string, pipeline: ZkPipeline, build: (xid: number) => Buffer, parse: (reader: JuteReader) => T): Promise<T> =>
   new Promise((resolve, reject) => {
-    line.send(
+    pipeline.send(
       build,
       (error, reader) => {
         if (error === 0) resolve(parse(reader))
-        else reject(refused(server, error === AUTH_FAILED ? 'wrong user or password' : (ERROR_NAMES[error] ?? `error ${error}`)))
+        else reject(loginRefusedError(server, error === ZK_AUTH_FAILED ? 'wrong user or password' : (ZK_ERROR_NAMES[error] ?? `error ${error}`)))
       },
       reject,
     )
   })
 
-const bySasl = async (server: string, line: Pipeline, credentials: Credentials): Promise<void> => {
+const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: ZooKeeperCredentials): Promise<void> => {
   const exchange = (token: string) =>
-    ask(
+    sendLoginRequest(
       server,
-      line,
-      (xid) => saslRequest(xid, token),
+      pipeline,
+      (xid) => encodeZkSaslRequest(xid, token),
       (reader) => reader.buffer().toString('utf8'),
     )
   const challenge = await exchange('')
-  const { response, proven } = await Promise.resolve()
-    .then(() => answerChallenge(challenge, credentials))
-    .catch((thrown: unknown) => Promise.reject(refused(server, wordsOf(thrown))))
-  if (!proven(await exchange(response))) throw refused(server, 'it has not proved that it knows the password, too')
+  const { response, verifyServer } = await Promise.resolve()
+    .then(() => answerDigestChallenge(challenge, credentials))
+    .catch((error: unknown) => Promise.reject(loginRefusedError(server, errorMessage(error))))
+  if (!verifyServer(await exchange(response))) throw loginRefusedError(server, 'it has not proved that it knows the password, too')
 }
 
 /** Call it before any read. Throws `zookeeper-login`, or the error that ended the connection. */
-export const logIn = async (server: string, line: Pipeline, { sasl, digest }: Login): Promise<void> => {
-  if (sasl !== null) await bySasl(server, line, sasl)
+export const logInToZooKeeper = async (server: string, pipeline: ZkPipeline, { sasl, digest }: ZooKeeperLogin): Promise<void> => {
+  if (sasl !== null) await logInBySasl(server, pipeline, sasl)
   if (digest !== null) {
-    await ask(
+    await sendLoginRequest(
       server,
-      line,
-      (xid) => addAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`),
+      pipeline,
+      (xid) => encodeAddAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`),
       () => undefined,
     )
   }

@@ -1,66 +1,149 @@
-// The coordination port over a ZooKeeper ensemble, read only. Most of what brokers write can be read without
-// a login. Of the znodes that kdr reads, only /config/brokers needs one where zookeeper.set.acl is on.
-import { KdrError, wordsOf } from '../../errors.ts'
-import type { CoordinationReader, ZNodes } from '../../ports/coordination.ts'
-import type { Millis } from '../../units.ts'
-import { abortGroups } from './abort-groups.ts'
-import { LOGIN_REFUSED, type Login, NOBODY } from './login.ts'
-import { secureDial, type TlsSettings } from './secure-dial.ts'
-import { openSession, type Session } from './session.ts'
-import { askWord, type Dial, parseServer } from './words.ts'
+// The coordination port over a ZooKeeper ensemble, read only: four-letter words, TLS, and failover between servers.
+// Most of what brokers write can be read without a login. Of the znodes that kdr reads, only /config/brokers needs one
+// where zookeeper.set.acl is on.
+import { isIP } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { connect } from 'node:tls'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import type { ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
+import { formatDuration, type Millis } from '../../units.ts'
+import { ANONYMOUS_ZK_LOGIN, ZK_LOGIN_ERROR_CODE, type ZooKeeperLogin } from './login.ts'
+import { createAbortDispatcher, openZkSession, type ZkSession } from './session.ts'
+
+// Four-letter words: one connection for each word, with the answer until the server closes it.
+
+type ZkDial = (host: string, port: number) => Duplex
+
+/** `host:port`, with the port after the last colon. An IPv6 address loses its brackets, as sockets need it. */
+export const parseZkServer = (server: string): { readonly host: string; readonly port: number } => {
+  const at = server.lastIndexOf(':')
+  return { host: server.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(server.slice(at + 1)) }
+}
+
+const interpretWordAnswer = (word: string, answer: string, by: string): Known<string> => {
+  if (answer === '') return unknown('it closed the connection without an answer', by)
+  // Since 3.5.3, 4lw.commands.whitelist contains only srvr by default.
+  if (/is not executed because it is not in the whitelist/.test(answer)) return unknown(`${word} is not in its 4lw.commands.whitelist`, by)
+  return known(answer, by)
+}
+
+/** Asks one server. After any error or abort, the answer is unknown, so that the answers of other servers still count. */
+const sendFourLetterWord = (word: string, server: string, dial: ZkDial, timeout: Millis, signal: AbortSignal): Promise<Known<string>> =>
+  new Promise((resolve) => {
+    const by = `${word} from ${server}`
+    const { host, port } = parseZkServer(server)
+    const socket = dial(host, port)
+    const chunks: Buffer[] = []
+    const settle = (answer: Known<string>) => {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', aborted)
+      // Before the socket is destroyed: a TLS socket reports at once that it is closed, which would hide the reason.
+      resolve(answer)
+      socket.destroy()
+    }
+    const aborted = () => settle(unknown('kdr stopped waiting for the answer', by))
+    const timer = setTimeout(() => settle(unknown(`no answer within ${formatDuration(timeout)}`, by)), timeout)
+    const ended = () => settle(interpretWordAnswer(word, Buffer.concat(chunks).toString('utf8'), by))
+    socket.on('data', (chunk: Buffer) => chunks.push(chunk))
+    socket.once('end', ended)
+    socket.once('close', ended)
+    // Destroying a socket that still connects may raise a late error, which no longer matters.
+    socket.on('error', (error) => settle(unknown(errorMessage(error), by)))
+    if (signal.aborted) return aborted()
+    signal.addEventListener('abort', aborted, { once: true })
+    socket.write(word)
+  })
+
+// TLS over the platform's own connection to a ZooKeeper server's secureClientPort, verified against the requested name.
+
+interface ZkTlsSettings {
+  /** PEM texts; null: the system's authorities, or no certificate of kdr's own. */
+  readonly ca: string | null
+  readonly cert: string | null
+  readonly key: string | null
+}
+
+/** OpenSSL's message names its own source files. Only the server's alert is useful. */
+const simplifyTlsError = (error: Error): void => {
+  const alert = / alert ([a-z ]+):/.exec(error.message)?.[1]
+  if (alert !== undefined) error.message = `it refused the TLS connection (${alert}): it may require a client certificate, zookeeper.tls.cert and key`
+}
+
+const wrapDialInTls =
+  (dial: ZkDial, { ca, cert, key }: ZkTlsSettings): ZkDial =>
+  (host, port) => {
+    const name = host.replace(/^\[|\]$/g, '')
+    const stream = dial(host, port)
+    const secure = connect({
+      socket: stream,
+      host: name,
+      // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
+      ...(isIP(name) === 0 ? { servername: name } : {}),
+      ...(ca === null ? {} : { ca }),
+      ...(cert === null ? {} : { cert }),
+      ...(key === null ? {} : { key }),
+      rejectUnauthorized: true,
+    })
+    secure.on('error', simplifyTlsError)
+    // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
+    stream.once('error', (error) => secure.destroy(error))
+    stream.once('close', () => secure.destroy())
+    return secure
+  }
 
 export interface ZooKeeperSettings {
   /** `host:port` of every server of the ensemble. */
   readonly servers: readonly string[]
-  readonly dial: Dial
+  readonly dial: ZkDial
   /** Time limit for an answer, and for finding a server that serves. */
   readonly timeout: Millis
   /** The path of the cluster's znodes, `/kafka`, or '' for the root; left out or null: unknown. */
   readonly chroot?: string | null
   /** Left out or null: a plain connection. */
-  readonly tls?: TlsSettings | null
-  readonly login?: Login
+  readonly tls?: ZkTlsSettings | null
+  readonly login?: ZooKeeperLogin
 }
 
 /** How long kdr waits for one server before it also tries the next. */
-const STAGGER: Millis = 300
-const IDLE: Millis = 2000
+const CONNECT_STAGGER_MS: Millis = 300
+const IDLE_TIMEOUT_MS: Millis = 2000
 
-interface Attempt {
+interface ZkServerSession {
   readonly server: string
-  readonly session: Session
+  readonly session: ZkSession
 }
 
 /** The first server that opens a session. After a failure, the next server is tried at once; after silence, a moment later. */
-const firstSession = (servers: readonly string[], { dial, timeout, login = NOBODY }: ZooKeeperSettings): Promise<Attempt> =>
+const openFirstSession = (servers: readonly string[], { dial, timeout, login = ANONYMOUS_ZK_LOGIN }: ZooKeeperSettings): Promise<ZkServerSession> =>
   new Promise((resolve, reject) => {
-    const others = new AbortController()
+    const cancel = new AbortController()
     const problems: string[] = []
     let next = 0
     let timer: NodeJS.Timeout | null = null
     const attempt = () => {
       if (timer !== null) clearTimeout(timer)
       const server = servers[next]
-      if (server === undefined || others.signal.aborted) return
+      if (server === undefined || cancel.signal.aborted) return
       next += 1
-      if (next < servers.length) timer = setTimeout(attempt, STAGGER)
-      const { host, port } = parseServer(server)
-      openSession(dial(host, port), server, timeout, login, others.signal).then(
+      if (next < servers.length) timer = setTimeout(attempt, CONNECT_STAGGER_MS)
+      const { host, port } = parseZkServer(server)
+      openZkSession(dial(host, port), server, timeout, login, cancel.signal).then(
         (session) => {
           // Two sessions may open at the same moment: close the second.
-          if (others.signal.aborted) return session.close()
-          others.abort()
+          if (cancel.signal.aborted) return session.close()
+          cancel.abort()
           if (timer !== null) clearTimeout(timer)
           resolve({ server, session })
         },
-        (thrown) => {
-          if (others.signal.aborted) return
+        (error) => {
+          if (cancel.signal.aborted) return
           // The other servers would refuse the login, too.
-          if (thrown instanceof KdrError && thrown.code === LOGIN_REFUSED) {
-            others.abort()
-            return reject(thrown)
+          if (error instanceof KdrError && error.code === ZK_LOGIN_ERROR_CODE) {
+            cancel.abort()
+            return reject(error)
           }
-          problems.push(wordsOf(thrown))
+          problems.push(errorMessage(error))
           if (problems.length < servers.length) return attempt()
           reject(
             new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, {
@@ -75,17 +158,17 @@ const firstSession = (servers: readonly string[], { dial, timeout, login = NOBOD
     attempt()
   })
 
-const isLoss = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code === 'zookeeper-unreachable'
+const isConnectionLoss = (error: unknown): boolean => error instanceof KdrError && error.code === 'zookeeper-unreachable'
 
 /** One session for all reads, opened when needed and closed when idle. */
-const sharedSession = (settings: ZooKeeperSettings) => {
-  let opening: Promise<Attempt> | null = null
-  let current: Attempt | null = null
+const createSharedSession = (settings: ZooKeeperSettings) => {
+  let opening: Promise<ZkServerSession> | null = null
+  let current: ZkServerSession | null = null
   let order = settings.servers
   let idle: NodeJS.Timeout | null = null
-  const onAbort = abortGroups()
-  const open = (): Promise<Attempt> => {
-    opening ??= firstSession(order, settings)
+  const onAbort = createAbortDispatcher()
+  const open = (): Promise<ZkServerSession> => {
+    opening ??= openFirstSession(order, settings)
       .then((attempt) => {
         current = attempt
         return attempt
@@ -96,24 +179,24 @@ const sharedSession = (settings: ZooKeeperSettings) => {
     return opening
   }
   /** Rejects at once after an abort; the opening continues for other callers. */
-  const opened = (signal: AbortSignal): Promise<Attempt> =>
+  const opened = (signal: AbortSignal): Promise<ZkServerSession> =>
     new Promise((resolve, reject) => {
-      const forget = onAbort(signal, reject)
-      open().then(resolve, reject).finally(forget)
+      const unsubscribe = onAbort(signal, reject)
+      open().then(resolve, reject).finally(unsubscribe)
     })
-  const touch = () => {
+  const resetIdleTimer = () => {
     if (idle !== null) clearTimeout(idle)
-    idle = setTimeout(() => (current?.session.busy ? touch() : void current?.session.close()), IDLE)
+    idle = setTimeout(() => (current?.session.busy ? resetIdleTimer() : void current?.session.close()), IDLE_TIMEOUT_MS)
     idle.unref()
   }
   return {
-    get: async (signal: AbortSignal): Promise<Session> => {
+    get: async (signal: AbortSignal): Promise<ZkSession> => {
       signal.throwIfAborted()
-      touch()
+      resetIdleTimer()
       return current?.session.alive ? current.session : (await opened(signal)).session
     },
     /** Moves the server that failed to the end of the list. */
-    avoid: () => {
+    demoteServer: () => {
       const failed = current?.server
       if (failed !== undefined) order = [...order.filter((server) => server !== failed), failed]
     },
@@ -125,8 +208,8 @@ const sharedSession = (settings: ZooKeeperSettings) => {
 }
 
 /** Kafka's own paths, below the chroot once kdr knows it. */
-const belowChroot = (all: ZNodes, said: string | null): Pick<CoordinationReader, 'get' | 'children' | 'ensemble'> => {
-  let chroot = said
+const applyChroot = (all: ZNodeReader, configuredChroot: string | null): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
+  let chroot = configuredChroot
   const full = (path: string): string => (path === '/' && chroot !== null && chroot !== '' ? chroot : `${chroot ?? ''}${path}`)
   return {
     get: (path, signal) => all.get(full(path), signal),
@@ -136,7 +219,7 @@ const belowChroot = (all: ZNodes, said: string | null): Pick<CoordinationReader,
       get chroot() {
         return chroot
       },
-      settle: (found) => {
+      setChroot: (found) => {
         chroot = found
       },
     },
@@ -147,28 +230,28 @@ const belowChroot = (all: ZNodes, said: string | null): Pick<CoordinationReader,
  * Reads from any server that serves. After a lost connection, it tries once more on another server. Throws
  * `zookeeper-unreachable`, `zookeeper-login`, `zookeeper-no-auth`, `zookeeper-error`, or the signal's reason.
  */
-export const openZooKeeper = (given: ZooKeeperSettings): CoordinationReader => {
+export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader => {
   const { tls = null, chroot = null } = given
-  const settings = tls === null ? given : { ...given, dial: secureDial(given.dial, tls) }
-  const shared = sharedSession(settings)
-  const read = async <T>(ask: (session: Session) => Promise<T>, signal: AbortSignal): Promise<T> => {
+  const settings = tls === null ? given : { ...given, dial: wrapDialInTls(given.dial, tls) }
+  const shared = createSharedSession(settings)
+  const read = async <T>(request: (session: ZkSession) => Promise<T>, signal: AbortSignal): Promise<T> => {
     const session = await shared.get(signal)
     try {
-      return await ask(session)
-    } catch (thrown) {
-      if (!isLoss(thrown) || signal.aborted) throw thrown
-      shared.avoid()
-      return ask(await shared.get(signal))
+      return await request(session)
+    } catch (error) {
+      if (!isConnectionLoss(error) || signal.aborted) throw error
+      shared.demoteServer()
+      return request(await shared.get(signal))
     }
   }
-  const all: ZNodes = {
+  const all: ZNodeReader = {
     get: (path, signal) => read((session) => session.get(path, signal), signal),
     children: (path, signal) => read((session) => session.children(path, signal), signal),
   }
   return {
-    ...belowChroot(all, chroot),
-    word: async (word, servers, signal) => {
-      const answers = servers.map(async (server) => [server, await askWord(word, server, settings.dial, settings.timeout, signal)] as const)
+    ...applyChroot(all, chroot),
+    fourLetterWord: async (word, servers, signal) => {
+      const answers = servers.map(async (server) => [server, await sendFourLetterWord(word, server, settings.dial, settings.timeout, signal)] as const)
       return new Map(await Promise.all(answers))
     },
     close: () => shared.close(),

@@ -1,130 +1,159 @@
 // One ZooKeeper session over one connection, for reading only.
 import type { Duplex } from 'node:stream'
-import { KdrError, wordsOf } from '../../errors.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import { formatDuration, type Millis } from '../../units.ts'
-import { abortGroups } from './abort-groups.ts'
+import { logInToZooKeeper, type ZooKeeperLogin } from './login.ts'
 import {
-  closeRequest,
-  connectRequest,
-  ERROR_NAMES,
-  frameCutter,
-  getChildrenRequest,
-  getDataRequest,
-  NEEDS_LOGIN,
-  NO_AUTH,
-  NO_NODE,
-  type Reader,
+  createJuteFrameSplitter,
+  createZkPipeline,
+  encodeCloseRequest,
+  encodeConnectRequest,
+  encodeGetChildrenRequest,
+  encodeGetDataRequest,
+  encodeSyncRequest,
+  type JuteReader,
   readConnectResponse,
-  readData,
-  syncRequest,
-} from './jute.ts'
-import { type Login, logIn } from './login.ts'
-import { lost, type Pipeline, pipeline } from './pipeline.ts'
+  readGetDataResponse,
+  ZK_ERROR_NAMES,
+  ZK_LOGIN_REQUIRED,
+  ZK_NO_AUTH,
+  ZK_NO_NODE,
+  type ZkPipeline,
+  zkUnreachableError,
+} from './protocol.ts'
 
-interface Found {
+/**
+ * Lets many requests share one abort listener: a survey sends thousands of reads with the same signal, and removing a listener takes longer the more listeners
+ * the signal has. The returned function subscribes `reject` to `signal`, and returns a function that unsubscribes it.
+ */
+export const createAbortDispatcher = () => {
+  const groups = new Map<AbortSignal, { readonly waiting: Set<(reason: unknown) => void>; readonly listener: () => void }>()
+  return (signal: AbortSignal, reject: (reason: unknown) => void): (() => void) => {
+    let group = groups.get(signal)
+    if (group === undefined) {
+      const waiting = new Set<(reason: unknown) => void>()
+      const listener = () => {
+        for (const each of waiting) each(signal.reason)
+      }
+      group = { waiting, listener }
+      groups.set(signal, group)
+      signal.addEventListener('abort', listener, { once: true })
+    }
+    const { waiting, listener } = group
+    waiting.add(reject)
+    return () => {
+      waiting.delete(reject)
+      if (waiting.size > 0) return
+      signal.removeEventListener('abort', listener)
+      groups.delete(signal)
+    }
+  }
+}
+
+interface ZkNodeData {
   readonly data: Buffer
   readonly czxid: bigint
   readonly version: number
 }
 
-export interface Session {
+export interface ZkSession {
   readonly alive: boolean
   /** Whether requests are waiting for answers. */
   readonly busy: boolean
-  get(path: string, signal: AbortSignal): Promise<Found | null>
+  get(path: string, signal: AbortSignal): Promise<ZkNodeData | null>
   children(path: string, signal: AbortSignal): Promise<readonly string[] | null>
   close(): Promise<void>
 }
 
 /** The session's timeout on the server. Every request renews it, and kdr closes an idle session long before. */
-const SESSION: Millis = 10_000
+const SESSION_TIMEOUT_MS: Millis = 10_000
 /** A sync within this time covers the next read, too. */
-const FRESH: Millis = 100
+const SYNC_MAX_AGE_MS: Millis = 100
 
-const refused = (path: string, error: number): KdrError =>
-  error === NO_AUTH
+const readRefusedError = (path: string, error: number): KdrError =>
+  error === ZK_NO_AUTH
     ? new KdrError(`ZooKeeper does not let kdr read ${path}`, {
         code: 'zookeeper-no-auth',
         hint: 'This znode has an ACL (zookeeper.set.acl): log in as a user that may read it, with zookeeper.sasl or zookeeper.digest of the configuration',
       })
-    : new KdrError(`ZooKeeper answered ${nameOf(error)} for ${path}`, { code: 'zookeeper-error' })
+    : new KdrError(`ZooKeeper answered ${describeErrorCode(error)} for ${path}`, { code: 'zookeeper-error' })
 
-const nameOf = (error: number): string =>
-  error === NEEDS_LOGIN
-    ? `${ERROR_NAMES[error]}: the server requires a login; set zookeeper.sasl in the configuration`
-    : (ERROR_NAMES[error] ?? `error ${error}`)
+const describeErrorCode = (error: number): string =>
+  error === ZK_LOGIN_REQUIRED
+    ? `${ZK_ERROR_NAMES[error]}: the server requires a login; set zookeeper.sasl in the configuration`
+    : (ZK_ERROR_NAMES[error] ?? `error ${error}`)
 
 /** A follower may be behind its leader. After a sync, it is at least as new as the leader was at the time of the request. */
-const syncing = (server: string, { send, end }: Pipeline) => {
-  let at = Number.NEGATIVE_INFINITY
+const createSyncer = (server: string, { send, end }: ZkPipeline) => {
+  let lastSyncAt = Number.NEGATIVE_INFINITY
   return () => {
-    if (performance.now() - at < FRESH) return
-    at = performance.now()
-    send(syncRequest, (error) => {
-      if (error !== 0) end(lost(server, `sync failed with ${nameOf(error)}`))
+    if (performance.now() - lastSyncAt < SYNC_MAX_AGE_MS) return
+    lastSyncAt = performance.now()
+    send(encodeSyncRequest, (error) => {
+      if (error !== 0) end(zkUnreachableError(server, `sync failed with ${describeErrorCode(error)}`))
     })
   }
 }
 
 /** Reads one znode; null when there is none. */
-const asking = (server: string, line: Pipeline) => {
-  const onAbort = abortGroups()
-  const sync = syncing(server, line)
-  return <T>(path: string, build: (xid: number) => Buffer, parse: (reader: Reader) => T, signal: AbortSignal): Promise<T | null> =>
+const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
+  const onAbort = createAbortDispatcher()
+  const sync = createSyncer(server, pipeline)
+  return <T>(path: string, build: (xid: number) => Buffer, parse: (reader: JuteReader) => T, signal: AbortSignal): Promise<T | null> =>
     new Promise((resolve, reject) => {
-      const ended = line.ended()
+      const ended = pipeline.ended()
       if (signal.aborted) return reject(signal.reason)
       if (ended !== null) return reject(ended)
       sync()
-      const forget = onAbort(signal, reject)
-      const settle = (error: number, reader: Reader) => {
-        forget()
-        if (error === NO_NODE) return resolve(null)
-        if (error !== 0) return reject(refused(path, error))
+      const unsubscribe = onAbort(signal, reject)
+      const settle = (error: number, reader: JuteReader) => {
+        unsubscribe()
+        if (error === ZK_NO_NODE) return resolve(null)
+        if (error !== 0) return reject(readRefusedError(path, error))
         try {
           resolve(parse(reader))
-        } catch (thrown) {
-          reject(lost(server, wordsOf(thrown), thrown))
+        } catch (error) {
+          reject(zkUnreachableError(server, errorMessage(error), error))
         }
       }
-      line.send(build, settle, (thrown) => {
-        forget()
-        reject(thrown)
+      pipeline.send(build, settle, (error) => {
+        unsubscribe()
+        reject(error)
       })
     })
 }
 
 /** Closes the session, but does not wait long: the server would also end it by itself. */
-const closing = (socket: Duplex, server: string, line: Pipeline): Promise<void> =>
+const closeSession = (socket: Duplex, server: string, pipeline: ZkPipeline): Promise<void> =>
   new Promise((resolve) => {
-    if (line.ended() !== null) return resolve()
-    const end = () => line.end(lost(server, 'the session was closed'))
+    if (pipeline.ended() !== null) return resolve()
+    const end = () => pipeline.end(zkUnreachableError(server, 'the session was closed'))
     const timer = setTimeout(end, 500)
     socket.once('close', () => {
       clearTimeout(timer)
       resolve()
     })
-    line.send(closeRequest, end)
+    pipeline.send(encodeCloseRequest, end)
   })
 
-const sessionOver = (socket: Duplex, server: string, line: Pipeline): Session => {
-  const ask = asking(server, line)
+const createSession = (socket: Duplex, server: string, pipeline: ZkPipeline): ZkSession => {
+  const read = createZnodeReader(server, pipeline)
   return {
     get alive() {
-      return line.ended() === null
+      return pipeline.ended() === null
     },
     get busy() {
-      return line.size() > 0
+      return pipeline.size() > 0
     },
-    get: (path, signal) => ask(path, (xid) => getDataRequest(xid, path), readData, signal),
+    get: (path, signal) => read(path, (xid) => encodeGetDataRequest(xid, path), readGetDataResponse, signal),
     children: (path, signal) =>
-      ask(
+      read(
         path,
-        (xid) => getChildrenRequest(xid, path),
+        (xid) => encodeGetChildrenRequest(xid, path),
         (reader) => reader.strings(),
         signal,
       ),
-    close: () => closing(socket, server, line),
+    close: () => closeSession(socket, server, pipeline),
   }
 }
 
@@ -132,40 +161,42 @@ const sessionOver = (socket: Duplex, server: string, line: Pipeline): Session =>
  * Opens a session and logs in. A server without a quorum closes the connection instead. Throws `zookeeper-unreachable`,
  * `zookeeper-login`, or the signal's reason.
  */
-export const openSession = (socket: Duplex, server: string, timeout: Millis, login: Login, signal: AbortSignal): Promise<Session> =>
+export const openZkSession = (socket: Duplex, server: string, timeout: Millis, login: ZooKeeperLogin, signal: AbortSignal): Promise<ZkSession> =>
   new Promise((resolve, reject) => {
-    const line = pipeline(socket, server, timeout)
-    const cut = frameCutter()
+    const pipeline = createZkPipeline(socket, server, timeout)
+    const splitFrames = createJuteFrameSplitter()
     let open = false
-    const fail = (thrown: unknown) => {
+    const fail = (error: unknown) => {
       clearTimeout(timer)
       signal.removeEventListener('abort', aborted)
       // Before the socket is destroyed: a TLS socket reports at once that it is closed, which would hide the reason.
-      reject(thrown)
-      line.end(thrown instanceof KdrError ? thrown : lost(server, wordsOf(thrown), thrown))
+      reject(error)
+      pipeline.end(error instanceof KdrError ? error : zkUnreachableError(server, errorMessage(error), error))
     }
     const aborted = () => fail(signal.reason)
-    const timer = setTimeout(() => fail(lost(server, `no session within ${formatDuration(timeout)}`)), timeout)
+    const timer = setTimeout(() => fail(zkUnreachableError(server, `no session within ${formatDuration(timeout)}`)), timeout)
     const accept = (body: Buffer) => {
       const answer = readConnectResponse(body)
-      if (answer.session === 0n || answer.timeout <= 0) return fail(lost(server, 'it refused the session'))
+      if (answer.session === 0n || answer.timeout <= 0) return fail(zkUnreachableError(server, 'it refused the session'))
       open = true
-      logIn(server, line, login).then(() => {
+      logInToZooKeeper(server, pipeline, login).then(() => {
         clearTimeout(timer)
         signal.removeEventListener('abort', aborted)
-        resolve(sessionOver(socket, server, line))
+        resolve(createSession(socket, server, pipeline))
       }, fail)
     }
     socket.on('data', (chunk: Buffer) => {
       try {
-        for (const body of cut(chunk)) open ? line.answer(body) : accept(body)
-      } catch (thrown) {
-        fail(lost(server, wordsOf(thrown), thrown))
+        for (const body of splitFrames(chunk)) open ? pipeline.answer(body) : accept(body)
+      } catch (error) {
+        fail(zkUnreachableError(server, errorMessage(error), error))
       }
     })
-    socket.on('error', (thrown) => fail(lost(server, wordsOf(thrown), thrown)))
-    socket.once('close', () => fail(lost(server, open ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS')))
+    socket.on('error', (error) => fail(zkUnreachableError(server, errorMessage(error), error)))
+    socket.once('close', () =>
+      fail(zkUnreachableError(server, open ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS')),
+    )
     if (signal.aborted) return aborted()
     signal.addEventListener('abort', aborted, { once: true })
-    socket.write(connectRequest(SESSION))
+    socket.write(encodeConnectRequest(SESSION_TIMEOUT_MS))
   })

@@ -1,88 +1,242 @@
-// Fetches from one partition, within the memory and the rate that all partitions share. Waits a while for a partition without a
-// leader.
+// Fetches from one partition, within the memory limit and the rate limit that all partitions share. The next fetch runs
+// while kdr processes the last one. Retries for a while if the partition has no leader.
 import { KdrError } from '../../errors.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { KafkaBackupReader, RawFetch } from '../../ports/kafka-backup.ts'
+import type { KafkaBackupReader, RawFetchResult } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
-import type { Memory } from './fetch-memory.ts'
-import type { FetchRoom } from './fetch-size.ts'
-import type { Held } from './segments.ts'
-import type { Throttle } from './throttle.ts'
+import type { PartitionReadPlan } from './end-offsets.ts'
+import type { CreateBackupPorts } from './options.ts'
+import type { FetchMemoryHold } from './segments.ts'
 
-const PAUSE: Millis = 1000
+// A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may exceed it.
+
+interface MemoryWaiter {
+  readonly bytes: number
+  readonly wake: () => void
+}
+
+export class FetchMemoryLimiter {
+  readonly #limit: number
+  #used = 0
+  readonly #waiting: MemoryWaiter[] = []
+
+  constructor(limit: number) {
+    this.#limit = limit
+  }
+
+  /** Takes memory if it is free and no other caller is waiting; else returns false. */
+  tryAcquire(bytes: number): boolean {
+    if (this.#waiting.length > 0 || !this.#fits(bytes)) return false
+    this.#used += bytes
+    return true
+  }
+
+  /**
+   * Waits for memory. The caller must hold none, else all callers could wait for each other. Rejects with the signal's reason.
+   */
+  async acquire(bytes: number, signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted()
+    if (this.tryAcquire(bytes)) return
+    await new Promise<void>((resolve, reject) => {
+      const waiter: MemoryWaiter = {
+        bytes,
+        wake: () => {
+          signal.removeEventListener('abort', onAbort)
+          resolve()
+        },
+      }
+      const onAbort = (): void => {
+        this.#waiting.splice(this.#waiting.indexOf(waiter), 1)
+        this.#admit()
+        reject(signal.reason)
+      }
+      signal.addEventListener('abort', onAbort, { once: true })
+      this.#waiting.push(waiter)
+    })
+  }
+
+  /** Takes more memory, or gives some back if negative, without waiting: the fetched bytes are already in memory. */
+  adjust(bytes: number): void {
+    this.#used += bytes
+    this.#admit()
+  }
+
+  release(bytes: number): void {
+    this.adjust(-bytes)
+  }
+
+  #fits(bytes: number): boolean {
+    return this.#used === 0 || this.#used + bytes <= this.#limit
+  }
+
+  #admit(): void {
+    for (let [first] = this.#waiting; first !== undefined && this.#fits(first.bytes); [first] = this.#waiting) {
+      this.#waiting.shift()
+      this.#used += first.bytes
+      first.wake()
+    }
+  }
+}
+
+// Estimates the memory of a fetch. A broker always sends the first batch completely, so eight fetches of 100 MB batches must not
+// run at once. Until kdr has seen batches of a topic, the estimate is the topic's max.message.bytes.
+
+const MAX_MESSAGE_BYTES_KEY = 'max.message.bytes'
+const TOPICS_PER_REQUEST = 500
+
+export class FetchSizeEstimator {
+  readonly #allowed: ReadonlyMap<string, number>
+  readonly #seen = new Map<string, number>()
+
+  /** `allowed` has the largest allowed batch of each topic, in bytes. */
+  constructor(allowed: ReadonlyMap<string, number> = new Map()) {
+    this.#allowed = allowed
+  }
+
+  /** The memory for a fetch of `maxBytes`. */
+  estimate(topic: string, maxBytes: number): number {
+    return Math.max(maxBytes, this.#seen.get(topic) ?? this.#allowed.get(topic) ?? 0)
+  }
+
+  observe(topic: string, bytes: number): void {
+    if (bytes > (this.#seen.get(topic) ?? 0)) this.#seen.set(topic, bytes)
+  }
+}
+
+/**
+ * Reads max.message.bytes of the topics with records to read. For topics without an answer, kdr learns the size from their
+ * batches. Throws only the signal's reason.
+ */
+export const createFetchSizeEstimator = async (
+  { kafka }: Pick<CreateBackupPorts, 'kafka'>,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<FetchSizeEstimator> => {
+  const topics = [...new Set(plans.flatMap(({ topic, start, end }) => (end > start ? [topic] : [])))]
+  const allowed = new Map<string, number>()
+  for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
+    try {
+      for (const [topic, configs] of await kafka.configs('topic', topics.slice(at, at + TOPICS_PER_REQUEST), [MAX_MESSAGE_BYTES_KEY], signal)) {
+        const bytes = configs.known ? Number(configs.value.get(MAX_MESSAGE_BYTES_KEY) ?? Number.NaN) : Number.NaN
+        if (bytes > 0) allowed.set(topic, bytes)
+      }
+    } catch (error) {
+      signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+    }
+  }
+  return new FetchSizeEstimator(allowed)
+}
+
+// Limits the bytes per second. The size of a fetch is known only afterwards. So kdr counts it then, and starts no new fetch until
+// the average is below the limit. Fetches are small, so that the rate exceeds the limit only briefly.
+
+/** After a pause, kdr may exceed the limit for this long to catch up. */
+const MAX_BURST_MS: Millis = 100
+const MIN_FETCH_BYTES = 64 * 1024
+
+interface FetchRateLimiter {
+  /** The limit for one fetch. */
+  readonly maxBytes: number
+  /** Resolves when the average is below the limit. */
+  wait(signal: AbortSignal): Promise<void>
+  record(bytes: number): void
+}
+
+/** With `parallel` fetches at once, each gets its share of 1/8 s, but at least 64 KiB. */
+export const createRateLimiter = (
+  bytesPerSecond: number | null,
+  { fetchBytes, parallel }: { readonly fetchBytes: number; readonly parallel: number },
+  clock: Clock,
+): FetchRateLimiter => {
+  if (bytesPerSecond === null) return { maxBytes: fetchBytes, wait: async () => undefined, record: () => undefined }
+  /** The time at which the average falls to the limit. */
+  let paid = clock.monotonic()
+  return {
+    maxBytes: Math.min(fetchBytes, Math.max(MIN_FETCH_BYTES, Math.floor(bytesPerSecond / 8 / parallel))),
+    wait: async (signal) => {
+      for (let owed = paid - clock.monotonic(); owed > 0; owed = paid - clock.monotonic()) await clock.sleep(Math.ceil(owed), signal)
+    },
+    record: (bytes) => {
+      paid = Math.max(paid, clock.monotonic() - MAX_BURST_MS) + (bytes / bytesPerSecond) * 1000
+    },
+  }
+}
+
+const RETRY_DELAY_MS: Millis = 1000
 
 /** The error for a damaged batch. kdr does not retry it here: waiting does not help. */
-export const DAMAGED = 'corrupt-batch'
+export const CORRUPT_BATCH_CODE = 'corrupt-batch'
 
 /** `wait`: how long the broker may wait for data if it has none at once. With `rack` null, kdr asks only the leader. */
-export interface From {
+interface FetchPosition {
   readonly at: TopicPartition
   readonly offset: bigint
   readonly wait?: Millis
   readonly rack?: null
 }
 
-export interface Fetched extends Held {
-  readonly fetch: RawFetch
+export interface FetchedBatches extends FetchMemoryHold {
+  readonly fetch: RawFetchResult
 }
 
 /** Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other. */
-interface Patience {
+interface FetchRetryBudget {
   left: Millis
 }
 
 export interface FetchContext {
   readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>
   readonly clock: Clock
-  readonly throttle: Throttle
-  readonly memory: Memory
-  readonly room: FetchRoom
-  readonly patience: Patience
+  readonly throttle: FetchRateLimiter
+  readonly memory: FetchMemoryLimiter
+  readonly sizeEstimator: FetchSizeEstimator
+  readonly retryBudget: FetchRetryBudget
   readonly rack: string | null
 }
 
-/** The caller has already taken `taken` bytes of memory. An error gives them back. */
-const fetchOnce = async (context: FetchContext, from: From, taken: number, signal: AbortSignal): Promise<Fetched> => {
-  const { backup, throttle, memory, room, rack } = context
+/** The caller has already reserved `reserved` bytes of memory. An error releases them. */
+const fetchOnce = async (context: FetchContext, from: FetchPosition, reserved: number, signal: AbortSignal): Promise<FetchedBatches> => {
+  const { backup, throttle, memory, sizeEstimator, rack } = context
   const { maxBytes } = throttle
-  const { at, offset, ...patience } = from
+  const { at, offset, ...overrides } = from
   try {
     await throttle.wait(signal)
-    const fetch = await backup.fetchRaw(at, offset, { maxBytes, rack, ...patience }, signal)
+    const fetch = await backup.fetchRaw(at, offset, { maxBytes, rack, ...overrides }, signal)
     const bytes = fetch.batches.length
-    throttle.pay(bytes)
-    room.came(at.topic, bytes)
-    memory.adjust(bytes - taken)
+    throttle.record(bytes)
+    sizeEstimator.observe(at.topic, bytes)
+    memory.adjust(bytes - reserved)
     let held = true
     const release = (): void => {
       if (!held) return
       held = false
       fetch.release()
-      memory.give(bytes)
+      memory.release(bytes)
     }
     return { fetch, bytes, release }
-  } catch (thrown) {
-    memory.give(taken)
-    throw thrown
+  } catch (error) {
+    memory.release(reserved)
+    throw error
   }
 }
 
-const roomFor = ({ room, throttle }: FetchContext, { at }: From): number => room.of(at.topic, throttle.maxBytes)
+const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: FetchPosition): number => sizeEstimator.estimate(at.topic, throttle.maxBytes)
 
-/** Fetches, and retries as long as `patience` allows; then throws the last KdrError. The caller must hold no memory. */
-export const fetchNow = async (context: FetchContext, from: From, signal: AbortSignal): Promise<Fetched> => {
+/** Fetches, and retries until the retry budget is used up; then throws the last KdrError. The caller must hold no memory. */
+const fetchWithRetry = async (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
   for (;;) {
-    const bytes = roomFor(context, from)
-    await context.memory.take(bytes, signal)
+    const bytes = estimateFetchBytes(context, from)
+    await context.memory.acquire(bytes, signal)
     try {
       return await fetchOnce(context, from, bytes, signal)
-    } catch (thrown) {
+    } catch (error) {
       signal.throwIfAborted()
-      if (!(thrown instanceof KdrError) || thrown.code === DAMAGED || context.patience.left <= 0) throw thrown
+      if (!(error instanceof KdrError) || error.code === CORRUPT_BATCH_CODE || context.retryBudget.left <= 0) throw error
     }
-    context.patience.left -= PAUSE
-    await context.clock.sleep(PAUSE, signal)
+    context.retryBudget.left -= RETRY_DELAY_MS
+    await context.clock.sleep(RETRY_DELAY_MS, signal)
   }
 }
 
@@ -90,10 +244,57 @@ export const fetchNow = async (context: FetchContext, from: From, signal: AbortS
  * Starts a fetch while kdr works on the last one; null if there is not enough memory. An error appears when the caller awaits the
  * promise.
  */
-export const fetchAhead = (context: FetchContext, from: From, signal: AbortSignal): Promise<Fetched> | null => {
-  const bytes = roomFor(context, from)
-  if (!context.memory.tryTake(bytes)) return null
+const tryPrefetch = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> | null => {
+  const bytes = estimateFetchBytes(context, from)
+  if (!context.memory.tryAcquire(bytes)) return null
   const fetched = fetchOnce(context, from, bytes, signal)
   fetched.catch(() => undefined)
   return fetched
+}
+
+export class PrefetchQueue {
+  readonly #context: FetchContext
+  readonly #signal: AbortSignal
+  #ahead: Promise<FetchedBatches> | null = null
+
+  constructor(context: FetchContext, signal: AbortSignal) {
+    this.#context = context
+    this.#signal = signal
+  }
+
+  /** Begins the next fetch if there is memory for it. */
+  begin(from: FetchPosition): void {
+    this.#ahead = tryPrefetch(this.#context, from, this.#signal)
+  }
+
+  /**
+   * The result of the fetch that `begin` started, else of a new one at `from`. `flush` must write everything that the caller
+   * holds: only then may this method wait for memory. Throws the errors of `fetchWithRetry`.
+   */
+  async next(from: FetchPosition, flush: () => Promise<void>): Promise<FetchedBatches> {
+    const ahead = this.#ahead
+    this.#ahead = null
+    const begun = (await this.#unlessFailed(ahead)) ?? (await this.#unlessFailed(tryPrefetch(this.#context, from, this.#signal)))
+    if (begun !== null) return begun
+    await flush()
+    return fetchWithRetry(this.#context, from, this.#signal)
+  }
+
+  /** Releases the memory of a fetch that is no longer needed. */
+  async drop(): Promise<void> {
+    const ahead = this.#ahead
+    this.#ahead = null
+    const fetched = await ahead?.catch(() => null)
+    fetched?.release()
+  }
+
+  async #unlessFailed(fetch: Promise<FetchedBatches> | null): Promise<FetchedBatches | null> {
+    try {
+      return await fetch
+    } catch (error) {
+      this.#signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+      return null
+    }
+  }
 }

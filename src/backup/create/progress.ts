@@ -2,20 +2,20 @@
 // unknown.
 import type { Clock } from '../../ports/clock.ts'
 import { type Millis, seconds } from '../../units.ts'
-import type { PartitionPlan } from './ends.ts'
-import type { CreateProgress, Tell } from './types.ts'
+import type { PartitionReadPlan } from './end-offsets.ts'
+import type { BackupEventListener, BackupProgress } from './options.ts'
 
-const EVERY: Millis = 500
-const WINDOW: Millis = seconds(10)
+const REPORT_INTERVAL_MS: Millis = 500
+const RATE_WINDOW_MS: Millis = seconds(10)
 
-interface Sample {
+interface ThroughputSample {
   readonly at: Millis
   readonly bytes: number
 }
 
-export class Progress {
+export class BackupProgressTracker {
   readonly #clock: Clock
-  readonly #tell: Tell
+  readonly #tell: BackupEventListener
   readonly #ofPartitions: number
   #ofOffsets: number
   #partitions = 0
@@ -23,11 +23,11 @@ export class Progress {
   #bytes = 0
   #records = 0
   #told: Millis
-  #samples: Sample[]
+  #samples: ThroughputSample[]
 
-  constructor(plans: readonly PartitionPlan[], clock: Clock, tell: Tell) {
+  constructor(plans: readonly PartitionReadPlan[], clock: Clock, report: BackupEventListener) {
     this.#clock = clock
-    this.#tell = tell
+    this.#tell = report
     this.#ofPartitions = plans.length
     this.#ofOffsets = plans.reduce((sum, { start, end }) => sum + Number(end - start), 0)
     this.#told = clock.monotonic()
@@ -42,7 +42,7 @@ export class Progress {
   }
 
   /** Adds offsets that kdr has to read beyond the plan. */
-  more(offsets: bigint): void {
+  addToTotal(offsets: bigint): void {
     this.#ofOffsets += Number(offsets)
   }
 
@@ -58,18 +58,18 @@ export class Progress {
 
   #maybe(): void {
     const now = this.#clock.monotonic()
-    if (now - this.#told >= EVERY) this.#say(now)
+    if (now - this.#told >= REPORT_INTERVAL_MS) this.#say(now)
   }
 
   #say(now: Millis): void {
     this.#told = now
-    this.#samples = [...this.#samples.filter(({ at }) => now - at <= WINDOW), { at: now, bytes: this.#bytes }]
+    this.#samples = [...this.#samples.filter(({ at }) => now - at <= RATE_WINDOW_MS), { at: now, bytes: this.#bytes }]
     this.#tell({ type: 'progress', progress: this.#now() })
   }
 
-  #now(): CreateProgress {
-    const first = this.#samples[0] as Sample
-    const last = this.#samples.at(-1) as Sample
+  #now(): BackupProgress {
+    const first = this.#samples[0] as ThroughputSample
+    const last = this.#samples.at(-1) as ThroughputSample
     const rate = last.at > first.at ? ((last.bytes - first.bytes) / (last.at - first.at)) * 1000 : 0
     const estimatedBytes = this.#offsets === 0 ? null : Math.round((this.#bytes / this.#offsets) * this.#ofOffsets)
     const remaining = estimatedBytes === null || rate === 0 ? null : Math.round(((estimatedBytes - this.#bytes) / rate) * 1000)

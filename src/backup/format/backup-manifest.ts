@@ -1,41 +1,46 @@
-// Reads the backup manifest (the file beside the archive) strictly. An archive counts as a backup only with this file, so an
-// invalid one must not pass. kdr checks the list of parts before it reads any of them.
+// The backup manifest: the file beside an archive, derived from the manifest in it. An archive counts as a backup only
+// with this file, so an invalid one must not pass. kdr checks the list of parts before it reads any of them.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import { FORMAT, type Sidecar } from './manifest.ts'
-import { moment } from './moment.ts'
-import { parseJson } from './parse-json.ts'
+import { withChecksum } from '../../model/checksum.ts'
+import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'
+import { ARCHIVE_FORMAT, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
 
-const SUFFIX = '.manifest.json'
+const MANIFEST_SUFFIX = '.manifest.json'
 
-export const sidecarName = (backup: string): string => `${backup}${SUFFIX}`
+export const toManifestFileName = (backup: string): string => `${backup}${MANIFEST_SUFFIX}`
 /** The name of the backup, from the name of its manifest file; null for any other file. */
-export const backupOf = (object: string): string | null => (object.endsWith(SUFFIX) && object.length > SUFFIX.length ? object.slice(0, -SUFFIX.length) : null)
+export const parseManifestFileName = (object: string): string | null =>
+  object.endsWith(MANIFEST_SUFFIX) && object.length > MANIFEST_SUFFIX.length ? object.slice(0, -MANIFEST_SUFFIX.length) : null
 
-const whole = v.pipe(v.number('expected a whole number'), v.safeInteger('expected a whole number'), v.minValue(0, 'expected no negative number'))
-const hex = v.pipe(v.string('expected a SHA-256'), v.regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 in lower-case hexadecimal'))
+const countSchema = v.pipe(v.number('expected a whole number'), v.safeInteger('expected a whole number'), v.minValue(0, 'expected no negative number'))
+const sha256Schema = v.pipe(v.string('expected a SHA-256'), v.regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 in lower-case hexadecimal'))
 /** The name of a file in the store. Never a path, so that a manifest cannot refer to files outside the store. */
-const fileName = v.pipe(v.string('expected a file name'), v.regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/, 'expected a plain file name'))
+const fileNameSchema = v.pipe(v.string('expected a file name'), v.regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/, 'expected a plain file name'))
 
-const Shape = v.object({
-  format: v.literal(FORMAT, `expected ${FORMAT}: a later kdr may have written it`),
-  name: fileName,
+const backupManifestSchema = v.object({
+  format: v.literal(ARCHIVE_FORMAT, `expected ${ARCHIVE_FORMAT}: a later kdr may have written it`),
+  name: fileNameSchema,
   type: v.picklist(['full', 'incremental'], 'expected full or incremental'),
   status: v.picklist(['complete', 'incomplete'], 'expected complete or incomplete'),
-  date: moment,
+  date: rfc3339TimeSchema,
   cluster_id: v.nullable(v.string('expected the id of a cluster')),
-  chain: v.object({ id: v.pipe(v.string(), v.nonEmpty()), sequence: whole, parent: v.nullable(v.object({ name: fileName, sha256: hex })) }),
-  topics: whole,
-  records: whole,
-  bytes: whole,
-  parts: v.pipe(v.array(v.object({ name: fileName, bytes: whole })), v.minLength(1, 'expected at least one part')),
-  manifest: v.object({ offset: whole, length: whole, bytes: whole, sha256: hex }),
+  chain: v.object({
+    id: v.pipe(v.string(), v.nonEmpty()),
+    sequence: countSchema,
+    parent: v.nullable(v.object({ name: fileNameSchema, sha256: sha256Schema })),
+  }),
+  topics: countSchema,
+  records: countSchema,
+  bytes: countSchema,
+  parts: v.pipe(v.array(v.object({ name: fileNameSchema, bytes: countSchema })), v.minLength(1, 'expected at least one part')),
+  manifest: v.object({ offset: countSchema, length: countSchema, bytes: countSchema, sha256: sha256Schema }),
   max_timestamp: v.pipe(v.number('expected a timestamp'), v.safeInteger('expected a timestamp')),
   encrypted: v.boolean('expected true or false'),
 })
 
 /** A contradiction between the fields, which the schema cannot find; null if there is none. */
-const contradiction = ({ name, type, chain, parts, bytes, manifest }: Sidecar): string | null => {
+const findContradiction = ({ name, type, chain, parts, bytes, manifest }: BackupManifest): string | null => {
   if ((type === 'full') !== (chain.parent === null) || (type === 'full') !== (chain.sequence === 0))
     return 'a full backup must begin its chain, and an incremental one must have a parent'
   if (chain.parent?.name === name) return 'it is its own parent'
@@ -46,7 +51,7 @@ const contradiction = ({ name, type, chain, parts, bytes, manifest }: Sidecar): 
   return null
 }
 
-const broken = (where: string, why: string): KdrError =>
+const invalidManifestError = (where: string, why: string): KdrError =>
   new KdrError(`${where} is not a valid backup manifest: ${why}`, {
     code: 'archive-corrupt',
     exit: 'corrupt',
@@ -54,9 +59,39 @@ const broken = (where: string, why: string): KdrError =>
   })
 
 /** `where` names the store and the file in errors. Throws `archive-corrupt` (exit 21). */
-export const parseSidecar = (text: string, where: string): Sidecar => {
-  const sidecar: Sidecar = parseJson(Shape, text, (why) => broken(where, why))
-  const why = contradiction(sidecar)
-  if (why !== null) throw broken(where, why)
-  return sidecar
+export const parseBackupManifest = (text: string, where: string): BackupManifest => {
+  const backupManifest: BackupManifest = parseChecksummedJson(backupManifestSchema, text, (why) => invalidManifestError(where, why))
+  const why = findContradiction(backupManifest)
+  if (why !== null) throw invalidManifestError(where, why)
+  return backupManifest
+}
+
+export const serializeBackupManifest = (backupManifest: BackupManifest): string => `${JSON.stringify(withChecksum(backupManifest), null, 1)}\n`
+
+export const buildBackupManifest = (manifest: ArchiveManifest, parts: readonly ArchivePartFile[], location: BackupManifest['manifest']): BackupManifest => {
+  let [records, latest] = [0, -1]
+  for (const partition of manifest.partitions) {
+    records += partition.records
+    latest = Math.max(latest, partition.maxTimestamp)
+  }
+  return {
+    format: manifest.format,
+    name: manifest.name,
+    type: manifest.backup_type,
+    status: manifest.status === 'complete' ? 'complete' : 'incomplete',
+    date: manifest.backup_date,
+    cluster_id: manifest.cluster_id,
+    chain: {
+      id: manifest.chain.id,
+      sequence: manifest.chain.sequence,
+      parent: manifest.chain.parent && { name: manifest.chain.parent.name, sha256: manifest.chain.parent.sha256 },
+    },
+    topics: manifest.topics_count,
+    records,
+    bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
+    parts: parts.map(({ name, bytes }) => ({ name, bytes })),
+    manifest: { offset: location.offset, length: location.length, bytes: location.bytes, sha256: location.sha256 },
+    max_timestamp: latest,
+    encrypted: manifest.encryption !== null,
+  }
 }

@@ -1,20 +1,20 @@
-// Compresses segments, and decompresses them with a size limit. Batches that the producer compressed stay as they are:
-// compressing them again would take most of the time of a backup and save nothing.
+// Chooses the compression of segments, compresses them, and decompresses them with a size limit. Batches that the
+// producer compressed stay as they are: compressing them again would take most of the time of a backup and save nothing.
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { KdrError } from '../../errors.ts'
-import { unzstd } from '../../model/zstd.ts'
-import { Damage } from './damage.ts'
-import type { SegmentName } from './layout.ts'
-import type { Compression } from './manifest.ts'
+import { decompressZstdInJs } from '../../model/batches/compression.ts'
+import { ArchiveDamageError } from './errors.ts'
+import type { ParsedSegmentPath } from './layout.ts'
+import type { ArchiveCompression } from './manifest.ts'
 
-type Transform = (data: Buffer, options: object, done: (error: Error | null, result: Buffer) => void) => void
+type ZlibTransform = (data: Buffer, options: object, done: (error: Error | null, result: Buffer) => void) => void
 
 /** node:zlib has zstd since Node 22.15 and 23.8. The types for Node 20 do not have it yet. */
-const zstd = zlib as unknown as { readonly zstdCompress?: Transform; readonly zstdDecompress?: Transform }
+const zstd = zlib as unknown as { readonly zstdCompress?: ZlibTransform; readonly zstdDecompress?: ZlibTransform }
 
 /** Throws `zstd-unsupported` (exit 2) if this Node cannot write zstd. */
-export const requireCompression = (compression: Compression | 'auto'): void => {
+export const requireCompressionSupport = (compression: ArchiveCompression | 'auto'): void => {
   if (compression !== 'zstd' || zstd.zstdCompress !== undefined) return
   throw new KdrError('compression zstd needs Node 22.15 or later', {
     code: 'zstd-unsupported',
@@ -24,7 +24,7 @@ export const requireCompression = (compression: Compression | 'auto'): void => {
 }
 
 /** The choice of `auto` for a segment of these batches: `none` if most of their bytes are already compressed. */
-export const chooseCompression = (batches: Iterable<{ readonly codec: number; readonly bytes: { readonly length: number } }>): Compression => {
+export const chooseAutoCompression = (batches: Iterable<{ readonly codec: number; readonly bytes: { readonly length: number } }>): ArchiveCompression => {
   let plain = 0
   let compressed = 0
   for (const { codec, bytes } of batches) {
@@ -34,22 +34,78 @@ export const chooseCompression = (batches: Iterable<{ readonly codec: number; re
   return plain > compressed ? 'gzip' : 'none'
 }
 
-export const zstdContent = (content: Buffer): Promise<Buffer> => {
-  requireCompression('zstd')
-  return promisify<Buffer, object, Buffer>(zstd.zstdCompress as Transform)(content, {})
+export const compressZstd = (content: Buffer): Promise<Buffer> => {
+  requireCompressionSupport('zstd')
+  return promisify<Buffer, object, Buffer>(zstd.zstdCompress as ZlibTransform)(content, {})
 }
 
-export const gzipContent = (content: Buffer): Promise<Buffer> => promisify<Buffer, object, Buffer>(zlib.gzip)(content, { level: 1, memLevel: 9 })
+export const compressGzip = (content: Buffer): Promise<Buffer> => promisify<Buffer, object, Buffer>(zlib.gzip)(content, { level: 1, memLevel: 9 })
 
-/** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws Damage. */
-export const expand = async (codec: SegmentName['codec'], content: Buffer, bytes: number): Promise<Buffer> => {
+/** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
+export const decompressSegment = async (codec: ParsedSegmentPath['codec'], content: Buffer, bytes: number): Promise<Buffer> => {
   if (codec === null) return content
   const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: 1 << 20 }
   try {
     if (codec === 'gz') return await promisify<Buffer, object, Buffer>(zlib.gunzip)(content, limits)
-    if (zstd.zstdDecompress === undefined) return unzstd(content, bytes)
+    if (zstd.zstdDecompress === undefined) return decompressZstdInJs(content, bytes)
     return await promisify<Buffer, object, Buffer>(zstd.zstdDecompress)(content, limits)
-  } catch (thrown) {
-    throw new Damage(thrown instanceof RangeError ? `its content is larger than the ${bytes} bytes in the manifest` : 'it cannot be decompressed')
+  } catch (error) {
+    throw new ArchiveDamageError(error instanceof RangeError ? `its content is larger than the ${bytes} bytes in the manifest` : 'it cannot be decompressed')
+  }
+}
+
+// `--compression auto`: keeps batches that producers compressed as they are, and compresses others while a core is free.
+// Compressing is slower than reading, so a backup that compressed everything would take several times as long. For the smallest
+// backup, the operator can choose gzip or zstd.
+
+/** If the compressed size is above this share of the original, compressing is not worth the time. */
+const MAX_USEFUL_RATIO = 0.9
+/** The most segments that kdr leaves uncompressed after some that did not shrink. */
+const MAX_BACKOFF_SEGMENTS = 64
+
+const detectBestCompression = (): ArchiveCompression => {
+  try {
+    requireCompressionSupport('zstd')
+    return 'zstd'
+  } catch {
+    return 'gzip'
+  }
+}
+
+/** kdr does not compress a larger batch: that would need three times its memory. */
+const MAX_COMPRESS_BYTES = 32 << 20
+
+export interface CompressionPolicy {
+  /** The compression for a segment. `bytesByCodec` has its bytes by the codec of the producers. */
+  choose(bytesByCodec: readonly number[]): ArchiveCompression
+  /** Reports that the segment of a `choose` call was written, with its size in the archive; null if writing failed. */
+  settle(chosen: ArchiveCompression, bytes: number, written: number | null): void
+}
+
+export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'): CompressionPolicy => {
+  if (requested !== 'auto') return { choose: () => requested, settle: () => undefined }
+  const best = detectBestCompression()
+  let busy = false
+  let skip = 0
+  let backoff = 0
+  return {
+    choose: (bytesByCodec) => {
+      // Unused codecs are holes in the array.
+      const rows = bytesByCodec.map((length, codec) => ({ codec, bytes: { length } })).filter((row) => row !== undefined)
+      if (chooseAutoCompression(rows) === 'none' || busy || rows.reduce((sum, { bytes }) => sum + bytes.length, 0) > MAX_COMPRESS_BYTES) return 'none'
+      if (skip > 0) {
+        skip -= 1
+        return 'none'
+      }
+      busy = true
+      return best
+    },
+    settle: (chosen, bytes, written) => {
+      if (chosen === 'none') return
+      busy = false
+      if (written === null) return
+      backoff = written < bytes * MAX_USEFUL_RATIO ? 0 : Math.min(MAX_BACKOFF_SEGMENTS, Math.max(1, backoff * 2))
+      skip = backoff
+    },
   }
 }

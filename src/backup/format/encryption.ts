@@ -2,39 +2,39 @@
 // archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive and stores in
 // it, and this identity decrypts the entries. Errors never contain secrets.
 import { KdrError } from '../../errors.ts'
-import { Damage } from './damage.ts'
-import { IDENTITY } from './layout.ts'
+import { ArchiveDamageError } from './errors.ts'
+import { IDENTITY_ENTRY_PATH } from './layout.ts'
 
-export interface Sealer {
+export interface ArchiveEncrypter {
   /** As in the manifest: `age1…` or `passphrase`. */
   readonly recipients: readonly string[]
   /** Key entries that kdr stores in the archive without further encryption, to open it later. */
   readonly keys: readonly { readonly path: string; readonly content: Buffer }[]
-  seal(content: Uint8Array): Promise<Buffer>
+  encrypt(content: Uint8Array): Promise<Buffer>
 }
 
 /** Decrypts the entries of one archive. Returns null if the key fits but the entry is damaged. Throws `wrong-key` (exit 22). */
-export interface EntryOpener {
-  open(content: Uint8Array): Promise<Buffer | null>
+export interface EntryDecrypter {
+  decrypt(content: Uint8Array): Promise<Buffer | null>
 }
 
 /** Opens archives with the configured keys. */
-export interface Opener {
+export interface ArchiveKeyring {
   /**
-   * `identity` is the archive's own identity, encrypted with a passphrase; null if the archive has none. Throws `wrong-key`, and
-   * Damage if kdr did not write this identity.
+   * `identity` is the archive's own identity, encrypted with a passphrase; null if the archive has none. Throws `wrong-key`, and ArchiveDamageError if kdr did
+   * not write this identity.
    */
-  unlock(identity: Uint8Array | null): Promise<EntryOpener>
+  unlock(identity: Uint8Array | null): Promise<EntryDecrypter>
 }
 
-const asBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 const isRecipient = (text: string): boolean => /^age1[a-z0-9]+$/.test(text)
 
-const badKey = (what: string, hint: string): KdrError => new KdrError(what, { code: 'bad-key', exit: 'usage', hint })
+const badKeyError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'bad-key', exit: 'usage', hint })
 
-/** Creates a sealer for one archive. For a passphrase, it creates the archive's own identity. Throws `bad-key` (exit 2). */
-export const openSealer = async (to: { readonly recipients: readonly string[]; readonly passphrase: string | null }): Promise<Sealer> => {
+/** Creates the encrypter for one archive. For a passphrase, it creates the archive's own identity. Throws `bad-key` (exit 2). */
+export const createArchiveEncrypter = async (to: { readonly recipients: readonly string[]; readonly passphrase: string | null }): Promise<ArchiveEncrypter> => {
   const age = await import('age-encryption')
   const encrypter = new age.Encrypter()
   for (const [at, recipient] of to.recipients.entries()) {
@@ -42,31 +42,31 @@ export const openSealer = async (to: { readonly recipients: readonly string[]; r
       if (!isRecipient(recipient)) throw new Error('no recipient')
       encrypter.addRecipient(recipient)
     } catch {
-      throw badKey(`encryption recipient ${at + 1} is not an age recipient`, 'use the public key that age-keygen prints; it begins with age1')
+      throw badKeyError(`encryption recipient ${at + 1} is not an age recipient`, 'use the public key that age-keygen prints; it begins with age1')
     }
   }
   const keys: { readonly path: string; readonly content: Buffer }[] = []
   if (to.passphrase !== null) {
-    if (to.passphrase === '') throw badKey('the encryption passphrase is empty', 'set a passphrase')
+    if (to.passphrase === '') throw badKeyError('the encryption passphrase is empty', 'set a passphrase')
     const identity = await age.generateX25519Identity()
     encrypter.addRecipient(await age.identityToRecipient(identity))
     const wrapper = new age.Encrypter()
     wrapper.setPassphrase(to.passphrase)
-    keys.push({ path: IDENTITY, content: asBuffer(await wrapper.encrypt(`${identity}\n`)) })
+    keys.push({ path: IDENTITY_ENTRY_PATH, content: toBuffer(await wrapper.encrypt(`${identity}\n`)) })
   }
   const recipients = [...to.recipients, ...(to.passphrase === null ? [] : ['passphrase'])]
-  if (recipients.length === 0) throw badKey('encryption needs a recipient or a passphrase', 'set one of them')
-  return { recipients, keys, seal: async (content) => asBuffer(await encrypter.encrypt(content)) }
+  if (recipients.length === 0) throw badKeyError('encryption needs a recipient or a passphrase', 'set one of them')
+  return { recipients, keys, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
 }
 
-const wrongKey = (): KdrError =>
+const wrongKeyError = (): KdrError =>
   new KdrError('none of the configured keys opens this backup', {
     code: 'wrong-key',
     exit: 'wrongKey',
     hint: 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
   })
 
-export const missingKey = (name: string, recipients: readonly string[]): KdrError =>
+export const missingArchiveKeyError = (name: string, recipients: readonly string[]): KdrError =>
   new KdrError(`${name} is encrypted for ${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`, {
     code: 'wrong-key',
     exit: 'wrongKey',
@@ -74,43 +74,47 @@ export const missingKey = (name: string, recipients: readonly string[]): KdrErro
   })
 
 /** The `AGE-SECRET-KEY-1…` lines of an identity file of age-keygen. */
-export const identitiesOf = (text: string): readonly string[] =>
+export const parseAgeIdentities = (text: string): readonly string[] =>
   text
     .split('\n')
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'))
 
 /** The header of an age file has one or two lines for each recipient. */
-const LONGEST_HEADER = 64 << 10
+const MAX_AGE_HEADER_BYTES = 64 << 10
 /** log2 of the work for a passphrase (scrypt's N), as age writes it: 1 s and 256 MiB. Each further step doubles both. */
-const MOST_WORK = 18
+const MAX_SCRYPT_LOG_N = 18
 
-/** Throws Damage. */
-const checkHeader = (content: Uint8Array): void => {
-  const header = asBuffer(content).subarray(0, LONGEST_HEADER).toString('latin1')
-  if (!header.includes('\n--- ')) throw new Damage('it does not begin like an age file')
+/** Throws ArchiveDamageError. */
+const checkAgeHeader = (content: Uint8Array): void => {
+  const header = toBuffer(content).subarray(0, MAX_AGE_HEADER_BYTES).toString('latin1')
+  if (!header.includes('\n--- ')) throw new ArchiveDamageError('it does not begin like an age file')
   const [, work = '0'] = /^-> scrypt \S+ (\d+)$/m.exec(header.slice(0, header.indexOf('\n--- '))) ?? []
-  if (Number(work) > MOST_WORK) throw new Damage(`its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MOST_WORK}`)
+  if (Number(work) > MAX_SCRYPT_LOG_N)
+    throw new ArchiveDamageError(`its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MAX_SCRYPT_LOG_N}`)
 }
 
 /** Throws `bad-key` (exit 2). */
-export const openOpener = async (keys: { readonly identities: readonly string[]; readonly passphrases: readonly string[] }): Promise<Opener> => {
+export const createArchiveKeyring = async (keys: {
+  readonly identities: readonly string[]
+  readonly passphrases: readonly string[]
+}): Promise<ArchiveKeyring> => {
   const age = await import('age-encryption')
-  const decrypterOf = (identities: readonly string[]): InstanceType<typeof age.Decrypter> => {
+  const createDecrypter = (identities: readonly string[]): InstanceType<typeof age.Decrypter> => {
     const decrypter = new age.Decrypter()
     for (const [at, identity] of identities.entries()) {
       try {
         decrypter.addIdentity(identity)
       } catch {
-        throw badKey(`identity ${at + 1} is not an age identity`, 'use the line of the identity file that begins with AGE-SECRET-KEY-1')
+        throw badKeyError(`identity ${at + 1} is not an age identity`, 'use the line of the identity file that begins with AGE-SECRET-KEY-1')
       }
     }
     return decrypter
   }
-  decrypterOf(keys.identities)
-  /** The archive's own identity; null if no passphrase opens it. Throws Damage. */
+  createDecrypter(keys.identities)
+  /** The archive's own identity; null if no passphrase opens it. Throws ArchiveDamageError. */
   const unwrapped = async (identity: Uint8Array): Promise<string | null> => {
-    checkHeader(identity)
+    checkAgeHeader(identity)
     const unwrapper = new age.Decrypter()
     for (const passphrase of keys.passphrases) unwrapper.addPassphrase(passphrase)
     const own = await unwrapper.decrypt(identity, 'text').catch(() => null)
@@ -118,7 +122,7 @@ export const openOpener = async (keys: { readonly identities: readonly string[];
     try {
       new age.Decrypter().addIdentity(own.trim())
     } catch {
-      throw new Damage('the content that the passphrase decrypts is not an age identity')
+      throw new ArchiveDamageError('the content that the passphrase decrypts is not an age identity')
     }
     return own.trim()
   }
@@ -126,16 +130,16 @@ export const openOpener = async (keys: { readonly identities: readonly string[];
     unlock: async (identity) => {
       const own = identity !== null && keys.passphrases.length > 0 ? await unwrapped(identity) : null
       const identities = own === null ? keys.identities : [own, ...keys.identities]
-      if (identities.length === 0) throw wrongKey()
-      const decrypter = decrypterOf(identities)
+      if (identities.length === 0) throw wrongKeyError()
+      const decrypter = createDecrypter(identities)
       return {
-        open: async (content) => {
-          checkHeader(content)
+        decrypt: async (content) => {
+          checkAgeHeader(content)
           try {
-            return asBuffer(await decrypter.decrypt(content))
-          } catch (thrown) {
+            return toBuffer(await decrypter.decrypt(content))
+          } catch (error) {
             // The message of the library if no part of the header fits these keys.
-            if (/no identity matched/i.test(String(thrown))) throw wrongKey()
+            if (/no identity matched/i.test(String(error))) throw wrongKeyError()
             return null
           }
         },

@@ -1,37 +1,39 @@
-// The layout of a gzip member, one for each tar entry, and how to write it. Compressed data goes into stored blocks, which this file
-// writes itself, because zlib would copy everything. zlib's threads deflate other data. gzip itself does not check its header and the
-// bits after the last block, so a deflated member has an extra field with the CRC-32 of everything after its header.
+// Writes and reads gzip members, one for each tar entry. Compressed data goes into stored blocks, which this file
+// writes itself, because zlib would copy everything. zlib's threads deflate other data.
+// gzip does not check its header and the bits after the last block, so a deflated member has an extra field with the
+// CRC-32 of everything after its header.
 import { promisify } from 'node:util'
-import { deflateRaw } from 'node:zlib'
-import { crc32 } from '../../model/batches/crc.ts'
+import { constants, createDeflateRaw, createInflateRaw, deflateRaw, inflateRaw, inflateRawSync } from 'node:zlib'
+import { crc32 } from '../../model/batches/batch.ts'
+import { copyIntoShared, freeBuffer } from '../../model/memory.ts'
+import { ArchiveDamageError } from './errors.ts'
+import { ScratchByteBuffer } from './scratch.ts'
 
-export const MAX_STORED = 65_535
-export const CHUNK = 1 << 20
+const MAX_STORED_BLOCK_BYTES = 65_535
+const ZLIB_CHUNK_BYTES = 1 << 20
 /** Deflate, no time, unknown system. */
-export const PLAIN = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
+const STORED_HEADER = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
 /**
  * The same with an extra field of 8 bytes: subfield `KD` with 4 bytes, the CRC-32 of the deflate stream and of the end of the
  * member.
  */
-export const EXTRA = Buffer.from([0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 0xff, 8, 0, 0x4b, 0x44, 4, 0])
-/** The length of the header of a deflated member. */
-export const HEAD_LENGTH = EXTRA.length + 4
-/** The length of the end of every member. */
-export const TAIL_LENGTH = 8
+const DEFLATED_HEADER_PREFIX = Buffer.from([0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 0xff, 8, 0, 0x4b, 0x44, 4, 0])
+export const DEFLATED_HEADER_BYTES = DEFLATED_HEADER_PREFIX.length + 4
+const GZIP_TRAILER_BYTES = 8
 
-/** The end of a member whose content has this CRC-32 and this size. */
-export const memberTail = (sum: number, bytes: number): Buffer => {
-  const block = Buffer.alloc(TAIL_LENGTH)
+/** The trailer of a member whose content has this CRC-32 and this size. */
+const buildGzipTrailer = (sum: number, bytes: number): Buffer => {
+  const block = Buffer.alloc(GZIP_TRAILER_BYTES)
   block.writeUInt32LE(sum, 0)
   block.writeUInt32LE(bytes % 2 ** 32, 4)
   return block
 }
 
-const blocksOf = (bytes: number): number => Math.max(1, Math.ceil(bytes / MAX_STORED))
+const countStoredBlocks = (bytes: number): number => Math.max(1, Math.ceil(bytes / MAX_STORED_BLOCK_BYTES))
 
-export const storedLength = (bytes: number): number => PLAIN.length + bytes + 5 * blocksOf(bytes) + TAIL_LENGTH
+export const computeStoredMemberBytes = (bytes: number): number => STORED_HEADER.length + bytes + 5 * countStoredBlocks(bytes) + GZIP_TRAILER_BYTES
 
-const blockHead = (length: number, last: boolean): Buffer => {
+const buildBlockHeader = (length: number, last: boolean): Buffer => {
   const head = Buffer.allocUnsafe(5)
   head[0] = last ? 1 : 0
   head.writeUInt16LE(length, 1)
@@ -40,57 +42,318 @@ const blockHead = (length: number, last: boolean): Buffer => {
 }
 
 /** A member with `pieces` in stored blocks. Uses their memory without a copy. */
-export function* storedMember(pieces: readonly Buffer[]): Generator<Buffer> {
+export function* buildStoredMember(pieces: readonly Buffer[]): Generator<Buffer> {
   const total = pieces.reduce((sum, piece) => sum + piece.length, 0)
-  yield PLAIN
+  yield STORED_HEADER
   let sum = 0
   let left = total
-  let room = 0
-  if (total === 0) yield blockHead(0, true)
+  let blockLeft = 0
+  if (total === 0) yield buildBlockHeader(0, true)
   for (const piece of pieces) {
     for (let at = 0; at < piece.length; ) {
-      if (room === 0) {
-        room = Math.min(left, MAX_STORED)
-        yield blockHead(room, left === room)
+      if (blockLeft === 0) {
+        blockLeft = Math.min(left, MAX_STORED_BLOCK_BYTES)
+        yield buildBlockHeader(blockLeft, left === blockLeft)
       }
-      const part = piece.subarray(at, at + room)
+      const part = piece.subarray(at, at + blockLeft)
       sum = crc32(part, sum)
       at += part.length
-      room -= part.length
+      blockLeft -= part.length
       left -= part.length
       yield part
     }
   }
-  yield memberTail(sum, total)
+  yield buildGzipTrailer(sum, total)
 }
 
 /** The header of a deflated member. `sum` is the CRC-32 of everything behind it. */
-export const deflatedHead = (sum: number): Buffer => {
-  const head = Buffer.alloc(HEAD_LENGTH)
-  EXTRA.copy(head)
-  head.writeUInt32LE(sum, EXTRA.length)
+const buildDeflatedHeader = (sum: number): Buffer => {
+  const head = Buffer.alloc(DEFLATED_HEADER_BYTES)
+  DEFLATED_HEADER_PREFIX.copy(head)
+  head.writeUInt32LE(sum, DEFLATED_HEADER_PREFIX.length)
   return head
 }
 
 /** The checksum in the header of a deflated member; null if the bytes are no such header. */
-export const sumInHead = (head: Buffer): number | null => (deflatedStart(head) && head.length >= HEAD_LENGTH ? head.readUInt32LE(EXTRA.length) : null)
+export const readDeflatedHeaderCrc = (head: Buffer): number | null =>
+  isDeflatedMemberStart(head) && head.length >= DEFLATED_HEADER_BYTES ? head.readUInt32LE(DEFLATED_HEADER_PREFIX.length) : null
 
 /** A member with `pieces`, deflated at level 1 by zlib's threads. */
-export const deflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
+export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
   const sum = pieces.reduce((before, piece) => crc32(piece, before), 0)
   const total = pieces.reduce((before, piece) => before + piece.length, 0)
-  const stream = await promisify<Buffer, object, Buffer>(deflateRaw)(Buffer.concat(pieces), { level: 1, memLevel: 9, chunkSize: CHUNK })
-  const end = memberTail(sum, total)
-  return [deflatedHead(crc32(end, crc32(stream))), stream, end]
+  const stream = await promisify<Buffer, object, Buffer>(deflateRaw)(Buffer.concat(pieces), { level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES })
+  const end = buildGzipTrailer(sum, total)
+  return [buildDeflatedHeader(crc32(end, crc32(stream))), stream, end]
 }
 
-/** Whether `bytes` begin with a stored member. */
-export const storedStart = (bytes: Buffer): boolean => bytes.subarray(0, PLAIN.length).equals(PLAIN)
+export const isStoredMemberStart = (bytes: Buffer): boolean => bytes.subarray(0, STORED_HEADER.length).equals(STORED_HEADER)
 
 /** Whether `bytes` can be the beginning of a deflated member, even if its header is not complete. */
-export const deflatedStart = (bytes: Buffer): boolean => EXTRA.subarray(0, bytes.length).equals(bytes.subarray(0, EXTRA.length))
+export const isDeflatedMemberStart = (bytes: Buffer): boolean =>
+  DEFLATED_HEADER_PREFIX.subarray(0, bytes.length).equals(bytes.subarray(0, DEFLATED_HEADER_PREFIX.length))
 
 /** Where the header of a deflated member may begin in `bytes`, the last place first. */
-export function* deflatedStarts(bytes: Buffer): Generator<number> {
-  for (let at = bytes.lastIndexOf(EXTRA); at >= 0; at = at === 0 ? -1 : bytes.lastIndexOf(EXTRA, at - 1)) yield at
+export function* findDeflatedHeaders(bytes: Buffer): Generator<number> {
+  for (let at = bytes.lastIndexOf(DEFLATED_HEADER_PREFIX); at >= 0; at = at === 0 ? -1 : bytes.lastIndexOf(DEFLATED_HEADER_PREFIX, at - 1)) yield at
+}
+
+// Reading checks all of a member. kdr finds damage without inflating: a deflated member has a checksum of its own, and stored blocks are read strictly. A
+// damaged member never takes more memory than the manifest says.
+
+const MAX_ONE_SHOT_INFLATE_BYTES = 8 << 20
+/** Deflate can produce at most this many bytes from one byte. */
+const MAX_DEFLATE_RATIO = 1032
+
+/** The contents of the stored blocks. Checks first that they have `expected` bytes together. */
+const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] => {
+  const blocks: Buffer[] = []
+  let held = 0
+  for (let at = 0, last = false; !last; ) {
+    if (at + 5 > body.length) throw new ArchiveDamageError('its gzip member is cut off')
+    const length = body.readUInt16LE(at + 1)
+    last = body[at] === 1
+    if ((body[at] !== 0 && !last) || body.readUInt16LE(at + 3) !== (length ^ 0xffff) || length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held)) {
+      throw new ArchiveDamageError('a block of its gzip member is damaged')
+    }
+    if (at + 5 + length > body.length) throw new ArchiveDamageError('its gzip member is cut off')
+    blocks.push(body.subarray(at + 5, at + 5 + length))
+    at += 5 + length
+    held += length
+    if (last ? held !== expected || at !== body.length : held === expected)
+      throw new ArchiveDamageError('the length of its gzip member differs from the manifest')
+  }
+  return blocks
+}
+
+const oversizedMemberError = (expected: number): ArchiveDamageError =>
+  new ArchiveDamageError(`its gzip member has more than the ${expected} bytes in the manifest`)
+
+const inflateAtOnce = async (stream: Buffer, expected: number): Promise<Buffer> => {
+  try {
+    // One buffer, a little larger than expected, so that too much data is noticed.
+    return await promisify<Buffer, object, Buffer>(inflateRaw)(stream, { maxOutputLength: Math.max(1, expected), chunkSize: expected + 64 })
+  } catch (error) {
+    throw error instanceof RangeError ? oversizedMemberError(expected) : new ArchiveDamageError('its gzip member cannot be inflated')
+  }
+}
+
+/** Inflates large content piece by piece into its place. Collecting the pieces first would take twice the memory. */
+const inflateInto = async (stream: Buffer, expected: number, into: NonNullable<GzipReadOptions['into']>): Promise<Buffer> => {
+  const bytes = into(expected).subarray(0, expected)
+  const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
+  inflate.end(stream)
+  let at = 0
+  try {
+    for await (const piece of inflate as AsyncIterable<Buffer>) {
+      if (at + piece.length > expected) throw oversizedMemberError(expected)
+      copyIntoShared(bytes, at, piece)
+      at += piece.length
+    }
+  } catch (error) {
+    throw error instanceof ArchiveDamageError ? error : new ArchiveDamageError('its gzip member cannot be inflated')
+  }
+  if (at !== expected) throw new ArchiveDamageError(`its gzip member has ${at} bytes; the manifest says ${expected}`)
+  return bytes
+}
+
+/** Throws if `length` bytes cannot inflate to `expected`, before kdr allocates memory for them. */
+const checkInflateRatio = (length: number, expected: number): void => {
+  if (expected > length * MAX_DEFLATE_RATIO) throw new ArchiveDamageError('its gzip member is too short for the size in the manifest')
+}
+
+interface GzipFrame {
+  readonly stored: boolean
+  /** The stored blocks, or the deflate stream. */
+  readonly body: Buffer
+  /** The CRC-32 of the content. */
+  readonly sum: number
+}
+
+/** Checks everything in `member` except the content. Throws ArchiveDamageError. */
+const parseFrame = (member: Buffer, expected: number): GzipFrame => {
+  const stored = isStoredMemberStart(member)
+  const head = stored ? STORED_HEADER.length : DEFLATED_HEADER_BYTES
+  if (member.length < head + GZIP_TRAILER_BYTES) throw new ArchiveDamageError('its gzip member is cut off')
+  if (!stored && !member.subarray(0, DEFLATED_HEADER_PREFIX.length).equals(DEFLATED_HEADER_PREFIX))
+    throw new ArchiveDamageError('its gzip member does not begin at the offset in the manifest, or its header is damaged')
+  const length = member.readUInt32LE(member.length - 4)
+  if (length !== expected % 2 ** 32) throw new ArchiveDamageError(`its gzip member claims ${length} bytes; the manifest says ${expected}`)
+  const body = member.subarray(head, member.length - GZIP_TRAILER_BYTES)
+  checkInflateRatio(body.length, expected)
+  if (!stored && crc32(member.subarray(head)) !== member.readUInt32LE(DEFLATED_HEADER_PREFIX.length))
+    throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
+  return { stored, body, sum: member.readUInt32LE(member.length - GZIP_TRAILER_BYTES) }
+}
+
+const checkCrc = (found: number, sum: number): void => {
+  if (found !== sum) throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
+}
+
+export interface GzipReadOptions {
+  /** Returns memory of at least this size for the content. Without it, the content gets new memory. */
+  readonly into?: (bytes: number) => Buffer
+  /** False if the caller checks the content itself, with a better digest. */
+  readonly verifyCrc?: boolean
+}
+
+/** Copies the stored blocks into other memory. */
+const copyStoredBlocks = (body: Buffer, expected: number, into: GzipReadOptions['into']): Buffer => {
+  const blocks = parseStoredBlocks(body, expected)
+  const bytes = (into ?? Buffer.allocUnsafe)(expected).subarray(0, expected)
+  let at = 0
+  for (const block of blocks) {
+    copyIntoShared(bytes, at, block)
+    at += block.length
+  }
+  return bytes
+}
+
+/** Copies the content out of zlib's memory and releases that memory. */
+const moveContent = (content: Buffer, expected: number, into: GzipReadOptions['into']): Buffer => {
+  if (content.length !== expected) throw new ArchiveDamageError(`its gzip member has ${content.length} bytes; the manifest says ${expected}`)
+  if (into === undefined) return content
+  const bytes = into(expected).subarray(0, expected)
+  copyIntoShared(bytes, 0, content)
+  freeBuffer(content)
+  return bytes
+}
+
+/** The content of `member`, with `expected` bytes and a checked CRC-32. Throws ArchiveDamageError. */
+export const readGzipMember = async (member: Buffer, expected: number, { into, verifyCrc = true }: GzipReadOptions = {}): Promise<Buffer> => {
+  const { stored, body, sum } = parseFrame(member, expected)
+  const bytes = stored
+    ? copyStoredBlocks(body, expected, into)
+    : expected > MAX_ONE_SHOT_INFLATE_BYTES
+      ? await inflateInto(body, expected, into ?? Buffer.allocUnsafe)
+      : moveContent(await inflateAtOnce(body, expected), expected, into)
+  if (verifyCrc) checkCrc(crc32(bytes), sum)
+  return bytes
+}
+
+/**
+ * Checks every byte of `member` by a CRC-32, without inflating everything, and returns the beginning of the content: at least `minBytes` bytes, if there are so
+ * many. Throws ArchiveDamageError.
+ */
+export const peekGzipMember = async (member: Buffer, expected: number, minBytes: number): Promise<Buffer> => {
+  const { stored, body, sum } = parseFrame(member, expected)
+  if (stored) {
+    const blocks = parseStoredBlocks(body, expected)
+    checkCrc(
+      blocks.reduce((before, block) => crc32(block, before), 0),
+      sum,
+    )
+    return Buffer.concat(blocks.slice(0, Math.ceil(minBytes / MAX_STORED_BLOCK_BYTES)))
+  }
+  // Deflate makes incompressible data only a few bytes longer.
+  const front = body.subarray(0, minBytes * 2 + 1024)
+  try {
+    return inflateRawSync(front, { finishFlush: constants.Z_SYNC_FLUSH })
+  } catch {
+    throw new ArchiveDamageError('its gzip member cannot be inflated')
+  }
+}
+
+// Deflated gzip members of any size, written and read piece by piece. The manifest of a large backup has gigabytes of text.
+
+/** Resolves when the stream no longer needs the memory of `bytes`. At the end of its data, a stream does not call back. */
+const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<void> =>
+  new Promise((resolve, reject) => {
+    stream.once('close', resolve)
+    stream.write(bytes, (failed) => {
+      stream.off('close', resolve)
+      if (failed) reject(failed)
+      else resolve()
+    })
+  })
+
+/** The member with these pieces. Its header has a checksum of all its bytes, so kdr must compress everything first. */
+export const deflateMemberStream = async (pieces: Iterable<Buffer>): Promise<Iterable<Buffer>> => {
+  const deflate = createDeflateRaw({ level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES })
+  const compressed = new ScratchByteBuffer()
+  let [sum, total, check] = [0, 0, 0]
+  const feed = async (): Promise<void> => {
+    for (const piece of pieces) {
+      sum = crc32(piece, sum)
+      total += piece.length
+      await writeToStream(deflate, piece)
+    }
+    deflate.end()
+  }
+  const feeding = feed().catch((error: Error) => void deflate.destroy(error))
+  for await (const piece of deflate as AsyncIterable<Buffer>) {
+    check = crc32(piece, check)
+    compressed.push(piece)
+  }
+  await feeding
+  const end = buildGzipTrailer(sum, total)
+  return (function* () {
+    yield buildDeflatedHeader(crc32(end, check))
+    yield* compressed.drain()
+    yield end
+  })()
+}
+
+/** Splits the bytes of a member of `length` bytes into its header, its deflate stream and its trailer. */
+class GzipMemberSplitter {
+  readonly #length: number
+  readonly head = Buffer.alloc(DEFLATED_HEADER_BYTES)
+  readonly tail = Buffer.alloc(GZIP_TRAILER_BYTES)
+  /** The CRC-32 of everything behind the header. */
+  sum = 0
+  seen = 0
+
+  constructor(length: number) {
+    this.#length = length
+  }
+
+  /** The part of the deflate stream in the next bytes. */
+  take(bytes: Buffer): Buffer {
+    const begin = Math.min(bytes.length, Math.max(0, DEFLATED_HEADER_BYTES - this.seen))
+    const end = Math.max(begin, Math.min(bytes.length, this.#length - GZIP_TRAILER_BYTES - this.seen))
+    bytes.copy(this.head, Math.min(DEFLATED_HEADER_BYTES, this.seen), 0, begin)
+    bytes.copy(this.tail, Math.max(0, this.seen + end - (this.#length - GZIP_TRAILER_BYTES)), end)
+    this.sum = crc32(bytes.subarray(begin), this.sum)
+    this.seen += bytes.length
+    return bytes.subarray(begin, end)
+  }
+}
+
+const isZlibError = (error: unknown): boolean => error instanceof Error && 'code' in error && String(error.code) in constants
+
+/**
+ * The content of the member, piece by piece. The member is undamaged only if the last piece came without an error. Throws ArchiveDamageError, and the errors of
+ * `member`, whose pieces are valid until the next one.
+ */
+export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length: number): AsyncGenerator<Buffer> {
+  if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw new ArchiveDamageError('its gzip member is cut off')
+  const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
+  const splitter = new GzipMemberSplitter(length)
+  let fed = false
+  const feed = async (): Promise<void> => {
+    for await (const bytes of member) {
+      const stream = splitter.take(bytes)
+      if (stream.length > 0) await writeToStream(inflate, stream)
+    }
+    fed = true
+    inflate.end()
+  }
+  feed().catch((error: Error) => void inflate.destroy(error))
+  let [sum, total, whole] = [0, 0, false]
+  try {
+    for await (const piece of inflate as AsyncIterable<Buffer>) {
+      sum = crc32(piece, sum)
+      total += piece.length
+      yield piece
+    }
+    whole = fed
+  } catch (error) {
+    throw isZlibError(error) ? new ArchiveDamageError('its gzip member cannot be inflated') : error
+  } finally {
+    inflate.destroy()
+  }
+  const expectedCrc = readDeflatedHeaderCrc(splitter.head)
+  if (expectedCrc === null) throw new ArchiveDamageError('its gzip member does not begin at the offset in the manifest, or its header is damaged')
+  if (!whole || splitter.sum !== expectedCrc) throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
+  if (!splitter.tail.equals(buildGzipTrailer(sum, total))) throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
 }

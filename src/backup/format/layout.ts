@@ -1,23 +1,25 @@
-// The names of all entries in an archive, for the writer and the reader. The reader accepts no other names.
+// The layout of an archive's tar: the names of its parts and entries, and the header of each entry. The writer and the
+// reader share the names, and the reader accepts no others.
+import { parseInstant } from '../../units.ts'
 import type { BackupMetadata } from './manifest.ts'
 
 /** Parts count from 1: `<name>.tar.gz`, `<name>.part-2.tar.gz`. */
-export const partName = (name: string, part = 1): string => (part === 1 ? `${name}.tar.gz` : `${name}.part-${part}.tar.gz`)
+export const toPartFileName = (name: string, part = 1): string => (part === 1 ? `${name}.tar.gz` : `${name}.part-${part}.tar.gz`)
 
 /** The allowed names before `.tar.gz`. */
-export const BACKUP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/
+export const BACKUP_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/
 
-export const TOPIC_NAME = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}$/
+export const ARCHIVE_TOPIC_PATTERN = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}$/
 
 /**
  * `data/orders/0/00000000000000000042.seg`. The writer appends the codec of compressed content, so the path of the entry may be
  * longer.
  */
-export const segmentPath = (topic: string, partition: number, baseOffset: bigint): string =>
+export const buildSegmentPath = (topic: string, partition: number, baseOffset: bigint): string =>
   `data/${topic}/${partition}/${String(baseOffset).padStart(20, '0')}.seg`
 
 /** The path of each part of the metadata. */
-export const METADATA: Readonly<Record<keyof BackupMetadata, string>> = {
+export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>> = {
   topics: 'metadata/topics.json',
   acls: 'metadata/acls.json',
   quotas: 'metadata/quotas.json',
@@ -28,37 +30,158 @@ export const METADATA: Readonly<Record<keyof BackupMetadata, string>> = {
 }
 
 /** The archive's own identity, encrypted with a passphrase. */
-export const IDENTITY = 'metadata/identity.age'
+export const IDENTITY_ENTRY_PATH = 'metadata/identity.age'
 
 /** The entries of `metadata/` for an archive, without parts that are undefined because an older kdr did not know them. */
-export const metadataEntries = (metadata: BackupMetadata): readonly { readonly path: string; readonly content: Buffer }[] =>
-  (Object.keys(METADATA) as (keyof BackupMetadata)[])
+export const buildMetadataEntries = (metadata: BackupMetadata): readonly { readonly path: string; readonly content: Buffer }[] =>
+  (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[])
     .filter((key) => metadata[key] !== undefined)
-    .map((key) => ({ path: METADATA[key], content: Buffer.from(`${JSON.stringify(metadata[key], null, 1)}\n`) }))
+    .map((key) => ({ path: METADATA_ENTRY_PATHS[key], content: Buffer.from(`${JSON.stringify(metadata[key], null, 1)}\n`) }))
 
-const SEGMENT = /^data\/([^/]+)\/(0|[1-9]\d{0,9})\/(\d{20})\.seg(?:\.(zst|gz))?$/
+const SEGMENT_PATH_PATTERN = /^data\/([^/]+)\/(0|[1-9]\d{0,9})\/(\d{20})\.seg(?:\.(zst|gz))?$/
 
-export interface SegmentName {
+export interface ParsedSegmentPath {
   readonly topic: string
   readonly partition: number
   readonly baseOffset: bigint
   readonly codec: 'zst' | 'gz' | null
 }
 
-const parsed = (path: string): SegmentName | null => {
-  const [, topic = '', partition, offset = '', codec] = SEGMENT.exec(path) ?? []
-  if (partition === undefined || !TOPIC_NAME.test(topic)) return null
+const matchSegmentPath = (path: string): ParsedSegmentPath | null => {
+  const [, topic = '', partition, offset = '', codec] = SEGMENT_PATH_PATTERN.exec(path) ?? []
+  if (partition === undefined || !ARCHIVE_TOPIC_PATTERN.test(topic)) return null
   return { topic, partition: Number(partition), baseOffset: BigInt(offset), codec: codec === 'zst' || codec === 'gz' ? codec : null }
 }
 
 /** Several checks in a row ask for the same path, and a manifest can have millions. */
-let last: { readonly path: string; readonly name: SegmentName | null } = { path: '', name: null }
+let lastParsedPath: { readonly path: string; readonly name: ParsedSegmentPath | null } = { path: '', name: null }
 
 /** The parts of a segment's path; null for any other path, and for topic names that Kafka does not allow. */
-export const segmentName = (path: string): SegmentName | null => {
-  if (path !== last.path) last = { path, name: parsed(path) }
-  return last.name
+export const parseSegmentPath = (path: string): ParsedSegmentPath | null => {
+  if (path !== lastParsedPath.path) lastParsedPath = { path, name: matchSegmentPath(path) }
+  return lastParsedPath.name
 }
 
 /** Whether an entry may have this path. Manifests have their own. */
-export const isEntryPath = (path: string): boolean => /^metadata\/[a-z0-9-]{1,60}\.(?:json|age)$/.test(path) || segmentName(path) !== null
+export const isArchiveEntryPath = (path: string): boolean => /^metadata\/[a-z0-9-]{1,60}\.(?:json|age)$/.test(path) || parseSegmentPath(path) !== null
+
+// The tar header of an entry: one ustar header, with a pax header before it if the path is too long. kdr writes it in only one
+// way, so that a reader can compare bytes and does not have to trust parsed values.
+
+export const TAR_BLOCK_BYTES = 512
+const NAME_FIELD_BYTES = 100
+const PREFIX_FIELD_BYTES = 155
+
+/** The time in the headers of a backup with this date, in seconds. */
+export const toTarMtime = (date: string): number => Math.floor(parseInstant(date) / 1000)
+
+export const computeTarPadding = (bytes: number): number => (TAR_BLOCK_BYTES - (bytes % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
+
+/** The end of a tar: two blocks of zeros. */
+export const buildTarEndBlocks = (): Buffer => Buffer.alloc(2 * TAR_BLOCK_BYTES)
+
+const formatOctal = (value: number, width: number): string => `${value.toString(8).padStart(width - 1, '0')}\0`
+
+interface UstarFields {
+  readonly name: string
+  readonly prefix: string
+  readonly bytes: number
+  readonly mtime: number
+  readonly type: '0' | 'x'
+}
+
+const CHECKSUM_OFFSET = 148
+
+const computeHeaderChecksum = (block: Buffer): number => {
+  let sum = 0
+  for (let at = 0; at < TAR_BLOCK_BYTES; at += 1) sum += at >= CHECKSUM_OFFSET && at < CHECKSUM_OFFSET + 8 ? 0x20 : (block[at] ?? 0)
+  return sum
+}
+
+const buildUstarHeader = ({ name, prefix, bytes, mtime, type }: UstarFields): Buffer => {
+  const block = Buffer.alloc(TAR_BLOCK_BYTES)
+  block.write(name, 0, NAME_FIELD_BYTES, 'latin1')
+  block.write(`${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`, 100, 'latin1')
+  block.write(type, 156, 'latin1')
+  block.write('ustar\x0000', 257, 'latin1')
+  block.write(`${formatOctal(0, 8)}${formatOctal(0, 8)}`, 329, 'latin1')
+  block.write(prefix, 345, PREFIX_FIELD_BYTES, 'latin1')
+  block.write(`${computeHeaderChecksum(block).toString(8).padStart(6, '0')}\0 `, CHECKSUM_OFFSET, 'latin1')
+  return block
+}
+
+/** Splits a path into the name and the prefix of a ustar header; null if it does not fit. */
+const splitUstarPath = (path: string): { readonly name: string; readonly prefix: string } | null => {
+  if (path.length <= NAME_FIELD_BYTES) return { name: path, prefix: '' }
+  for (let at = path.indexOf('/'); at > 0 && at <= PREFIX_FIELD_BYTES; at = path.indexOf('/', at + 1)) {
+    if (path.length - at - 1 <= NAME_FIELD_BYTES) return { prefix: path.slice(0, at), name: path.slice(at + 1) }
+  }
+  return null
+}
+
+/** `length path=…\n`. The length includes its own digits. */
+const buildPaxRecord = (path: string): Buffer => {
+  const rest = ` path=${path}\n`
+  let length = rest.length
+  while (String(length).length + rest.length !== length) length = String(length).length + rest.length
+  return Buffer.from(`${length}${rest}`, 'latin1')
+}
+
+/** `mtime` is in seconds. Paths must be ASCII, as all entry paths are. */
+export const buildTarHeader = (path: string, bytes: number, mtime: number): Buffer => {
+  const fits = splitUstarPath(path)
+  if (fits !== null) return buildUstarHeader({ ...fits, bytes, mtime, type: '0' })
+  const record = buildPaxRecord(path)
+  return Buffer.concat([
+    buildUstarHeader({ name: 'pax-header', prefix: '', bytes: record.length, mtime, type: 'x' }),
+    record,
+    Buffer.alloc(computeTarPadding(record.length)),
+    buildUstarHeader({ name: path.slice(0, NAME_FIELD_BYTES), prefix: '', bytes, mtime, type: '0' }),
+  ])
+}
+
+export const computeTarHeaderBytes = (path: string): number => (splitUstarPath(path) === null ? buildTarHeader(path, 0, 0).length : TAR_BLOCK_BYTES)
+
+/** The length of header, content and padding. */
+export const computeTarEntryBytes = (path: string, bytes: number): number => computeTarHeaderBytes(path) + bytes + computeTarPadding(bytes)
+
+const readTextField = (block: Buffer, from: number, length: number): string => {
+  const field = block.subarray(from, from + length)
+  const end = field.indexOf(0)
+  return field.toString('latin1', 0, end < 0 ? length : end)
+}
+
+/**
+ * The size in a tar header; null if the header has another name. Only for the provisional manifest, whose size no other manifest
+ * has.
+ */
+export const readTarEntrySize = (block: Buffer, path: string): number | null => {
+  const bytes = Number.parseInt(readTextField(block, 124, 12), 8)
+  return readTextField(block, 0, NAME_FIELD_BYTES) === path && Number.isSafeInteger(bytes) ? bytes : null
+}
+
+const ENTRY_TYPE_LABELS: Readonly<Record<string, string>> = {
+  '1': 'a hard link',
+  '2': 'a symbolic link',
+  '3': 'a device',
+  '4': 'a device',
+  '5': 'a folder',
+  '6': 'a pipe',
+}
+
+/** How `found` differs from the header that `buildTarHeader` builds; null if they are the same. */
+export const findTarHeaderProblem = (found: Buffer, path: string, bytes: number, mtime: number): string | null => {
+  const expected = buildTarHeader(path, bytes, mtime)
+  if (found.subarray(0, expected.length).equals(expected)) return null
+  const block = found.subarray(expected.length - TAR_BLOCK_BYTES, expected.length)
+  if (block.length < TAR_BLOCK_BYTES || readTextField(block, 257, 5) !== 'ustar') return 'its tar header is invalid'
+  if (Number.parseInt(readTextField(block, CHECKSUM_OFFSET, 8), 8) !== computeHeaderChecksum(block)) return 'the checksum of its tar header is wrong'
+  const type = ENTRY_TYPE_LABELS[readTextField(block, 156, 1)]
+  if (type !== undefined) return `it is ${type} in the tar`
+  const prefix = readTextField(block, 345, PREFIX_FIELD_BYTES)
+  const name = `${prefix === '' ? '' : `${prefix}/`}${readTextField(block, 0, NAME_FIELD_BYTES)}`
+  if (expected.length === TAR_BLOCK_BYTES && name !== path) return `${JSON.stringify(name)} is in its place`
+  const size = Number.parseInt(readTextField(block, 124, 12), 8)
+  if (size !== bytes) return `its tar header says ${size} bytes; the manifest says ${bytes}`
+  return 'its tar header differs from the one that kdr writes'
+}

@@ -1,13 +1,13 @@
 // The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`, `jq -r .backup_date`);
 // the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
-import { claim, examined, type GoodNews } from '../../model/evidence.ts'
-import type { BrokerSettings, ScramUser } from '../../ports/kafka-backup.ts'
+import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import type { DynamicBrokerSettings, ScramUser } from '../../ports/kafka-backup.ts'
 
-export const FORMAT = 'kdr-archive/1'
-export const MANIFEST = 'backup-manifest.json'
+export const ARCHIVE_FORMAT = 'kdr-archive/1'
+export const MANIFEST_ENTRY_PATH = 'backup-manifest.json'
 
-export type Compression = 'none' | 'gzip' | 'zstd'
+export type ArchiveCompression = 'none' | 'gzip' | 'zstd'
 
 /** One tar entry. Each has its own gzip member in the archive. */
 export interface ManifestEntry {
@@ -29,25 +29,25 @@ export interface ManifestEntry {
  * Reasons for gaps that are no fault of the backup: the cluster has lost these records as well. Manifests contain these texts, so
  * they must not change.
  */
-export const EXPIRED = 'deleted by retention or by DeleteRecords before it was read'
+export const GAP_REASON_EXPIRED = 'deleted by retention or by DeleteRecords before it was read'
 
-export const DELETED = 'the topic was deleted while it was read'
+export const GAP_REASON_DELETED = 'the topic was deleted while it was read'
 
 /** These records had already expired in the cluster: a topic that is recreated from the backup does not lose them. */
-export const hasExpired = ({ why }: Pick<Gap, 'why'>): boolean => why.includes(EXPIRED)
+export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.includes(GAP_REASON_EXPIRED)
 
 /** Whether the gap makes the backup incomplete: the cluster still had these records. */
-export const isFault = (gap: Pick<Gap, 'why'>): boolean => !hasExpired(gap) && !gap.why.startsWith(DELETED)
+export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean => !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
 
 /** Offsets that the backup should have but lacks: `from` up to, not including, `to`. */
-export interface Gap {
+export interface OffsetGap {
   readonly from: string
   readonly to: string
   readonly why: string
 }
 
 /** Raw record batches in order, none of them a control batch or aborted. */
-export interface Segment {
+export interface ArchiveSegment {
   /** The path of its entry in `entries`. */
   readonly path: string
   readonly baseOffset: string
@@ -66,7 +66,7 @@ export interface Segment {
 }
 
 /** A transaction that was open when the backup began. The backup lacks the offsets `from` up to `to`, the high watermark. */
-export interface OpenTransaction {
+export interface BlockingTransaction {
   readonly topic: string
   readonly partition: number
   /** The last stable offset: the transaction holds it there. */
@@ -107,11 +107,11 @@ export interface PartitionBackup {
    * With 0, a restore can preserve the offsets.
    */
   readonly holes: number
-  readonly gaps: readonly Gap[]
-  readonly segments: readonly Segment[]
+  readonly gaps: readonly OffsetGap[]
+  readonly segments: readonly ArchiveSegment[]
 }
 
-export interface GroupPosition {
+export interface ArchivedGroupOffset {
   readonly topic: string
   readonly partition: number
   readonly offset: string
@@ -128,7 +128,7 @@ export interface GroupBackup {
   readonly group: string
   readonly state: string
   readonly protocolType: string
-  readonly offsets: readonly GroupPosition[]
+  readonly offsets: readonly ArchivedGroupOffset[]
 }
 
 export interface TopicBackup {
@@ -148,25 +148,25 @@ export interface BackupMetadata {
   readonly quotas: readonly ClientQuota[]
   readonly scramUsers: readonly ScramUser[]
   /** null for backups of an older kdr, which did not read these settings. */
-  readonly brokerSettings: readonly BrokerSettings[] | null
+  readonly brokerSettings: readonly DynamicBrokerSettings[] | null
   readonly groups: readonly GroupBackup[]
   /** As `kdr schemas export` writes them; null without a Schema Registry. */
   readonly schemas: unknown
 }
 
-export interface ChainLink {
+export interface BackupChainLink {
   readonly id: string
   /** 0 for the full backup. */
   readonly sequence: number
   readonly parent: { readonly name: string; readonly sha256: string } | null
 }
 
-export interface PartFile {
+export interface ArchivePartFile {
   readonly name: string
   readonly bytes: number
 }
 
-export interface Manifest {
+export interface ArchiveManifest {
   /** When the backup began (RFC 3339). It has every record that was committed before. */
   readonly backup_date: string
   readonly backup_type: 'full' | 'incremental'
@@ -179,7 +179,7 @@ export interface Manifest {
   readonly consumer_groups: readonly string[]
   /** The size of the record batches as the brokers store them. */
   readonly backup_size_bytes: number
-  readonly format: typeof FORMAT
+  readonly format: typeof ARCHIVE_FORMAT
   /** `full_backup_20261123_031500` */
   readonly name: string
   /** `in-progress`: the provisional manifest at the beginning of an archive. In an unfinished archive, it is the only one. */
@@ -190,45 +190,48 @@ export interface Manifest {
   readonly kdr_version: string
   readonly cluster_id: string | null
   readonly isolation_level: 'read_committed'
-  readonly chain: ChainLink
+  readonly chain: BackupChainLink
   /** The keys that can decrypt the backup: public X25519 recipients, or `passphrase`. null without encryption. */
   readonly encryption: { readonly scheme: 'age'; readonly recipients: readonly string[] } | null
-  readonly compression: Compression | 'auto'
+  readonly compression: ArchiveCompression | 'auto'
   /** The topics that the backup leaves out, with the reasons. */
   readonly left_out: readonly { readonly topic: string; readonly why: string }[]
-  readonly open_transactions: readonly OpenTransaction[]
+  readonly open_transactions: readonly BlockingTransaction[]
   readonly partitions: readonly PartitionBackup[]
   readonly entries: readonly ManifestEntry[]
 }
 
-/** `empty`: nothing is known to be missing, but there was no topic to read. That is no failure, and no good news. */
+/** `empty`: nothing is known to be missing, but there was no topic to read. That is neither a failure nor a success. */
 export type BackupStatus = GoodNews<'complete'> | 'empty' | 'incomplete'
 
 /** `complete` needs a backup that has read at least one topic, and has noted nothing that it lacks. */
-export const backupStatus = ({ status, topics }: Pick<Sidecar, 'status' | 'topics'>): BackupStatus => {
+export const getBackupStatus = ({ status, topics }: Pick<BackupManifest, 'status' | 'topics'>): BackupStatus => {
   if (status !== 'complete') return 'incomplete'
-  const evidence = examined(topics, 'topic')
-  return evidence === null ? 'empty' : claim('complete', evidence)
+  const evidence = toEvidence(topics, 'topic')
+  return evidence === null ? 'empty' : claimGoodNews('complete', evidence)
 }
 
 /** The backup manifest beside the archive, `<name>.manifest.json`. kdr writes it last: an archive without it is not a backup. */
-export interface Sidecar {
-  readonly format: typeof FORMAT
+export interface BackupManifest {
+  readonly format: typeof ARCHIVE_FORMAT
   readonly name: string
   readonly type: 'full' | 'incremental'
   readonly status: 'complete' | 'incomplete'
   readonly date: string
   /** The id of the source cluster: a store may have chains of several clusters. */
   readonly cluster_id: string | null
-  readonly chain: ChainLink
+  readonly chain: BackupChainLink
   readonly topics: number
   readonly records: number
   /** The size of all parts together. */
   readonly bytes: number
-  readonly parts: readonly PartFile[]
+  readonly parts: readonly ArchivePartFile[]
   /** The place of the final manifest in the last part, and the SHA-256 of its JSON. */
   readonly manifest: { readonly offset: number; readonly length: number; readonly bytes: number; readonly sha256: string }
   /** The latest record timestamp of all partitions, to find expired backups without reading more; -1 if there is none. */
   readonly max_timestamp: number
   readonly encrypted: boolean
 }
+
+/** The beginning of the reason for damaged batches: reading them again does not help. */
+export const GAP_REASON_UNDECODABLE = 'undecodable'

@@ -2,69 +2,75 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
-import { referredSubject, type SchemaManifest, type SchemaVersion } from '../../model/schemas.ts'
-import { hintFor, parseJson } from './parse-json.ts'
+import { qualifyReference, type SchemaManifest, type SchemaVersion } from '../../model/schema-registry.ts'
+import { chooseInvalidFileHint, parseChecksummedJson } from './json.ts'
 
-const whole = v.pipe(v.number(), v.integer(), v.minValue(0))
-const Reference = v.strictObject({ name: v.string(), subject: v.string(), version: whole })
-const Version = v.strictObject({
+const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
+const referenceSchema = v.strictObject({ name: v.string(), subject: v.string(), version: countSchema })
+const versionSchema = v.strictObject({
   subject: v.pipe(v.string(), v.nonEmpty()),
-  version: v.pipe(whole, v.minValue(1)),
-  id: whole,
+  version: v.pipe(countSchema, v.minValue(1)),
+  id: countSchema,
   deleted: v.boolean(),
   type: v.string(),
   schema: v.string(),
-  references: v.array(Reference),
+  references: v.array(referenceSchema),
   metadata: v.exactOptional(v.unknown()),
   ruleSet: v.exactOptional(v.unknown()),
 })
-const base64 = v.nullable(v.pipe(v.string(), v.regex(/^[A-Za-z0-9+/]*={0,2}$/, 'must be base64')))
-const Raw = v.strictObject({ topic: v.string(), records: v.array(v.strictObject({ offset: v.string(), key: base64, value: base64 })) })
-const BySubject = v.record(v.string(), v.string())
+const base64Schema = v.nullable(v.pipe(v.string(), v.regex(/^[A-Za-z0-9+/]*={0,2}$/, 'must be base64')))
+const rawRecordsSchema = v.strictObject({ topic: v.string(), records: v.array(v.strictObject({ offset: v.string(), key: base64Schema, value: base64Schema })) })
+const bySubjectSchema = v.record(v.string(), v.string())
 
-const Manifest = v.strictObject({
+const manifestSchema = v.strictObject({
   schema: v.literal('kdr/schemas/1'),
   clusterId: v.nullable(v.string()),
   takenAt: v.string(),
   registry: v.string(),
-  versions: v.array(Version),
-  configs: BySubject,
-  modes: BySubject,
-  raw: v.nullable(Raw),
+  versions: v.array(versionSchema),
+  configs: bySubjectSchema,
+  modes: bySubjectSchema,
+  raw: v.nullable(rawRecordsSchema),
   missing: v.array(v.string()),
 })
 
-const broken = (path: string, why: string): KdrError =>
-  new KdrError(`${path} is not a schema manifest: ${why}`, { code: 'bad-manifest', exit: 'corrupt', hint: hintFor(why, 'kdr schemas export writes one') })
+const invalidManifestError = (path: string, why: string): KdrError =>
+  new KdrError(`${path} is not a schema manifest: ${why}`, {
+    code: 'bad-manifest',
+    exit: 'corrupt',
+    hint: chooseInvalidFileHint(why, 'kdr schemas export writes one'),
+  })
 
 /** Throws `bad-manifest` (exit 21). */
-export const parseManifest = (text: string, path: string): SchemaManifest => {
-  const manifest = parseJson(Manifest, text, (why) => broken(path, why))
+export const parseSchemaManifest = (text: string, path: string): SchemaManifest => {
+  const manifest = parseChecksummedJson(manifestSchema, text, (why) => invalidManifestError(path, why))
   const keys = manifest.versions.map(({ subject, version }) => JSON.stringify([subject, version]))
-  if (new Set(keys).size < keys.length) throw broken(path, 'it has a version twice')
+  if (new Set(keys).size < keys.length) throw invalidManifestError(path, 'it has a version twice')
   return manifest
 }
 
-export const writeManifest = (manifest: SchemaManifest): string => `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
+export const serializeSchemaManifest = (manifest: SchemaManifest): string => `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
 
-const nameOf = ({ subject, version }: { readonly subject: string; readonly version: number }): string => JSON.stringify([subject, version])
+const toVersionKey = ({ subject, version }: { readonly subject: string; readonly version: number }): string => JSON.stringify([subject, version])
 
 /**
  * Sorts versions so that each follows those that it refers to, then by subject and version. Throws `bad-manifest` for circular or
  * missing references.
  */
-export const importOrder = (versions: readonly SchemaVersion[], path: string): readonly SchemaVersion[] => {
-  const byName = new Map(versions.map((version) => [nameOf(version), version]))
+export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: string): readonly SchemaVersion[] => {
+  const byName = new Map(versions.map((version) => [toVersionKey(version), version]))
   const order: SchemaVersion[] = []
   const state = new Map<string, 'open' | 'done'>()
   const visit = (version: SchemaVersion): void => {
-    const name = nameOf(version)
+    const name = toVersionKey(version)
     if (state.get(name) === 'done') return
-    if (state.get(name) === 'open') throw broken(path, `${version.subject} ${version.version} refers to itself`)
+    if (state.get(name) === 'open') throw invalidManifestError(path, `${version.subject} ${version.version} refers to itself`)
     state.set(name, 'open')
     for (const reference of version.references) {
-      const found = byName.get(nameOf({ ...reference, subject: referredSubject(reference.subject, version.subject) })) ?? byName.get(nameOf(reference))
-      if (found === undefined) throw broken(path, `${version.subject} ${version.version} refers to ${reference.subject} ${reference.version}, which is missing`)
+      const found =
+        byName.get(toVersionKey({ ...reference, subject: qualifyReference(reference.subject, version.subject) })) ?? byName.get(toVersionKey(reference))
+      if (found === undefined)
+        throw invalidManifestError(path, `${version.subject} ${version.version} refers to ${reference.subject} ${reference.version}, which is missing`)
       visit(found)
     }
     state.set(name, 'done')

@@ -1,17 +1,110 @@
-// Opens an archive of the old script like an archive of kdr, so that the same restore works for both.
+// Opens an archive of the old script like an archive of kdr, so that the same restore works for both. Its text becomes
+// segments of record batches. The text has no index, so kdr reads a topic from its beginning and caches the next
+// segments, up to a limit.
+import { type DecodedRecord, encodeBatches } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { formatInstant, parseInstant } from '../../units.ts'
-import { corrupt, placed } from '../format/damage.ts'
-import { sha256 } from '../format/digest.ts'
-import { partName } from '../format/layout.ts'
-import type { BackupMetadata, Manifest, PartitionBackup, Segment, Sidecar, TopicBackup } from '../format/manifest.ts'
-import { manifestText, sidecarOf } from '../format/manifest-text.ts'
-import type { Archive } from '../read/read-archive.ts'
-import { type Legacy, LOSSY, legacyRecords, legacyTopics, readLegacy } from './legacy.ts'
-import { openReady, segmentsOf } from './legacy-segments.ts'
-import { MOST_PARTITIONS } from './legacy-text.ts'
+import { formatInstant, MAX_INSTANT, parseInstant } from '../../units.ts'
+import { buildBackupManifest } from '../format/backup-manifest.ts'
+import { addDamageLocation, corruptArchiveError } from '../format/errors.ts'
+import { buildSegmentPath, toPartFileName } from '../format/layout.ts'
+import type { ArchiveManifest, ArchiveSegment, BackupManifest, BackupMetadata, PartitionBackup, TopicBackup } from '../format/manifest.ts'
+import { serializeArchiveManifest } from '../format/manifest-json.ts'
+import { computeSha256InWorker } from '../format/sha256.ts'
+import type { BackupArchive } from '../read/read-archive.ts'
+import { LEGACY_LOSS_WARNING, type LegacyBackup, readLegacyBackup, streamLegacyRecords, streamLegacyTopics } from './read-legacy.ts'
+import { type LegacyRecord, MAX_LEGACY_PARTITIONS } from './tool-output.ts'
 
-const partitionOf = (topic: TopicBackup, partition: number, segments: readonly Segment[]): PartitionBackup => {
+const SEGMENT_BYTES = 1 << 20
+const MAX_CACHE_BYTES = 48 << 20
+
+interface LegacySegment {
+  readonly partition: number
+  readonly segment: ArchiveSegment
+  readonly bytes: Buffer
+}
+
+const estimateRecordBytes = ({ key, value }: DecodedRecord): number => 32 + (key?.length ?? 0) + (value?.length ?? 0)
+
+/** A batch must have consecutive offsets. */
+const splitAtMissingOffsets = (records: readonly DecodedRecord[]): DecodedRecord[][] => {
+  const runs: DecodedRecord[][] = []
+  for (const record of records) {
+    const run = runs[runs.length - 1]
+    if (run !== undefined && run[run.length - 1]?.offset === record.offset - 1n) run.push(record)
+    else runs.push([record])
+  }
+  return runs
+}
+
+const buildSegment = (topic: string, partition: number, records: readonly DecodedRecord[]): LegacySegment => {
+  const batches = splitAtMissingOffsets(records).flatMap((run) => encodeBatches(run, { codec: 0, maxBytes: SEGMENT_BYTES }))
+  for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, 0)
+  const bytes = Buffer.concat(batches.map(({ batch }) => batch))
+  const base = records[0]?.offset ?? 0n
+  const times = records.map(({ timestamp }) => Math.min(MAX_INSTANT, Number(timestamp)))
+  const segment = {
+    path: buildSegmentPath(topic, partition, base),
+    baseOffset: String(base),
+    lastOffset: String(records[records.length - 1]?.offset ?? base),
+    records: records.length,
+    batches: batches.length,
+    minTimestamp: Math.min(...times),
+    maxTimestamp: Math.max(...times),
+    bytes: bytes.length,
+  }
+  return { partition, segment, bytes }
+}
+
+/** The segments of a topic, in the order of its text. Calls `onUnreadable` for each record out of order. */
+async function* buildSegments(topic: string, records: AsyncIterable<LegacyRecord>, onUnreadable: () => void): AsyncGenerator<LegacySegment> {
+  const open = new Map<number, { records: DecodedRecord[]; bytes: number; last: bigint }>()
+  for await (const { partition, ...record } of records) {
+    const held = open.get(partition) ?? { records: [], bytes: 0, last: -1n }
+    open.set(partition, held)
+    if (record.offset <= held.last) {
+      onUnreadable()
+      continue
+    }
+    const stored: DecodedRecord = { ...record, headers: [] }
+    held.records.push(stored)
+    held.bytes += estimateRecordBytes(stored)
+    held.last = record.offset
+    if (held.bytes < SEGMENT_BYTES) continue
+    yield buildSegment(topic, partition, held.records)
+    held.records = []
+    held.bytes = 0
+  }
+  for (const [partition, { records }] of open) if (records.length > 0) yield buildSegment(topic, partition, records)
+}
+
+/** Keeps the last segments in memory, up to the limit. Only one read runs at a time. */
+const createSegmentCache = (read: (topic: string, signal: AbortSignal) => AsyncIterable<LegacySegment>) => {
+  const cache = new Map<string, Buffer>()
+  let held = 0
+  let reading: Promise<unknown> = Promise.resolve()
+  const fill = async (topic: string, path: string, signal: AbortSignal): Promise<Buffer | null> => {
+    const found = cache.get(path)
+    if (found !== undefined) return found
+    cache.clear()
+    held = 0
+    let requested: Buffer | null = null
+    for await (const { segment, bytes } of read(topic, signal)) {
+      if (segment.path === path) requested = bytes
+      if (requested === null) continue
+      cache.set(segment.path, bytes)
+      held += bytes.length
+      if (held > MAX_CACHE_BYTES) break
+    }
+    return requested
+  }
+  return (topic: string, path: string, signal: AbortSignal): Promise<Buffer | null> => {
+    const result = reading.then(() => fill(topic, path, signal))
+    reading = result.catch(() => {})
+    return result
+  }
+}
+
+const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: readonly ArchiveSegment[]): PartitionBackup => {
   const first = segments[0]
   const last = segments[segments.length - 1]
   const start = first?.baseOffset ?? '0'
@@ -37,7 +130,12 @@ const partitionOf = (topic: TopicBackup, partition: number, segments: readonly S
   }
 }
 
-const manifestOf = (legacy: Legacy, topics: readonly TopicBackup[], partitions: readonly PartitionBackup[], incomplete: readonly string[]): Manifest => {
+const buildManifest = (
+  legacy: LegacyBackup,
+  topics: readonly TopicBackup[],
+  partitions: readonly PartitionBackup[],
+  incomplete: readonly string[],
+): ArchiveManifest => {
   const at = parseInstant(legacy.manifest.backup_date)
   return {
     backup_date: Number.isNaN(at) ? legacy.manifest.backup_date : formatInstant(at),
@@ -51,7 +149,7 @@ const manifestOf = (legacy: Legacy, topics: readonly TopicBackup[], partitions: 
     format: 'kdr-archive/1',
     name: legacy.name,
     status: 'incomplete',
-    incomplete: [`LOSSY: ${LOSSY}`, ...incomplete],
+    incomplete: [`LOSSY: ${LEGACY_LOSS_WARNING}`, ...incomplete],
     finished_at: null,
     kdr_version: 'none: made by the old script',
     cluster_id: null,
@@ -67,96 +165,104 @@ const manifestOf = (legacy: Legacy, topics: readonly TopicBackup[], partitions: 
 }
 
 /** A topic without a readable description: guesses the partitions from the records. */
-const guessed = (name: string, made: ReadonlyMap<number, unknown>): TopicBackup => ({
+const guessTopic = (name: string, segments: ReadonlyMap<number, unknown>): TopicBackup => ({
   name,
   id: null,
   internal: name.startsWith('__'),
-  partitions: [...made.keys()].reduce((most, partition) => Math.max(most, partition + 1), 1),
+  partitions: [...segments.keys()].reduce((most, partition) => Math.max(most, partition + 1), 1),
   replicationFactor: 3,
   configs: null,
 })
 
-const sidecarFor = async (legacy: Legacy, manifest: Manifest): Promise<Sidecar> => {
-  const text = Buffer.concat([...manifestText(manifest)])
-  return sidecarOf(manifest, [{ name: partName(legacy.name), bytes: legacy.bytes }], { offset: 0, length: 0, bytes: text.length, sha256: await sha256([text]) })
+const deriveBackupManifest = async (legacy: LegacyBackup, manifest: ArchiveManifest): Promise<BackupManifest> => {
+  const text = Buffer.concat([...serializeArchiveManifest(manifest)])
+  return buildBackupManifest(manifest, [{ name: toPartFileName(legacy.name), bytes: legacy.bytes }], {
+    offset: 0,
+    length: 0,
+    bytes: text.length,
+    sha256: await computeSha256InWorker([text]),
+  })
 }
 
-interface Read {
-  readonly segments: Map<number, Segment[]>
+interface LegacyTopicIndex {
+  readonly segments: Map<number, ArchiveSegment[]>
   unreadable: number
 }
 
-const NOTHING: Read = { segments: new Map(), unreadable: 0 }
+const EMPTY_TOPIC_INDEX: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
 
 /** Reads the archive once and returns the segments of each topic, by partition. */
-const readTopics = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<ReadonlyMap<string, Read>> => {
-  const topics = new Map<string, Read>()
-  for await (const { topic, records } of legacyTopics(store, name, signal)) {
-    const read: Read = { segments: new Map(), unreadable: 0 }
+const indexTopics = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<ReadonlyMap<string, LegacyTopicIndex>> => {
+  const topics = new Map<string, LegacyTopicIndex>()
+  for await (const { topic, records } of streamLegacyTopics(store, name, signal)) {
+    const read: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
     topics.set(topic, read)
     const unreadable = (): void => {
       read.unreadable += 1
     }
     try {
-      for await (const { partition, segment } of segmentsOf(topic, records(unreadable), unreadable)) {
+      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable)) {
         const before = read.segments.get(partition)
         if (before === undefined) read.segments.set(partition, [segment])
         else before.push(segment)
       }
-    } catch (thrown) {
-      throw placed(thrown, `${partName(name)}: ${topic}`)
+    } catch (error) {
+      throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
     }
   }
   return topics
 }
 
 /**
- * Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of `readLegacy`.
+ * Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of `readLegacyBackup`.
  */
-export const openLegacy = async (
+export const openLegacyArchive = async (
   store: BackupStoreReader,
   name: string,
   signal: AbortSignal,
-): Promise<{ readonly archive: Archive; readonly lossy: string }> => {
-  const legacy = await readLegacy(store, name, signal)
+): Promise<{ readonly archive: BackupArchive; readonly lossy: string }> => {
+  const legacy = await readLegacyBackup(store, name, signal)
   const known = new Map(legacy.topics.map((topic) => [topic.name, topic]))
-  const read = await readTopics(store, name, signal)
+  const read = await indexTopics(store, name, signal)
   const incomplete = [...legacy.unreadable]
   const topics: TopicBackup[] = []
   const partitions: PartitionBackup[] = []
   for (const topicName of new Set([...known.keys(), ...legacy.withRecords])) {
-    const { segments, unreadable } = read.get(topicName) ?? NOTHING
+    const { segments, unreadable } = read.get(topicName) ?? EMPTY_TOPIC_INDEX
     if (unreadable > 0) incomplete.push(`topic ${topicName}: kdr cannot read ${unreadable} lines of its text as records`)
-    const topic = known.get(topicName) ?? guessed(topicName, segments)
+    const topic = known.get(topicName) ?? guessTopic(topicName, segments)
     topics.push(topic)
-    if (partitions.length + topic.partitions > MOST_PARTITIONS)
-      throw corrupt({ where: partName(name), what: `its topics claim more than ${MOST_PARTITIONS} partitions` })
-    for (let at = 0; at < topic.partitions; at += 1) partitions.push(partitionOf(topic, at, segments.get(at) ?? []))
+    if (partitions.length + topic.partitions > MAX_LEGACY_PARTITIONS)
+      throw corruptArchiveError({ where: toPartFileName(name), what: `its topics claim more than ${MAX_LEGACY_PARTITIONS} partitions` })
+    for (let at = 0; at < topic.partitions; at += 1) partitions.push(buildPartitionBackup(topic, at, segments.get(at) ?? []))
     if ([...segments.keys()].some((partition) => partition >= topic.partitions))
-      throw corrupt({ where: `${partName(name)}: ${topicName}`, what: `it has records of a partition that does not exist: the topic has ${topic.partitions}` })
+      throw corruptArchiveError({
+        where: `${toPartFileName(name)}: ${topicName}`,
+        what: `it has records of a partition that does not exist: the topic has ${topic.partitions}`,
+      })
   }
-  const manifest = manifestOf(legacy, topics, partitions, incomplete)
-  const ready = openReady((topic, asked) =>
-    segmentsOf(
+  const manifest = buildManifest(legacy, topics, partitions, incomplete)
+  const readSegment = createSegmentCache((topic, readSignal) =>
+    buildSegments(
       topic,
-      legacyRecords(store, name, topic, () => {}, asked),
+      streamLegacyRecords(store, name, topic, () => {}, readSignal),
       () => {},
     ),
   )
   const metadata: BackupMetadata = { topics, acls: [], quotas: [], scramUsers: [], brokerSettings: null, groups: legacy.groups, schemas: null }
-  const segment: Archive['segment'] = async ({ topic }, { path, bytes }, asked) => {
-    const found = await ready(topic, path, asked)
-    if (found?.length !== bytes) throw corrupt({ where: `${partName(name)}: ${topic}`, what: 'the archive has changed since kdr opened it' })
+  const segment: BackupArchive['segment'] = async ({ topic }, { path, bytes }, readSignal) => {
+    const found = await readSegment(topic, path, readSignal)
+    if (found?.length !== bytes) throw corruptArchiveError({ where: `${toPartFileName(name)}: ${topic}`, what: 'the archive has changed since kdr opened it' })
     return { bytes: Buffer.from(found), release: () => {} }
   }
-  const archive: Archive = {
-    sidecar: await sidecarFor(legacy, manifest),
+  const archive: BackupArchive = {
+    backupManifest: await deriveBackupManifest(legacy, manifest),
     manifest,
     entry: async (path) => {
-      throw corrupt({ where: `${partName(name)}: ${path}`, what: 'an archive of the old script has no such entry' })
+      throw corruptArchiveError({ where: `${toPartFileName(name)}: ${path}`, what: 'an archive of the old script has no such entry' })
     },
     segment,
     metadata: async () => metadata,
   }
-  return { archive, lossy: [LOSSY, ...incomplete].join('; ') }
+  return { archive, lossy: [LEGACY_LOSS_WARNING, ...incomplete].join('; ') }
 }

@@ -2,10 +2,10 @@
 // that the list still shows can be restored, even after an interruption. The journal gets every deletion before it happens.
 import { KdrError } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
-import { sidecarName } from '../format/backup-manifest.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { PrunePlan } from './plan.ts'
 
-export interface Removal {
+export interface BackupRemoval {
   /** The name of a backup or of an unfinished archive. */
   readonly name: string
   readonly bytes: number
@@ -18,14 +18,14 @@ export interface Removal {
 }
 
 /** Records each deletion before and after. `announce` returns when the record is durable. If it throws, kdr deletes nothing. */
-export interface RemovalRecord {
-  announce(removal: Removal): void
-  gone(removal: Removal): void
-  stays(removal: Removal, why: string): void
+export interface RemovalJournal {
+  announce(removal: BackupRemoval): void
+  gone(removal: BackupRemoval): void
+  stays(removal: BackupRemoval, why: string): void
 }
 
-export interface Pruned {
-  readonly removed: readonly Removal[]
+export interface PruneResult {
+  readonly removed: readonly BackupRemoval[]
   /** Backups that Object Lock or the file system protects, and those that had to stay because of them. */
   readonly locked: readonly { readonly name: string; readonly why: string }[]
   /** An interruption stopped the deletion before the end. */
@@ -33,14 +33,14 @@ export interface Pruned {
 }
 
 /** All deletions of a plan, in their order. */
-export const removalsOf = ({ chains, loose }: PrunePlan): readonly Removal[] => [
+export const listBackupRemovals = ({ chains, loose }: PrunePlan): readonly BackupRemoval[] => [
   ...chains
     .filter(({ action }) => action === 'delete')
     .flatMap(({ backups }) => backups.toReversed())
     .map(({ name, bytes, parts, chain }) => ({
       name,
       bytes,
-      objects: [sidecarName(name), ...parts.map((part) => part.name)],
+      objects: [toManifestFileName(name), ...parts.map((part) => part.name)],
       parts: parts.length,
       parent: chain.parent?.name ?? null,
     })),
@@ -48,37 +48,47 @@ export const removalsOf = ({ chains, loose }: PrunePlan): readonly Removal[] => 
 ]
 
 /** Writes the manifest file again if all parts of the archive still exist: a locked archive must stay a backup. */
-const putBack = async (store: BackupStore, [sidecar = '', ...parts]: readonly string[], content: Buffer | null, signal: AbortSignal): Promise<void> => {
-  const there = await Promise.all([sidecar, ...parts].map((name) => store.head(name, signal)))
-  const [listed, ...rest] = there
+const restoreManifestFile = async (
+  store: BackupStore,
+  [backupManifest = '', ...parts]: readonly string[],
+  content: Buffer | null,
+  signal: AbortSignal,
+): Promise<void> => {
+  const heads = await Promise.all([backupManifest, ...parts].map((name) => store.head(name, signal)))
+  const [listed, ...rest] = heads
   if (content === null || listed !== null || rest.some((object) => object === null)) return
   const once = async function* () {
     yield content
   }
-  await store.put(sidecar, once(), signal)
+  await store.put(backupManifest, once(), signal)
 }
 
 /** Deletes one backup. Returns the reason if it is locked, else null. An interruption does not stop a deletion that has begun. */
-const removeOne = async (store: BackupStore, { objects, parts }: Removal): Promise<string | null> => {
+const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemoval): Promise<string | null> => {
   const { signal } = new AbortController()
-  const sidecar = objects.length > parts ? await store.head(objects[0] ?? '', signal) : null
-  const content = sidecar === null ? null : await store.read(sidecar.name, { start: 0, end: sidecar.bytes }, signal)
+  const backupManifest = objects.length > parts ? await store.head(objects[0] ?? '', signal) : null
+  const content = backupManifest === null ? null : await store.read(backupManifest.name, { start: 0, end: backupManifest.bytes }, signal)
   try {
     await store.remove(objects, signal)
     return null
-  } catch (thrown) {
-    const locked = thrown instanceof KdrError && thrown.code === 'object-locked'
-    const back = putBack(store, objects, content, signal)
+  } catch (error) {
+    const locked = error instanceof KdrError && error.code === 'object-locked'
+    const back = restoreManifestFile(store, objects, content, signal)
     // If the store fails, this write may fail as well. The operator gets the first error.
     await (locked ? back : back.catch(() => {}))
-    if (!locked) throw thrown
-    return thrown.message
+    if (!locked) throw error
+    return error.message
   }
 }
 
 /** The caller must have taken the store's lock before it made the plan. Throws the errors of the store and of `record`. */
-export const remove = async (store: BackupStore, removals: readonly Removal[], record: RemovalRecord, signal: AbortSignal): Promise<Pruned> => {
-  const removed: Removal[] = []
+export const removeBackups = async (
+  store: BackupStore,
+  removals: readonly BackupRemoval[],
+  record: RemovalJournal,
+  signal: AbortSignal,
+): Promise<PruneResult> => {
+  const removed: BackupRemoval[] = []
   const locked: { name: string; why: string }[] = []
   const needed = new Set<string>()
   for (const removal of removals) {
@@ -90,7 +100,7 @@ export const remove = async (store: BackupStore, removals: readonly Removal[], r
       continue
     }
     record.announce(removal)
-    const why = await removeOne(store, removal)
+    const why = await removeBackup(store, removal)
     if (why === null) {
       removed.push(removal)
       record.gone(removal)

@@ -1,16 +1,16 @@
 // Opens a chain of backups, the full one first. Checks that every backup exists, continues exactly the archive that its manifest
 // names, and begins where that one ends. Otherwise a restore with a gap would look like a success.
 import { KdrError } from '../../errors.ts'
-import { partitionName } from '../../model/partitions.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { corrupt } from '../format/damage.ts'
-import type { Opener } from '../format/encryption.ts'
+import type { ArchiveKeyring } from '../format/encryption.ts'
+import { corruptArchiveError } from '../format/errors.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
-import { partitionPlaces } from '../format/partition-places.ts'
-import { glanceAtArchive, type VerifyProgress } from '../verify/verify-file.ts'
-import { type Archive, type IndexedArchive, openArchive } from './read-archive.ts'
+import { buildPartitionIndex } from '../format/manifest-index.ts'
+import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
+import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
 
-const broken = (what: string, cause?: unknown): KdrError =>
+const brokenChainError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, {
     code: 'chain-broken',
     exit: 'corrupt',
@@ -19,37 +19,38 @@ const broken = (what: string, cause?: unknown): KdrError =>
   })
 
 /** Compares a partition with the one in the parent. A recreated topic has another id, and its offsets begin again. */
-const partitionProblem = (child: PartitionBackup, parent: PartitionBackup): string | null => {
-  const name = partitionName(child)
+const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup): string | null => {
+  const name = formatPartition(child)
   if (child.topicId !== parent.topicId)
     return `${name} belongs to another topic of the same name (id ${child.topicId ?? 'none'} after ${parent.topicId ?? 'none'})`
   return child.start === parent.end ? null : `${name} begins at offset ${child.start}, but the backup before ends at ${parent.end}`
 }
 
 /** Why `child` does not follow `parent`; null if it does. */
-const linkProblem = (child: Archive, parent: Archive): string | null => {
+const findLinkProblem = (child: BackupArchive, parent: BackupArchive): string | null => {
   const { chain, cluster_id: cluster } = child.manifest
-  if (chain.parent?.sha256 !== parent.sidecar.manifest.sha256) return 'the store has another archive of the same name: the SHA-256 of its manifest differs'
+  if (chain.parent?.sha256 !== parent.backupManifest.manifest.sha256)
+    return 'the store has another archive of the same name: the SHA-256 of its manifest differs'
   if (chain.id !== parent.manifest.chain.id) return `they belong to different chains, ${parent.manifest.chain.id} and ${chain.id}`
   if (chain.sequence !== parent.manifest.chain.sequence + 1) return `their numbers in the chain are ${parent.manifest.chain.sequence} and ${chain.sequence}`
   if (cluster !== parent.manifest.cluster_id) return `they come from different clusters, ${parent.manifest.cluster_id ?? 'unknown'} and ${cluster ?? 'unknown'}`
-  const before = partitionPlaces(parent.manifest.partitions)
+  const before = buildPartitionIndex(parent.manifest.partitions)
   for (const partition of child.manifest.partitions) {
-    const earlier = parent.manifest.partitions[before.of(partition)]
-    const problem = earlier === undefined ? null : partitionProblem(partition, earlier)
+    const earlier = parent.manifest.partitions[before.indexOf(partition)]
+    const problem = earlier === undefined ? null : findPartitionMismatch(partition, earlier)
     if (problem !== null) return problem
   }
   return null
 }
 
-const parentOf = async (store: BackupStoreReader, child: Archive, opener: Opener | null, signal: AbortSignal): Promise<IndexedArchive> => {
+const openParent = async (store: BackupStoreReader, child: BackupArchive, keyring: ArchiveKeyring | null, signal: AbortSignal): Promise<IndexedArchive> => {
   const name = child.manifest.chain.parent?.name ?? ''
   try {
-    return await openArchive(store, name, opener, signal)
-  } catch (thrown) {
-    if (thrown instanceof KdrError && thrown.code === 'no-such-backup')
-      throw broken(`${child.manifest.name} continues ${name}, which is not in ${store.where}`, thrown)
-    throw thrown
+    return await openArchive(store, name, keyring, signal)
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'no-such-backup')
+      throw brokenChainError(`${child.manifest.name} continues ${name}, which is not in ${store.location}`, error)
+    throw error
   }
 }
 
@@ -57,37 +58,42 @@ const parentOf = async (store: BackupStoreReader, child: Archive, opener: Opener
  * Throws `chain-broken` (exit 21) with the name of the backup, `no-such-backup` if `name` itself does not exist, and the errors
  * of `openArchive`.
  */
-export const openChain = async (store: BackupStoreReader, name: string, opener: Opener | null, signal: AbortSignal): Promise<readonly IndexedArchive[]> => {
-  const chain = [await openArchive(store, name, opener, signal)]
+export const openBackupChain = async (
+  store: BackupStoreReader,
+  name: string,
+  keyring: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<readonly IndexedArchive[]> => {
+  const chain = [await openArchive(store, name, keyring, signal)]
   for (let first = chain[0]; first !== undefined && first.manifest.chain.parent !== null; first = chain[0]) {
-    const parent = await parentOf(store, first, opener, signal)
-    const problem = linkProblem(first, parent)
-    if (problem !== null) throw broken(`${first.manifest.name} does not follow ${parent.manifest.name}: ${problem}`)
+    const parent = await openParent(store, first, keyring, signal)
+    const problem = findLinkProblem(first, parent)
+    if (problem !== null) throw brokenChainError(`${first.manifest.name} does not follow ${parent.manifest.name}: ${problem}`)
     chain.unshift(parent)
   }
   const full = chain[0]?.manifest
-  if (full?.backup_type !== 'full' || full.chain.sequence !== 0) throw broken(`${full?.name ?? name} begins its chain but is not a full backup`)
+  if (full?.backup_type !== 'full' || full.chain.sequence !== 0) throw brokenChainError(`${full?.name ?? name} begins its chain but is not a full backup`)
   return chain
 }
 
 /**
- * Like openChain, but also checks every byte first, so that a restore does not begin with a damaged chain. Throws
- * `archive-corrupt` (exit 21) for the first damage.
+ * Like `openBackupChain`, but also checks every byte first, so that a restore does not begin with a damaged chain. Throws `archive-corrupt` (exit 21) for the
+ * first damage.
  */
-export const openWholeChain = async (
+export const openVerifiedChain = async (
   store: BackupStoreReader,
   name: string,
-  opener: Opener | null,
-  progress: VerifyProgress,
+  keyring: ArchiveKeyring | null,
+  progress: VerifyProgressListener,
   signal: AbortSignal,
-): Promise<readonly Archive[]> => {
-  const chain = await openChain(store, name, opener, signal)
-  const total = chain.reduce((sum, { sidecar }) => sum + sidecar.bytes, 0)
+): Promise<readonly BackupArchive[]> => {
+  const chain = await openBackupChain(store, name, keyring, signal)
+  const total = chain.reduce((sum, { backupManifest }) => sum + backupManifest.bytes, 0)
   let before = 0
   for (const archive of chain) {
-    const [problem] = await glanceAtArchive(store, archive, (seen) => progress(before + seen, total), signal)
-    if (problem !== undefined) throw corrupt(problem)
-    before += archive.sidecar.bytes
+    const [problem] = await checkArchiveCrcs(store, archive, (seen) => progress(before + seen, total), signal)
+    if (problem !== undefined) throw corruptArchiveError(problem)
+    before += archive.backupManifest.bytes
   }
   return chain
 }

@@ -1,162 +1,280 @@
-// Reads an archive: first the manifest file beside it, then the manifest in it, then single entries. Checks everything before it
-// returns any data, so that a restore cannot bring back damaged records.
+// Reads an archive: first the manifest file beside it, then the manifest in it, then single entries. Checks everything
+// before it returns any data, so that a restore cannot bring back damaged records.
+// The manifest in the archive is streamed, so that its size does not matter. kdr uses none of it before its last byte
+// has arrived and all checksums match.
+import { createHash } from 'node:crypto'
 import { KdrError } from '../../errors.ts'
-import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { parseSidecar, sidecarName } from '../format/backup-manifest.ts'
-import { corrupt, Damage, type Problem, placed } from '../format/damage.ts'
-import type { Opener } from '../format/encryption.ts'
-import { jsonText } from '../format/json-text.ts'
-import { BACKUP_NAME, METADATA, partName } from '../format/layout.ts'
-import { type BackupMetadata, MANIFEST, type Manifest, type PartitionBackup, type Segment, type Sidecar } from '../format/manifest.ts'
+import type { BackupStoreReader, ByteRange } from '../../ports/backup-store.ts'
+import { parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
+import type { ArchiveKeyring } from '../format/encryption.ts'
+import { ArchiveDamageError, type ArchiveProblem, addDamageLocation, corruptArchiveError } from '../format/errors.ts'
+import { inflateMemberStream } from '../format/gzip-member.ts'
+import { computeMaxManifestBytes, decodeJsonText } from '../format/json.ts'
+import {
+  BACKUP_NAME_PATTERN,
+  computeTarPadding,
+  findTarHeaderProblem,
+  METADATA_ENTRY_PATHS,
+  readTarEntrySize,
+  TAR_BLOCK_BYTES,
+  toPartFileName,
+  toTarMtime,
+} from '../format/layout.ts'
+import {
+  type ArchiveManifest,
+  type ArchiveSegment,
+  type BackupManifest,
+  type BackupMetadata,
+  MANIFEST_ENTRY_PATH,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import type { ManifestIndex } from '../format/manifest-index.ts'
-import { parseMetadata } from '../format/manifest-schema.ts'
-import { checkManifest, nameProblems } from '../verify/check-manifest.ts'
-import { type Lent, openEntries } from './read-entries.ts'
-import { manifestAt } from './read-manifest.ts'
+import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
+import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
+import { type BorrowedBuffer, openEntryReader } from './read-entries.ts'
 
-export interface Archive {
-  readonly sidecar: Sidecar
-  readonly manifest: Manifest
+interface HashedManifest {
+  readonly manifest: ArchiveManifest
+  /** The size and the SHA-256 of its text. */
+  readonly bytes: number
+  readonly sha256: string
+}
+
+type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
+
+/** Up to this size, one request for the whole member is faster than a stream. */
+const MAX_SINGLE_READ_BYTES = 8 << 20
+
+async function* readRangeChunks(store: BackupStoreReader, part: string, range: ByteRange, signal: AbortSignal): AsyncGenerator<Buffer> {
+  if (range.end - range.start <= MAX_SINGLE_READ_BYTES) yield await store.read(part, range, signal)
+  else yield* store.stream(part, range, signal)
+}
+
+const clamp = (value: number, min: number, max: number): number => Math.max(min, Math.min(value, max))
+
+/** The tar entry of a manifest, read from its first byte on. */
+class ManifestEntryParser {
+  readonly #reader: ArchiveManifestParser
+  readonly #digest = createHash('sha256')
+  readonly #head = Buffer.alloc(TAR_BLOCK_BYTES)
+  #seen = 0
+  /** The first error in the text. If a checksum is wrong, too, that explains it better. */
+  #wrong: { readonly thrown: unknown } | null = null
+  /** The size of the text; undefined before its tar header has arrived, null if it is the header of another entry. */
+  bytes: number | null | undefined
+
+  constructor(where: string) {
+    this.#reader = new ArchiveManifestParser(where)
+  }
+
+  /** Throws ArchiveDamageError. */
+  push(piece: Buffer): void {
+    const from = this.#seen
+    this.#seen += piece.length
+    const head = clamp(TAR_BLOCK_BYTES - from, 0, piece.length)
+    if (head > 0) piece.copy(this.#head, from, 0, head)
+    if (this.#seen < TAR_BLOCK_BYTES) return
+    if (head > 0) this.bytes = readTarEntrySize(this.#head, MANIFEST_ENTRY_PATH)
+    if (typeof this.bytes !== 'number') return
+    if (this.#seen > TAR_BLOCK_BYTES + this.bytes + computeTarPadding(this.bytes))
+      throw new ArchiveDamageError(`its gzip member has more than the ${this.bytes} bytes in its tar header`)
+    const end = clamp(TAR_BLOCK_BYTES + this.bytes - from, head, piece.length)
+    if (piece.subarray(end).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
+    this.#text(piece.subarray(head, end))
+  }
+
+  #text(text: Buffer): void {
+    this.#digest.update(text)
+    if (this.#wrong !== null) return
+    try {
+      this.#reader.push(text)
+    } catch (error) {
+      this.#wrong = { thrown: error }
+    }
+  }
+
+  /** Throws ArchiveDamageError and the errors of `ArchiveManifestParser`. */
+  end(expected: ManifestDigest | null): HashedManifest {
+    const bytes = this.bytes ?? 0
+    if (this.#seen !== TAR_BLOCK_BYTES + bytes + computeTarPadding(bytes))
+      throw new ArchiveDamageError(`its gzip member has fewer than the ${bytes} bytes in its tar header`)
+    const sha256 = this.#digest.digest('hex')
+    if (expected !== null && bytes !== expected.bytes)
+      throw new ArchiveDamageError(`its tar header says ${bytes} bytes; the manifest file says ${expected.bytes}`)
+    if (expected !== null && sha256 !== expected.sha256) throw new ArchiveDamageError(`its SHA-256 is ${sha256}; the manifest file says ${expected.sha256}`)
+    if (this.#wrong !== null) throw this.#wrong.thrown
+    const manifest = this.#reader.end()
+    const problem = findTarHeaderProblem(this.#head, MANIFEST_ENTRY_PATH, bytes, toTarMtime(manifest.backup_date))
+    if (problem !== null) throw new ArchiveDamageError(problem)
+    return { manifest, bytes, sha256 }
+  }
+}
+
+/**
+ * The manifest in the deflated member at this range of a part; null if it is another entry. `expected` is what the manifest file says about its text, if there
+ * is one. Throws ArchiveDamageError, `archive-corrupt`, `format-unknown`, and the store's errors.
+ */
+export const readManifestAt = async (
+  store: BackupStoreReader,
+  { part, range, where }: { readonly part: string; readonly range: ByteRange; readonly where: string },
+  expected: ManifestDigest | null,
+  signal: AbortSignal,
+): Promise<HashedManifest | null> => {
+  const length = range.end - range.start
+  const entry = new ManifestEntryParser(where)
+  for await (const piece of inflateMemberStream(readRangeChunks(store, part, range, signal), length)) {
+    entry.push(piece)
+    if (entry.bytes === null) return null
+    if ((entry.bytes ?? 0) > computeMaxManifestBytes(length))
+      throw new ArchiveDamageError(`it claims ${entry.bytes} bytes in ${length} compressed ones, which is not plausible`)
+  }
+  return entry.end(expected)
+}
+
+export interface BackupArchive {
+  readonly backupManifest: BackupManifest
+  readonly manifest: ArchiveManifest
   /**
    * The decrypted and decompressed content. Throws `archive-corrupt` (exit 21), `wrong-key` (exit 22), and the store's errors.
    */
   entry(path: string, signal: AbortSignal): Promise<Buffer>
   /** The record batches, in order. The caller must call `release` once, to free the memory. Throws the errors of `entry`. */
-  segment(partition: PartitionBackup, segment: Segment, signal: AbortSignal): Promise<Lent>
+  segment(partition: PartitionBackup, segment: ArchiveSegment, signal: AbortSignal): Promise<BorrowedBuffer>
   metadata(signal: AbortSignal): Promise<BackupMetadata>
 }
 
 /** An archive that kdr wrote. */
-export interface IndexedArchive extends Archive {
+export interface IndexedArchive extends BackupArchive {
   readonly index: ManifestIndex
 }
 
-/** Parts that the first archives do not have. */
-const LATER: ReadonlySet<keyof BackupMetadata> = new Set(['brokerSettings'])
+/** Archives of an older kdr do not have these. */
+const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set(['brokerSettings'])
 
-/** The largest manifest file. */
-const LARGEST_SIDECAR = 1 << 20
+const MAX_MANIFEST_FILE_BYTES = 1 << 20
 
-const noBackup = (store: BackupStoreReader, what: string): KdrError =>
-  new KdrError(`${store.where}: ${what}`, { code: 'no-such-backup', exit: 'noSuchStore', hint: 'kdr backup list shows the backups' })
+const noSuchBackupError = (store: BackupStoreReader, what: string): KdrError =>
+  new KdrError(`${store.location}: ${what}`, { code: 'no-such-backup', exit: 'noSuchStore', hint: 'kdr backup list shows the backups' })
 
 /** The text of the manifest file. Throws `no-such-backup` (exit 23), which says whether there is an archive without this file. */
-const sidecarTextOf = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
-  const object = BACKUP_NAME.test(name) ? await store.head(sidecarName(name), signal) : null
+const readManifestFileText = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
+  const object = BACKUP_NAME_PATTERN.test(name) ? await store.head(toManifestFileName(name), signal) : null
   if (object === null) {
-    const begun = BACKUP_NAME.test(name) && (await store.head(partName(name), signal)) !== null
-    throw noBackup(
+    const begun = BACKUP_NAME_PATTERN.test(name) && (await store.head(toPartFileName(name), signal)) !== null
+    throw noSuchBackupError(
       store,
       begun
-        ? `${name} has no ${sidecarName(name)}, so it is not a backup: it is still running, was interrupted, or lost this file`
+        ? `${name} has no ${toManifestFileName(name)}, so it is not a backup: it is still running, was interrupted, or lost this file`
         : `there is no backup ${name}`,
     )
   }
-  if (object.bytes > LARGEST_SIDECAR) throw corrupt({ where: sidecarName(name), what: `it has ${object.bytes} bytes` })
+  if (object.bytes > MAX_MANIFEST_FILE_BYTES) throw corruptArchiveError({ where: toManifestFileName(name), what: `it has ${object.bytes} bytes` })
   return (await store.read(object.name, { start: 0, end: object.bytes }, signal)).toString('utf8')
 }
 
 /** Checks that every part exists and has its original size. */
-const partProblems = async (store: BackupStoreReader, sidecar: Sidecar, signal: AbortSignal): Promise<readonly Problem[]> => {
-  const problems: Problem[] = []
-  for (const { name, bytes } of sidecar.parts) {
+const checkPartSizes = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<readonly ArchiveProblem[]> => {
+  const problems: ArchiveProblem[] = []
+  for (const { name, bytes } of backupManifest.parts) {
     const object = await store.head(name, signal)
     if (object === null) problems.push({ where: name, what: 'it is missing' })
-    else if (object.bytes !== bytes) problems.push({ where: name, what: `it has ${object.bytes} bytes; ${sidecarName(sidecar.name)} says ${bytes}` })
+    else if (object.bytes !== bytes)
+      problems.push({ where: name, what: `it has ${object.bytes} bytes; ${toManifestFileName(backupManifest.name)} says ${bytes}` })
   }
   return problems
 }
 
 /** The final manifest, checked against the manifest file. Throws `archive-corrupt`. */
-const readManifest = async (store: BackupStoreReader, sidecar: Sidecar, signal: AbortSignal): Promise<Manifest> => {
-  const part = sidecar.parts[sidecar.parts.length - 1]
-  const { offset, length } = sidecar.manifest
-  const where = `${part?.name}: ${MANIFEST}`
-  if (part === undefined || offset + length > part.bytes) throw corrupt({ where, what: `it is not at the place that ${sidecarName(sidecar.name)} names` })
+const readFinalManifest = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<ArchiveManifest> => {
+  const part = backupManifest.parts[backupManifest.parts.length - 1]
+  const { offset, length } = backupManifest.manifest
+  const where = `${part?.name}: ${MANIFEST_ENTRY_PATH}`
+  if (part === undefined || offset + length > part.bytes)
+    throw corruptArchiveError({ where, what: `it is not at the place that ${toManifestFileName(backupManifest.name)} names` })
   try {
-    const found = await manifestAt(store, { part: part.name, range: { start: offset, end: offset + length }, where }, sidecar.manifest, signal)
-    if (found === null) throw new Damage('another entry is in its place')
+    const found = await readManifestAt(store, { part: part.name, range: { start: offset, end: offset + length }, where }, backupManifest.manifest, signal)
+    if (found === null) throw new ArchiveDamageError('another entry is in its place')
     return found.manifest
-  } catch (thrown) {
-    throw placed(thrown, where)
+  } catch (error) {
+    throw addDamageLocation(error, where)
   }
 }
 
-export interface Opened {
-  readonly sidecar: Sidecar
-  readonly manifest: Manifest
+export interface LoadedManifests {
+  readonly backupManifest: BackupManifest
+  readonly manifest: ArchiveManifest
   readonly index: ManifestIndex
   /** Contradictions between the manifest file, the sizes of the parts and the manifest. */
-  readonly problems: readonly Problem[]
+  readonly problems: readonly ArchiveProblem[]
 }
 
 /** Throws `no-such-backup`, `archive-corrupt`, `format-unknown` if it cannot read a manifest at all. */
-export const readManifests = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<Opened> => {
-  const where = sidecarName(name)
-  const text = await sidecarTextOf(store, name, signal)
-  const sidecar = parseSidecar(text, where)
-  for (const what of nameProblems(sidecar, name)) throw corrupt({ where, what })
-  const sizes = await partProblems(store, sidecar, signal)
+export const loadBackupManifests = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<LoadedManifests> => {
+  const where = toManifestFileName(name)
+  const text = await readManifestFileText(store, name, signal)
+  const backupManifest = parseBackupManifest(text, where)
+  for (const what of findBackupNameProblems(backupManifest, name)) throw corruptArchiveError({ where, what })
+  const sizes = await checkPartSizes(store, backupManifest, signal)
   // The manifest is at the end, so a cut-off part has lost it. The size of the part is the better explanation.
-  const manifest = await readManifest(store, sidecar, signal).catch((thrown: unknown) => {
-    throw sizes[0] === undefined ? thrown : corrupt(sizes[0], thrown)
+  const manifest = await readFinalManifest(store, backupManifest, signal).catch((error: unknown) => {
+    throw sizes[0] === undefined ? error : corruptArchiveError(sizes[0], error)
   })
-  const last = sidecar.parts[sidecar.parts.length - 1]
-  const { index, problems } = checkManifest(text, sidecar, manifest, { sidecar: where, manifest: `${last?.name}: ${MANIFEST}` })
-  return { sidecar, manifest, index, problems: [...sizes, ...problems] }
+  const last = backupManifest.parts[backupManifest.parts.length - 1]
+  const { index, problems } = checkManifestConsistency(text, backupManifest, manifest, { sidecar: where, manifest: `${last?.name}: ${MANIFEST_ENTRY_PATH}` })
+  return { backupManifest, manifest, index, problems: [...sizes, ...problems] }
 }
 
 /** Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), `format-unknown`. Uses the key only when an entry needs it. */
-export const openArchive = async (store: BackupStoreReader, name: string, opener: Opener | null, signal: AbortSignal): Promise<IndexedArchive> => {
-  const opened = await readManifests(store, name, signal)
-  for (const problem of opened.problems) throw corrupt(problem)
-  return archiveOf(store, opened, opener)
+export const openArchive = async (store: BackupStoreReader, name: string, keyring: ArchiveKeyring | null, signal: AbortSignal): Promise<IndexedArchive> => {
+  const manifests = await loadBackupManifests(store, name, signal)
+  for (const problem of manifests.problems) throw corruptArchiveError(problem)
+  return createArchive(store, manifests, keyring)
 }
 
 /** Access to the entries of an archive with a checked manifest. */
-const archiveOf = (store: BackupStoreReader, opened: Opened, opener: Opener | null): IndexedArchive => {
-  const { sidecar, manifest, index } = opened
-  const entries = openEntries(store, opened, opener, { summed: false })
-  const lent = async (path: string, signal: AbortSignal): Promise<Lent> => {
+const createArchive = (store: BackupStoreReader, manifests: LoadedManifests, keyring: ArchiveKeyring | null): IndexedArchive => {
+  const { backupManifest, manifest, index } = manifests
+  const entries = openEntryReader(store, manifests, keyring, { verifyCrc: false })
+  const borrowEntry = async (path: string, signal: AbortSignal): Promise<BorrowedBuffer> => {
     const found = index.find(path)
-    if (found === undefined) throw corrupt({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
+    if (found === undefined) throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
     try {
-      return await entries.opened(found, signal)
-    } catch (thrown) {
-      throw placed(thrown, entries.whereOf(found.entry))
+      return await entries.readDecoded(found, signal)
+    } catch (error) {
+      throw addDamageLocation(error, entries.formatLocation(found.entry))
     }
   }
-  const copied = async (path: string, signal: AbortSignal): Promise<Buffer> => {
-    const { bytes, release } = await lent(path, signal)
+  const copyEntry = async (path: string, signal: AbortSignal): Promise<Buffer> => {
+    const { bytes, release } = await borrowEntry(path, signal)
     const copy = Buffer.from(bytes)
     release()
     return copy
   }
   const text = async (path: string, signal: AbortSignal): Promise<string> => {
-    const { bytes, release } = await lent(path, signal)
+    const { bytes, release } = await borrowEntry(path, signal)
     try {
-      return jsonText(bytes)
-    } catch (thrown) {
-      throw placed(thrown, `${manifest.name}: ${path}`)
+      return decodeJsonText(bytes)
+    } catch (error) {
+      throw addDamageLocation(error, `${manifest.name}: ${path}`)
     } finally {
       release()
     }
   }
   const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
-    const keys = Object.keys(METADATA) as (keyof BackupMetadata)[]
+    const keys = Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]
     const textOf = async (key: keyof BackupMetadata): Promise<string> =>
-      LATER.has(key) && index.find(METADATA[key]) === undefined ? 'null' : text(METADATA[key], signal)
+      OPTIONAL_METADATA_KEYS.has(key) && index.find(METADATA_ENTRY_PATHS[key]) === undefined ? 'null' : text(METADATA_ENTRY_PATHS[key], signal)
     const texts = await Promise.all(keys.map(async (key) => [key, await textOf(key)] as const))
-    return parseMetadata(Object.fromEntries(texts) as Record<keyof BackupMetadata, string>, manifest.name)
+    return parseBackupMetadata(Object.fromEntries(texts) as Record<keyof BackupMetadata, string>, manifest.name)
   }
   /** Most steps of a restore need it. */
   let metadata: BackupMetadata | null = null
   return {
-    sidecar,
+    backupManifest,
     manifest,
     index,
-    entry: copied,
-    segment: (_partition, { path }, signal) => lent(path, signal),
+    entry: copyEntry,
+    segment: (_partition, { path }, signal) => borrowEntry(path, signal),
     metadata: async (signal) => {
       metadata ??= await readMetadata(signal)
       return metadata

@@ -1,77 +1,158 @@
-// Reads the entries of an archive: checks, decrypts and decompresses them. Throws Damage without the name of the place; the
-// caller adds it.
-import { giveBack, PageRooms, type Slab, Slabs } from '../../model/slabs.ts'
-import { type BackupStoreReader, PAGE_ROOM } from '../../ports/backup-store.ts'
-import { expand } from '../format/compression.ts'
-import { CorruptArchive, Damage, placed } from '../format/damage.ts'
-import { type EntryOpener, missingKey, type Opener } from '../format/encryption.ts'
-import { IDENTITY, partName, segmentName } from '../format/layout.ts'
-import type { Manifest, ManifestEntry, Sidecar } from '../format/manifest.ts'
-import type { Found, ManifestIndex } from '../format/manifest-index.ts'
-import { mtimeOf } from '../format/tar-head.ts'
-import { entryContent, glanceAtEntry } from './entry-content.ts'
-import { readingNearby } from './read-nearby.ts'
+// Reads the entries of an archive: checks, decrypts and decompresses them. Returns content only after the tar header,
+// the lengths, the CRC-32 and the SHA-256 match the manifest. Throws ArchiveDamageError without a location; the caller
+// adds it.
+import { AlignedBufferPool, freeBuffer, type Slab, SlabPool } from '../../model/memory.ts'
+import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
+import { decompressSegment } from '../format/compression.ts'
+import { type ArchiveKeyring, type EntryDecrypter, missingArchiveKeyError } from '../format/encryption.ts'
+import { ArchiveDamageError, addDamageLocation, CorruptArchiveError } from '../format/errors.ts'
+import { type GzipReadOptions, peekGzipMember, readGzipMember } from '../format/gzip-member.ts'
+import {
+  computeTarEntryBytes,
+  computeTarHeaderBytes,
+  findTarHeaderProblem,
+  IDENTITY_ENTRY_PATH,
+  parseSegmentPath,
+  toPartFileName,
+  toTarMtime,
+} from '../format/layout.ts'
+import type { ArchiveManifest, ArchivePartFile, BackupManifest, ManifestEntry } from '../format/manifest.ts'
+import type { IndexedEntry, ManifestIndex } from '../format/manifest-index.ts'
+import { computeSha256InWorker } from '../format/sha256.ts'
 
-export interface Lent {
+interface ExpectedEntry {
+  readonly path: string
+  readonly bytes: number
+  readonly sha256: string
+}
+
+/** The content, in new memory or in the memory from `how`. `mtime` is in seconds. Throws ArchiveDamageError. */
+const extractEntry = async (
+  member: Buffer,
+  { path, bytes, sha256: expectedSha256 }: ExpectedEntry,
+  mtime: number,
+  how: GzipReadOptions = {},
+): Promise<Buffer> => {
+  const tar = await readGzipMember(member, computeTarEntryBytes(path, bytes), how)
+  const head = computeTarHeaderBytes(path)
+  const problem = findTarHeaderProblem(tar.subarray(0, head), path, bytes, mtime)
+  if (problem !== null) throw new ArchiveDamageError(problem)
+  if (tar.subarray(head + bytes).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
+  const content = tar.subarray(head, head + bytes)
+  const found = await computeSha256InWorker([content])
+  if (found !== expectedSha256) throw new ArchiveDamageError(`its SHA-256 is ${found}; the manifest says ${expectedSha256}`)
+  return content
+}
+
+/**
+ * Checks by the tar header and the CRC-32 that the member belongs to this entry. That is fast, without the digest and without inflating, and finds accidental
+ * damage but not manipulation. Throws ArchiveDamageError.
+ */
+const checkEntryCrc = async (member: Buffer, { path, bytes }: ExpectedEntry, mtime: number): Promise<void> => {
+  const head = computeTarHeaderBytes(path)
+  const front = await peekGzipMember(member, computeTarEntryBytes(path, bytes), head)
+  const problem = findTarHeaderProblem(front.subarray(0, head), path, bytes, mtime)
+  if (problem !== null) throw new ArchiveDamageError(problem)
+}
+
+// Read-ahead: reads many small entries of an archive with few requests. Each partition has at least one entry, and a request to a store takes as long for 1 KB
+// as for 100 KB. So kdr also reads what follows a small entry, because the next entries are probably needed too.
+
+/** Larger entries are read alone. */
+const MAX_SMALL_ENTRY_BYTES = 32 * 1024
+const READ_AHEAD_BYTES = 256 * 1024
+/** Several, because partitions of several brokers are read at the same time. */
+const MAX_CACHED_RANGES = 16
+
+interface ReadAheadRange extends ByteRange {
+  readonly name: string
+  readonly bytes: Promise<Buffer>
+}
+
+/** `files`: those that may be read, with their sizes. */
+export const createReadAhead = (store: Pick<BackupStoreReader, 'read'>, files: readonly ArchivePartFile[]): BackupStoreReader['read'] => {
+  const sizes = new Map(files.map(({ name, bytes }) => [name, bytes]))
+  let cache: readonly ReadAheadRange[] = []
+  const getCachedRange = (name: string, { start, end }: ByteRange, signal: AbortSignal): ReadAheadRange => {
+    const found = cache.find((cached) => cached.name === name && cached.start <= start && end <= cached.end)
+    if (found !== undefined) return found
+    const range = { start, end: Math.max(end, Math.min(start + READ_AHEAD_BYTES, sizes.get(name) ?? end)) }
+    const cached = { name, ...range, bytes: store.read(name, range, signal) }
+    cache = [cached, ...cache.slice(0, MAX_CACHED_RANGES - 1)]
+    cached.bytes.catch(() => {
+      cache = cache.filter((other) => other !== cached)
+    })
+    return cached
+  }
+  return async (name, range, signal, into) => {
+    if (range.end - range.start > MAX_SMALL_ENTRY_BYTES) return store.read(name, range, signal, into)
+    const cached = getCachedRange(name, range, signal)
+    // The request may have been that of another caller, with another signal.
+    const bytes = await cached.bytes.catch(() => null)
+    signal.throwIfAborted()
+    return bytes === null ? store.read(name, range, signal, into) : bytes.subarray(range.start - cached.start, range.end - cached.start)
+  }
+}
+
+export interface BorrowedBuffer {
   readonly bytes: Buffer
   /** Frees the memory. The caller must call it once. */
   release(): void
 }
 
-export interface Entries {
+export interface ArchiveEntryReader {
   /** `data-1.tar.gz: path`, for errors. */
-  whereOf(entry: ManifestEntry): string
-  /** Checks every byte by a CRC-32 only. Throws Damage. */
-  glance(entry: ManifestEntry, signal: AbortSignal): Promise<void>
-  /** The content as in the tar, checked by its SHA-256. Throws Damage. */
-  sealed(entry: ManifestEntry, signal: AbortSignal): Promise<Lent>
-  /** The decrypted and decompressed content. Throws Damage and `wrong-key`. */
-  opened(found: Found, signal: AbortSignal): Promise<Lent>
+  formatLocation(entry: ManifestEntry): string
+  /** Checks every byte by a CRC-32 only. Throws ArchiveDamageError. */
+  checkCrc(entry: ManifestEntry, signal: AbortSignal): Promise<void>
+  /** The content as in the tar, checked by its SHA-256. Throws ArchiveDamageError. */
+  readRaw(entry: ManifestEntry, signal: AbortSignal): Promise<BorrowedBuffer>
+  /** The decrypted and decompressed content. Throws ArchiveDamageError and `wrong-key`. */
+  readDecoded(found: IndexedEntry, signal: AbortSignal): Promise<BorrowedBuffer>
 }
 
 /** Reusable memory for contents, shared by all archives, because kdr reads one archive of a chain at a time. */
-const slabs = new Slabs(96 << 20)
+const contentBuffers = new SlabPool(96 << 20)
 /** Memory for the members that kdr reads, if possible without the page cache. Free again when the content is extracted. */
-const rooms = new PageRooms(3, 5 << 20)
+const readBuffers = new AlignedBufferPool(3, 5 << 20)
 
-/** Replaces `lent` by `content`. Frees the memory of `lent` at once if `content` does not use it. */
-const replaced = (lent: Lent, content: Buffer): Lent => {
-  if (content.buffer === lent.bytes.buffer) return { bytes: content, release: lent.release }
-  lent.release()
-  return { bytes: content, release: () => giveBack(content) }
+/** Replaces `borrowed` by `content`. Frees the memory of `borrowed` at once if `content` does not use it. */
+const replaceContent = (borrowed: BorrowedBuffer, content: Buffer): BorrowedBuffer => {
+  if (content.buffer === borrowed.bytes.buffer) return { bytes: content, release: borrowed.release }
+  borrowed.release()
+  return { bytes: content, release: () => freeBuffer(content) }
 }
 
 /** Runs `work` on the bytes. Frees their memory if it fails. */
-const within = async (lent: Lent, work: (bytes: Buffer) => Promise<Buffer>): Promise<Lent> => {
+const transformBorrowed = async (borrowed: BorrowedBuffer, work: (bytes: Buffer) => Promise<Buffer>): Promise<BorrowedBuffer> => {
   try {
-    return replaced(lent, await work(lent.bytes))
-  } catch (thrown) {
-    lent.release()
-    throw thrown
+    return replaceContent(borrowed, await work(borrowed.bytes))
+  } catch (error) {
+    borrowed.release()
+    throw error
   }
 }
 
-/**
- * With `summed`, also checks the CRC-32s of the members. kdr backup verify does this, to find damage in every byte, also outside
- * of the contents.
- */
-export const openEntries = (
+/** With `verifyCrc`, also checks the CRC-32s of the members. kdr backup verify does this, to find damage in every byte, also outside of the contents. */
+export const openEntryReader = (
   store: BackupStoreReader,
-  { sidecar, manifest, index }: { readonly sidecar: Sidecar; readonly manifest: Manifest; readonly index: ManifestIndex },
-  opener: Opener | null,
-  { summed }: { readonly summed: boolean },
-): Entries => {
-  const mtime = mtimeOf(manifest.backup_date)
-  const read = readingNearby(store, sidecar.parts)
-  const whereOf = ({ part, path }: ManifestEntry): string => `${partName(manifest.name, part)}: ${path}`
+  { backupManifest, manifest, index }: { readonly backupManifest: BackupManifest; readonly manifest: ArchiveManifest; readonly index: ManifestIndex },
+  keyring: ArchiveKeyring | null,
+  { verifyCrc }: { readonly verifyCrc: boolean },
+): ArchiveEntryReader => {
+  const mtime = toTarMtime(manifest.backup_date)
+  const read = createReadAhead(store, backupManifest.parts)
+  const formatLocation = ({ part, path }: ManifestEntry): string => `${toPartFileName(manifest.name, part)}: ${path}`
   /** Runs `work` on the member. Its memory is reused afterwards. */
-  const onMember = <T>({ part, offset, length }: ManifestEntry, signal: AbortSignal, work: (member: Buffer) => Promise<T>): Promise<T> =>
-    rooms.within(length + PAGE_ROOM, async (memory) => work(await read(partName(manifest.name, part), { start: offset, end: offset + length }, signal, memory)))
-  const sealed = async (entry: ManifestEntry, signal: AbortSignal): Promise<Lent> =>
-    onMember(entry, signal, async (member) => {
+  const withMember = <T>({ part, offset, length }: ManifestEntry, signal: AbortSignal, work: (member: Buffer) => Promise<T>): Promise<T> =>
+    readBuffers.withBuffer(length + PAGE_PADDING_BYTES, async (memory) =>
+      work(await read(toPartFileName(manifest.name, part), { start: offset, end: offset + length }, signal, memory)),
+    )
+  const readRaw = async (entry: ManifestEntry, signal: AbortSignal): Promise<BorrowedBuffer> =>
+    withMember(entry, signal, async (member) => {
       const taken: Slab[] = []
       const into = (bytes: number): Buffer => {
-        const slab = slabs.take(bytes)
+        const slab = contentBuffers.take(bytes)
         taken.push(slab)
         return slab.bytes
       }
@@ -79,47 +160,47 @@ export const openEntries = (
         for (const slab of taken) slab.release()
       }
       try {
-        return { bytes: await entryContent(member, entry, mtime, { into, summed }), release }
-      } catch (thrown) {
+        return { bytes: await extractEntry(member, entry, mtime, { into, verifyCrc }), release }
+      } catch (error) {
         release()
-        throw thrown
+        throw error
       }
     })
-  const glance = (entry: ManifestEntry, signal: AbortSignal): Promise<void> => onMember(entry, signal, (member) => glanceAtEntry(member, entry, mtime))
-  let unlocking: Promise<EntryOpener> | null = null
-  const unlock = async (signal: AbortSignal): Promise<EntryOpener> => {
-    if (opener === null) throw missingKey(manifest.name, manifest.encryption?.recipients ?? [])
-    const identity = index.find(IDENTITY)?.entry
-    if (identity === undefined) return opener.unlock(null)
-    const { bytes, release } = await sealed(identity, signal)
+  const checkCrc = (entry: ManifestEntry, signal: AbortSignal): Promise<void> => withMember(entry, signal, (member) => checkEntryCrc(member, entry, mtime))
+  let unlocking: Promise<EntryDecrypter> | null = null
+  const unlock = async (signal: AbortSignal): Promise<EntryDecrypter> => {
+    if (keyring === null) throw missingArchiveKeyError(manifest.name, manifest.encryption?.recipients ?? [])
+    const identity = index.find(IDENTITY_ENTRY_PATH)?.entry
+    if (identity === undefined) return keyring.unlock(null)
+    const { bytes, release } = await readRaw(identity, signal)
     try {
-      return await opener.unlock(bytes)
-    } catch (thrown) {
-      throw placed(thrown, whereOf(identity))
+      return await keyring.unlock(bytes)
+    } catch (error) {
+      throw addDamageLocation(error, formatLocation(identity))
     } finally {
       release()
     }
   }
   const decrypted = async (content: Buffer, signal: AbortSignal): Promise<Buffer> => {
     unlocking ??= unlock(signal)
-    const keys = await unlocking.catch((thrown: unknown) => {
+    const keys = await unlocking.catch((error: unknown) => {
       // After an interruption, the next call tries again. After damage it does not: the result would be the same, and each try
       // takes 1 s.
-      if (!(thrown instanceof CorruptArchive)) unlocking = null
-      throw thrown
+      if (!(error instanceof CorruptArchiveError)) unlocking = null
+      throw error
     })
-    const plain = await keys.open(content)
-    if (plain === null) throw new Damage('it cannot be decrypted, although the key is right')
+    const plain = await keys.decrypt(content)
+    if (plain === null) throw new ArchiveDamageError('it cannot be decrypted, although the key is right')
     return plain
   }
-  const opened = async ({ entry, segment }: Found, signal: AbortSignal): Promise<Lent> =>
-    within(await sealed(entry, signal), async (content) => {
+  const readDecoded = async ({ entry, segment }: IndexedEntry, signal: AbortSignal): Promise<BorrowedBuffer> =>
+    transformBorrowed(await readRaw(entry, signal), async (content) => {
       const plain = entry.encrypted ? await decrypted(content, signal) : content
       if (segment === null) return plain
       const { bytes } = segment
-      const batches = await expand(segmentName(entry.path)?.codec ?? null, plain, bytes)
-      if (batches.length !== bytes) throw new Damage(`it has ${batches.length} bytes of batches; the manifest says ${bytes}`)
+      const batches = await decompressSegment(parseSegmentPath(entry.path)?.codec ?? null, plain, bytes)
+      if (batches.length !== bytes) throw new ArchiveDamageError(`it has ${batches.length} bytes of batches; the manifest says ${bytes}`)
       return batches
     })
-  return { whereOf, glance, sealed, opened }
+  return { formatLocation, checkCrc, readRaw, readDecoded }
 }

@@ -3,30 +3,30 @@
 import type { LogDir } from '../../model/survey.ts'
 import { formatBytes, plural } from '../../units.ts'
 
-export interface Disk {
+export interface BrokerFreeSpace {
   readonly broker: number
   /** The free space of all its log directories; null if unknown. */
   readonly freeBytes: number | null
 }
 
 /** The free space of one disk may differ this much between two requests, because of writes. */
-const JITTER = 16 * 1024 * 1024
+const FREE_SPACE_JITTER_BYTES = 16 * 1024 * 1024
 
-const sameDisk = (a: LogDir, b: LogDir): boolean =>
-  a.totalBytes !== null && a.totalBytes === b.totalBytes && Math.abs((a.usableBytes ?? 0) - (b.usableBytes ?? 0)) <= JITTER
+const isSameDisk = (a: LogDir, b: LogDir): boolean =>
+  a.totalBytes !== null && a.totalBytes === b.totalBytes && Math.abs((a.usableBytes ?? 0) - (b.usableBytes ?? 0)) <= FREE_SPACE_JITTER_BYTES
 
 /**
  * The free space in all log directories of a broker; null if one does not report it. Several directories on one disk each report
  * the space of the whole disk (KIP-827), without saying that it is the same disk. So kdr counts equal ones once. Failed
  * directories do not count.
  */
-export const freeIn = (dirs: readonly LogDir[]): number | null => {
+export const computeLogDirFreeBytes = (dirs: readonly LogDir[]): number | null => {
   const online = dirs.filter(({ error }) => error === null)
-  const disks = online.filter((dir, at) => !online.slice(0, at).some((other) => sameDisk(dir, other)))
+  const disks = online.filter((dir, at) => !online.slice(0, at).some((other) => isSameDisk(dir, other)))
   return disks.reduce<number | null>((sum, { usableBytes }) => (sum === null || usableBytes === null ? null : sum + usableBytes), 0)
 }
 
-export interface Need {
+export interface PartitionSpaceNeed {
   /** The bytes to write, for one copy. */
   readonly bytes: number
   readonly replicationFactor: number
@@ -36,71 +36,73 @@ export interface Need {
   readonly replaced: boolean
 }
 
-export interface RoomInput {
-  readonly needs: readonly Need[]
+export interface RestoreSpaceInput {
+  readonly needs: readonly PartitionSpaceNeed[]
   /** null if kdr could see no broker. */
-  readonly disks: readonly Disk[] | null
+  readonly disks: readonly BrokerFreeSpace[] | null
   /** The number of topics that kdr deletes first. */
   readonly deleted: number
 }
 
-export interface Room {
+export interface RestoreSpaceVerdict {
   readonly notes: readonly string[]
   /** Why the space is too small for any placement of the replicas; null if it is not. */
   readonly refused: string | null
 }
 
-const total = (needs: readonly Need[], of: (need: Need) => number): number => Math.round(needs.reduce((sum, need) => sum + of(need), 0))
+const sumNeeds = (needs: readonly PartitionSpaceNeed[], of: (need: PartitionSpaceNeed) => number): number =>
+  Math.round(needs.reduce((sum, need) => sum + of(need), 0))
 
 /** The bytes that this broker certainly gets, and those with evenly spread replicas. */
-const shareOf = (needs: readonly Need[], broker: number, brokers: number) => {
-  const placed = (need: Need): boolean => need.replicas?.includes(broker) === true
-  const certain = total(needs, (need) => (placed(need) || (need.replicas === null && need.replicationFactor >= brokers) ? need.bytes : 0))
-  const even = total(needs, (need) =>
+const computeBrokerShare = (needs: readonly PartitionSpaceNeed[], broker: number, brokers: number) => {
+  const placed = (need: PartitionSpaceNeed): boolean => need.replicas?.includes(broker) === true
+  const certain = sumNeeds(needs, (need) => (placed(need) || (need.replicas === null && need.replicationFactor >= brokers) ? need.bytes : 0))
+  const even = sumNeeds(needs, (need) =>
     placed(need) ? need.bytes : need.replicas === null ? (need.bytes * Math.min(need.replicationFactor, brokers)) / brokers : 0,
   )
   return { certain, even }
 }
 
-const copies = ({ bytes, replicationFactor, replicas }: Need): number => bytes * (replicas?.length ?? replicationFactor)
+const computeReplicatedBytes = ({ bytes, replicationFactor, replicas }: PartitionSpaceNeed): number => bytes * (replicas?.length ?? replicationFactor)
 
 /** The brokers with too little space, one line each. */
-const shortOf = (needs: readonly Need[], disks: readonly Disk[]): readonly string[] => {
+const describeShortages = (needs: readonly PartitionSpaceNeed[], disks: readonly BrokerFreeSpace[]): readonly string[] => {
   const short = disks.flatMap(({ broker, freeBytes }) => {
-    const { certain } = shareOf(needs, broker, disks.length)
+    const { certain } = computeBrokerShare(needs, broker, disks.length)
     return freeBytes !== null && certain > freeBytes ? [`broker ${broker} has ${formatBytes(freeBytes)} free but needs ${formatBytes(certain)}`] : []
   })
   const free = disks.reduce((all, { freeBytes }) => all + (freeBytes ?? Number.POSITIVE_INFINITY), 0)
-  return short.length === 0 && total(needs, copies) > free ? [`all brokers together have ${formatBytes(free)} free`] : short
+  return short.length === 0 && sumNeeds(needs, computeReplicatedBytes) > free ? [`all brokers together have ${formatBytes(free)} free`] : short
 }
 
-const unevenOf = (needs: readonly Need[], disks: readonly Disk[]): readonly string[] =>
+const describeLikelyShortages = (needs: readonly PartitionSpaceNeed[], disks: readonly BrokerFreeSpace[]): readonly string[] =>
   disks.flatMap(({ broker, freeBytes }) => {
-    const { certain, even } = shareOf(needs, broker, disks.length)
+    const { certain, even } = computeBrokerShare(needs, broker, disks.length)
     return freeBytes !== null && certain <= freeBytes && even > freeBytes
       ? [`broker ${broker} has ${formatBytes(freeBytes)} free, but would need ${formatBytes(even)} with evenly spread replicas`]
       : []
   })
 
-const neededBy = (needs: readonly Need[]): string => `about ${formatBytes(total(needs, copies))} on the brokers' disks`
+const formatNeededSpace = (needs: readonly PartitionSpaceNeed[]): string =>
+  `about ${formatBytes(sumNeeds(needs, computeReplicatedBytes))} on the brokers' disks`
 
-export const roomFor = ({ needs, disks, deleted }: RoomInput): Room => {
-  const needed = `the restore needs ${neededBy(needs)}`
+export const checkRestoreDiskSpace = ({ needs, disks, deleted }: RestoreSpaceInput): RestoreSpaceVerdict => {
+  const needed = `the restore needs ${formatNeededSpace(needs)}`
   if (disks === null || disks.length === 0) return { notes: [`${needed}; the free space is unknown`], refused: null }
   const kept = needs.filter(({ replaced }) => !replaced)
-  const refused = shortOf(kept, disks)
+  const refused = describeShortages(kept, disks)
   if (refused.length > 0) {
-    const whose = deleted === 0 ? 'the restore needs' : 'without the topics that kdr deletes first, the restore needs'
-    return { notes: [], refused: `${whose} ${neededBy(kept)}: ${refused.join('; ')}` }
+    const prefix = deleted === 0 ? 'the restore needs' : 'without the topics that kdr deletes first, the restore needs'
+    return { notes: [], refused: `${prefix} ${formatNeededSpace(kept)}: ${refused.join('; ')}` }
   }
-  const blind = disks.filter(({ freeBytes }) => freeBytes === null).map(({ broker }) => broker)
+  const unknownBrokers = disks.filter(({ freeBytes }) => freeBytes === null).map(({ broker }) => broker)
   const free = disks.reduce((all, { freeBytes }) => all + (freeBytes ?? 0), 0)
   return {
     notes: [
-      blind.length === 0 ? `${needed}, of ${formatBytes(free)} free` : `${needed}; the free space of broker ${blind.join(', ')} is unknown`,
+      unknownBrokers.length === 0 ? `${needed}, of ${formatBytes(free)} free` : `${needed}; the free space of broker ${unknownBrokers.join(', ')} is unknown`,
       ...(deleted === 0 ? [] : [`kdr deletes ${plural(deleted, 'topic')} first; this may free more space`]),
-      ...unevenOf(needs, disks),
-      ...shortOf(needs, disks),
+      ...describeLikelyShortages(needs, disks),
+      ...describeShortages(needs, disks),
     ],
     refused: null,
   }

@@ -1,62 +1,69 @@
 // Writes records to the brokers, many partitions at once. There is one lane for each broker. A request has one batch of each
 // partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not their number.
 import { setMaxListeners } from 'node:events'
-import { KdrError, wordsOf } from '../../errors.ts'
-import { partitionName } from '../../model/partitions.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { KafkaRestoreWriter, ProducerIdentity, RawProduce, RawProduced } from '../../ports/kafka-backup.ts'
+import type { KafkaRestoreWriter, ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
-import { Lane, type LoadPartition } from './lane.ts'
-import type { Sender } from './sender.ts'
-import { BARRED, lockedOut, NAMED_AFTER, PATIENCE, stuckIn, waitedFor } from './stuck.ts'
+import {
+  BrokerLane,
+  describeStalledBrokers,
+  findLoadStallError,
+  LEASE_WAIT_MESSAGE,
+  LOAD_STALL_NOTICE_MS,
+  LOAD_STALL_TIMEOUT_MS,
+  leaseTimeoutError,
+  type PartitionSender,
+  type PartitionToLoad,
+} from './sender.ts'
 
-export interface LoadPorts {
+export interface RecordLoadPorts {
   readonly clock: Clock
   readonly restore: KafkaRestoreWriter
 }
 
-export interface LoadOptions {
+export interface RecordLoadOptions {
   readonly bytesPerSecond: number | null
   /** Reports the records and bytes acknowledged since the last call. */
   readonly progress: (records: number, bytes: number) => void
   /** Reports every 2 s which broker and partition kdr is waiting for; null if none. */
-  readonly waiting: (words: string | null) => void
+  readonly waiting: (message: string | null) => void
   /** After this signal, kdr starts no new request. */
   readonly stopping: AbortSignal
-  /** Several kdr load together: whether this one may write now. Throws if it may not any longer. */
+  /** In a sharded load: whether this worker may write now. Throws if it has lost its shard. */
   readonly mayWrite?: () => boolean
-  /** Several kdr load together, as one producer. */
+  /** In a sharded load, all workers write as one producer. */
   readonly producer?: ProducerIdentity
 }
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
-const OPEN_BYTES = 96 * 1024 * 1024
-const REQUEST_BYTES = 8 * 1024 * 1024
-const PAUSE: Millis = 250
-/** The interval between two checks of what kdr waits for. */
-const WATCHING: Millis = 2000
+const MAX_OPEN_BYTES = 96 * 1024 * 1024
+const MAX_REQUEST_BYTES = 8 * 1024 * 1024
+const RETRY_DELAY_MS: Millis = 250
+const STALL_CHECK_INTERVAL_MS: Millis = 2000
 
 /** Errors without an answer: the broker may have stored the batches or not. */
-const UNANSWERED: ReadonlySet<unknown> = new Set(['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered'])
+const NO_RESPONSE_CODES: ReadonlySet<unknown> = new Set(['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered'])
 
 /**
- * How long a request may still take when kdr may not write any longer, or cannot see whether it may. A request has no limit of its own: as long as the
- * broker answers the ones before it, it may wait for minutes.
+ * How long requests may stay in flight after the write lease was lost or has expired. A request has no timeout of its own: as long as the broker answers the
+ * ones before it, it may wait for minutes.
  */
-const LAST: Millis = 28_000
+const ABORT_GRACE_MS: Millis = 28_000
 
-const UNNAMED: Pick<RawProduced, 'error' | 'message' | 'baseOffset'> = {
+const MISSING_PARTITION_RESULT: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'> = {
   error: 'NO_ANSWER',
   message: 'the answer does not have this partition',
   baseOffset: -1n,
 }
 
-class Loader {
-  readonly #ports: LoadPorts
-  readonly #options: LoadOptions
+class RecordLoader {
+  readonly #ports: RecordLoadPorts
+  readonly #options: RecordLoadOptions
   readonly #signal: AbortSignal
   readonly #identity: ProducerIdentity
-  readonly #lanes: readonly Lane[]
+  readonly #lanes: readonly BrokerLane[]
   /** The largest request. With a rate limit, it has no more than one second's worth. */
   readonly #most: number
   #wake: () => void = () => {}
@@ -68,29 +75,29 @@ class Loader {
   #free = 0
   /** Since when kdr has not been allowed to write; null: it is. */
   #barredSince: Millis | null = null
-  /** Ends all requests that are under way. */
+  /** Aborts all requests in flight. */
   #cut = new AbortController()
   #sending: AbortSignal
 
-  constructor(partitions: readonly LoadPartition[], identity: ProducerIdentity, ports: LoadPorts, options: LoadOptions, signal: AbortSignal) {
+  constructor(partitions: readonly PartitionToLoad[], identity: ProducerIdentity, ports: RecordLoadPorts, options: RecordLoadOptions, signal: AbortSignal) {
     this.#ports = ports
     this.#options = options
     this.#signal = signal
     this.#sending = this.#cuttable()
     this.#identity = identity
-    this.#most = Math.min(REQUEST_BYTES, options.bytesPerSecond ?? REQUEST_BYTES)
-    const leaders = new Map<number, LoadPartition[]>()
+    this.#most = Math.min(MAX_REQUEST_BYTES, options.bytesPerSecond ?? MAX_REQUEST_BYTES)
+    const leaders = new Map<number, PartitionToLoad[]>()
     for (const partition of partitions) {
       const led = leaders.get(partition.leader)
       if (led === undefined) leaders.set(partition.leader, [partition])
       else led.push(partition)
     }
-    this.#lanes = Array.from(leaders, ([leader, led]) => new Lane(leader, led))
+    this.#lanes = Array.from(leaders, ([leader, led]) => new BrokerLane(leader, led))
   }
 
   async run(): Promise<void> {
-    const over = new AbortController()
-    void this.#watch(over.signal)
+    const finished = new AbortController()
+    void this.#watch(finished.signal)
     try {
       for (;;) {
         this.#check()
@@ -99,7 +106,7 @@ class Loader {
         })
         this.#admit()
         const wait = this.#send()
-        if (this.#lanes.every((lane) => lane.over)) break
+        if (this.#lanes.every((lane) => lane.finished)) break
         // Also wakes up after a pause, to repeat failed batches.
         await (wait === null ? woken : Promise.race([woken, this.#ports.clock.sleep(wait, this.#signal)]))
       }
@@ -110,25 +117,25 @@ class Loader {
           this.#wake = resolve
         })
       }
-      over.abort()
+      finished.abort()
       for (const { open } of this.#lanes) for (const { feed } of open.keys()) feed.close()
     }
   }
 
-  async #watch(over: AbortSignal): Promise<void> {
+  async #watch(finished: AbortSignal): Promise<void> {
     const { clock } = this.#ports
     const slept = () =>
-      clock.sleep(WATCHING, over).then(
+      clock.sleep(STALL_CHECK_INTERVAL_MS, finished).then(
         () => true,
         () => false,
       )
     while (await slept()) {
       const now = clock.monotonic()
       this.#review(now)
-      const barred = this.#barredSince === null ? 0 : now - this.#barredSince
-      this.#options.waiting(barred >= NAMED_AFTER ? BARRED : waitedFor(this.#lanes, now))
-      const thrown = barred > PATIENCE ? lockedOut() : stuckIn(this.#lanes, now)
-      if (thrown !== null) this.#fail(thrown)
+      const blockedFor = this.#barredSince === null ? 0 : now - this.#barredSince
+      this.#options.waiting(blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now))
+      const error = blockedFor > LOAD_STALL_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
+      if (error !== null) this.#fail(error)
     }
   }
 
@@ -141,10 +148,10 @@ class Loader {
   /** Opens more partitions while there is memory for them, always in the lane with the fewest open ones. */
   #admit(): void {
     for (;;) {
-      let lane: Lane | null = null
+      let lane: BrokerLane | null = null
       for (const each of this.#lanes) if (each.waiting !== undefined && (lane === null || each.open.size < lane.open.size)) lane = each
       const next = lane?.waiting
-      if (lane === null || next === undefined || (this.#memory > 0 && this.#memory + next.memory > OPEN_BYTES)) return
+      if (lane === null || next === undefined || (this.#memory > 0 && this.#memory + next.memory > MAX_OPEN_BYTES)) return
       this.#memory += next.memory
       this.#load(lane, lane.admit(next, this.#identity))
     }
@@ -159,14 +166,14 @@ class Loader {
       for (;;) {
         const { senders, bytes } = lane.next(now, this.#most)
         if (senders.length === 0) break
-        if (!this.#mayWrite(now)) return PAUSE
+        if (!this.#mayWrite(now)) return RETRY_DELAY_MS
         this.#request(lane, senders)
         if (bytesPerSecond === null) continue
         this.#free = now + (bytes * 1000) / bytesPerSecond
         return this.#free - now
       }
     }
-    return this.#lanes.some(({ recovering }) => recovering) ? PAUSE : null
+    return this.#lanes.some(({ recovering }) => recovering) ? RETRY_DELAY_MS : null
   }
 
   /** Throws if kdr may not write any longer. */
@@ -175,20 +182,20 @@ class Loader {
       const may = this.#options.mayWrite?.() ?? true
       this.#barredSince = may ? null : (this.#barredSince ?? now)
       return may
-    } catch (thrown) {
+    } catch (error) {
       this.#barredSince ??= now
-      throw thrown
+      throw error
     }
   }
 
-  /** Another kdr that takes these partitions counts on it that nothing arrives late: see take-shard.ts. */
+  /** Aborts pending writes before a takeover: the next owner of the shard relies on no write arriving late. See shard-lease.ts. */
   #review(now: Millis): void {
     try {
       if (this.#mayWrite(now)) return
-    } catch (thrown) {
-      this.#fail(thrown)
+    } catch (error) {
+      this.#fail(error)
     }
-    if (now - (this.#barredSince ?? now) < LAST) return
+    if (now - (this.#barredSince ?? now) < ABORT_GRACE_MS) return
     this.#cut.abort()
     this.#cut = new AbortController()
     this.#sending = this.#cuttable()
@@ -203,7 +210,7 @@ class Loader {
   }
 
   /** Reads on if the next piece is not in memory yet. */
-  #load(lane: Lane, sender: Sender): void {
+  #load(lane: BrokerLane, sender: PartitionSender): void {
     if (sender.loading || sender.ended || sender.feed.peek() !== null) return
     sender.loading = true
     sender.feed
@@ -213,46 +220,46 @@ class Loader {
         if (!more) sender.finish()
         this.#memory -= lane.review(sender)
       })
-      .catch((thrown) => this.#fail(thrown))
+      .catch((error) => this.#fail(error))
       .finally(() => this.#wake())
   }
 
-  #request(lane: Lane, senders: readonly Sender[]): void {
+  #request(lane: BrokerLane, senders: readonly PartitionSender[]): void {
     const rows = senders.map((sender) => sender.next())
     const cut = this.#cut.signal
-    lane.asked.set(senders, this.#ports.clock.monotonic())
+    lane.inFlight.set(senders, this.#ports.clock.monotonic())
     this.#underWay += 1
     for (const sender of senders) this.#load(lane, sender)
     this.#ports.restore
       .produceRaw(rows, this.#sending)
-      .catch((thrown): readonly RawProduced[] => {
-        if (!cut.aborted && (!(thrown instanceof KdrError) || !UNANSWERED.has(thrown.code))) throw thrown
-        return rows.map(({ topic, partition }) => ({ topic, partition, error: 'NO_ANSWER', message: wordsOf(thrown), baseOffset: -1n }))
+      .catch((error): readonly RawProduceResult[] => {
+        if (!cut.aborted && (!(error instanceof KdrError) || !NO_RESPONSE_CODES.has(error.code))) throw error
+        return rows.map(({ topic, partition }) => ({ topic, partition, error: 'NO_ANSWER', message: errorMessage(error), baseOffset: -1n }))
       })
       .then((answers) => {
         const now = this.#ports.clock.monotonic()
-        const byName = new Map(answers.map((answer) => [partitionName(answer), answer]))
+        const byName = new Map(answers.map((answer) => [formatPartition(answer), answer]))
         let [records, bytes] = [0, 0]
         for (const [at, sender] of senders.entries()) {
-          const { batch } = rows[at] as RawProduce
-          const answer = byName.get(sender.name) ?? UNNAMED
-          records += sender.answered(batch, answer, now)
+          const { batch } = rows[at] as RawProduceBatch
+          const answer = byName.get(sender.name) ?? MISSING_PARTITION_RESULT
+          records += sender.handleResponse(batch, answer, now)
           bytes += batch.length
-          if (answer.error !== null) sender.notBefore = now + PAUSE
+          if (answer.error !== null) sender.notBefore = now + RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }
         this.#options.progress(records, bytes)
       })
-      .catch((thrown) => this.#fail(thrown))
+      .catch((error) => this.#fail(error))
       .finally(() => {
-        lane.asked.delete(senders)
+        lane.inFlight.delete(senders)
         this.#underWay -= 1
         this.#wake()
       })
   }
 
-  #fail(thrown: unknown): void {
-    this.#failed ??= { thrown }
+  #fail(error: unknown): void {
+    this.#failed ??= { thrown: error }
     this.#wake()
   }
 }
@@ -261,9 +268,14 @@ class Loader {
  * Stores every record of these partitions at its expected offset. After an error, the stored records stay, and the target shows
  * how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `archive-corrupt`, and Kafka's errors.
  */
-export const loadPartitions = async (partitions: readonly LoadPartition[], ports: LoadPorts, options: LoadOptions, signal: AbortSignal): Promise<void> => {
+export const loadPartitions = async (
+  partitions: readonly PartitionToLoad[],
+  ports: RecordLoadPorts,
+  options: RecordLoadOptions,
+  signal: AbortSignal,
+): Promise<void> => {
   const open = partitions.filter(({ next, end }) => next < end)
   if (open.length === 0) return
   const identity = options.producer ?? (await ports.restore.producer(signal))
-  await new Loader(open, identity, ports, options, signal).run()
+  await new RecordLoader(open, identity, ports, options, signal).run()
 }

@@ -1,9 +1,8 @@
 // The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a resumed run
 // must find everything in them again.
-
 import type { Instant } from '../../units.ts'
-import type { BackupMetadata, BackupStatus, Manifest, PartitionBackup, Segment, Sidecar } from '../format/manifest.ts'
-import type { VerifyProgress } from '../verify/verify-file.ts'
+import type { ArchiveManifest, ArchiveSegment, BackupManifest, BackupMetadata, BackupStatus, PartitionBackup } from '../format/manifest.ts'
+import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
 export interface RestoreOptions {
   /** The store as the operator names it; a resumed run opens it again. */
@@ -28,14 +27,14 @@ export interface RestoreOptions {
   readonly acceptLossy: boolean
   /** Whether to restore the committed offsets of consumer groups. */
   readonly groups: boolean
-  /** The number of kdr that load the records together; missing for one. */
+  /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
-  /** Pods in the cluster load the records, and the kdr that leads them none; missing: there are no pods. */
-  readonly pods?: PodOptions
+  /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */
+  readonly pods?: RestorePodOptions
 }
 
 /** What a resumed run needs to start the pods again. */
-export interface PodOptions {
+export interface RestorePodOptions {
   readonly workers: number
   /** As the flags name them; null: the default. */
   readonly image: string | null
@@ -44,7 +43,7 @@ export interface PodOptions {
 }
 
 /** The options to restore a backup completely and unchanged. */
-export const AS_IT_WAS: Omit<RestoreOptions, 'store' | 'name' | 'topics'> = {
+export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 'topics'> = {
   what: 'all',
   topicPrefix: null,
   toTime: null,
@@ -56,16 +55,16 @@ export const AS_IT_WAS: Omit<RestoreOptions, 'store' | 'name' | 'topics'> = {
   groups: true,
 }
 
-/** One archive of a chain, for a restore. `read-archive.ts` opens it. */
+/** One archive of a chain, for a restore. `src/backup/read/read-archive.ts` opens it. */
 export interface RestoreArchive {
-  readonly sidecar: Sidecar
-  readonly manifest: Manifest
+  readonly backupManifest: BackupManifest
+  readonly manifest: ArchiveManifest
   metadata(signal: AbortSignal): Promise<BackupMetadata>
   /** Complete record batches, checked by their digest. They are valid until `release`. Throws `archive-corrupt` (exit 21). */
-  segment(partition: PartitionBackup, segment: Segment, signal: AbortSignal): Promise<{ readonly bytes: Buffer; release(): void }>
+  segment(partition: PartitionBackup, segment: ArchiveSegment, signal: AbortSignal): Promise<{ readonly bytes: Buffer; release(): void }>
 }
 
-export interface Chain {
+export interface RestoreChain {
   /** The full backup first, the requested one last. */
   readonly archives: readonly RestoreArchive[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
@@ -77,10 +76,10 @@ export interface Chain {
  * `no-such-backup`, `wrong-key`.
  */
 export interface ArchiveSource {
-  open(name: string, progress: VerifyProgress, signal: AbortSignal): Promise<Chain>
+  open(name: string, progress: VerifyProgressListener, signal: AbortSignal): Promise<RestoreChain>
 }
 
-export interface NotRestored {
+export interface NotRestoredItem {
   /** `user alice`, `topic orders: message.format.version`, `group billing` */
   readonly what: string
   readonly why: string
@@ -126,8 +125,8 @@ export interface RestoreReport {
   readonly partitions: readonly RestoredPartition[]
   /** When the backup began; missing in reports of an older kdr. */
   readonly backedUpAt: string
-  readonly notRestored: readonly NotRestored[]
+  readonly notRestored: readonly NotRestoredItem[]
 }
 
 /** The step whose result has the report as its target. */
-export const REPORT_STEP = 'report-restore'
+export const RESTORE_REPORT_STEP_ID = 'report-restore'

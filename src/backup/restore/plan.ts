@@ -1,14 +1,27 @@
-// The input and the result of the plan for a restore.
-import type { Contents } from '../../model/contents.ts'
-import type { Instant } from '../../units.ts'
-import type { Disk } from './disk-space.ts'
-import type { Beyond } from './expiring.ts'
-import type { NotRestored, RestoreOptions } from './options.ts'
-import type { Standing } from './restored-so-far.ts'
-import type { SelectedTopic } from './select-topics.ts'
-import type { StoredPartition } from './stored.ts'
+// Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those to
+// continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire right
+// afterwards. Pure.
+import type { ClusterContents, TopicContents } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { formatBytes, formatDuration, type Instant, plural } from '../../units.ts'
+import { isExpiredGap } from '../format/manifest.ts'
+import type { TopicToRestore } from '../topic-selection.ts'
+import type { RestoreCheckpoint } from './checkpoint.ts'
+import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
+import type { NotRestoredItem, RestoreOptions } from './options.ts'
+import type { StoredPartition } from './stored-partitions.ts'
+import {
+  buildFinalTopicConfigs,
+  buildLoadModeConfigs,
+  type ExpiringRecords,
+  findExpiringRecords,
+  getRetentionBytes,
+  getRetentionMs,
+  hasLoadModeConfigs,
+} from './topic-configs.ts'
 
-export interface TopicPlan {
+export interface TopicRestorePlan {
   readonly topic: string
   /** Its name in the target. */
   readonly target: string
@@ -22,7 +35,7 @@ export interface TopicPlan {
   readonly final: Readonly<Record<string, string>>
 }
 
-export interface PartitionPlan {
+export interface PartitionRestorePlan {
   readonly topic: string
   readonly target: string
   readonly partition: number
@@ -34,43 +47,42 @@ export interface PartitionPlan {
   readonly gone: number
 }
 
-export interface TargetPlan {
-  readonly topics: readonly TopicPlan[]
-  readonly partitions: readonly PartitionPlan[]
+export interface RestorePlan {
+  readonly topics: readonly TopicRestorePlan[]
+  readonly partitions: readonly PartitionRestorePlan[]
   /** Topics whose retention kdr does not restore yet, with the records that would expire at once. */
-  readonly beyond: readonly (Beyond & { readonly topic: string })[]
+  readonly beyond: readonly (ExpiringRecords & { readonly topic: string })[]
   readonly records: number
   /** The size of one copy, as stored. */
   readonly bytes: number
-  readonly notRestored: readonly NotRestored[]
+  readonly notRestored: readonly NotRestoredItem[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly string[]
 }
 
-export type Planned = { readonly plan: TargetPlan } | { readonly refused: string; readonly hint: string }
+type RestorePlanResult = { readonly plan: RestorePlan } | { readonly refused: string; readonly hint: string }
 
-/** The facts about one partition. */
-export interface SeenPartition {
+export interface PartitionRestoreFacts {
   readonly stored: StoredPartition
   readonly records: number
   /** The offset for the first record if kdr can preserve the offsets, else null. */
   readonly preserve: bigint | null
   /** null if the topic does not exist or is another one. */
-  readonly standing: Standing | null
+  readonly standing: RestoreCheckpoint | null
 }
 
-export interface PlanInput {
+interface RestorePlanInput {
   readonly options: RestoreOptions
-  readonly selected: readonly SelectedTopic[]
+  readonly selected: readonly TopicToRestore[]
   /** By source topic, in the order of the partitions. */
-  readonly partitions: ReadonlyMap<string, readonly SeenPartition[]>
-  readonly contents: Contents
+  readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
+  readonly contents: ClusterContents
   /** Why the backup may lack records without naming them, as with the old script; null if it names all missing records. */
   readonly lossy: string | null
   /** The ids of existing topics, as far as they are known. */
   readonly ids: ReadonlyMap<string, string>
   /** null if kdr could see no broker. */
-  readonly disks: readonly Disk[] | null
+  readonly disks: readonly BrokerFreeSpace[] | null
   /** The brokers with replicas of existing partitions, by partition (`orders-3`); unknown ones are missing. */
   readonly replicas: ReadonlyMap<string, readonly number[]>
   readonly now: Instant
@@ -78,4 +90,275 @@ export interface PlanInput {
   readonly worthless: ReadonlySet<string>
   /** Old records must not expire before the operator agrees. */
   readonly keepOld: boolean
+}
+
+const RECREATE_HINT = 'kdr backup restore … --existing recreate deletes and recreates them; --topic-prefix restores under other names'
+
+const PURGED_REASON = 'is empty but ends at the same offset as the backup: kdr cannot tell whether it ever had these records'
+
+interface TopicComparison {
+  readonly selected: TopicToRestore
+  readonly there: TopicContents | null
+  readonly was: TopicRestorePlan['was']
+  readonly because: string | null
+}
+
+const countDeletedRecords = (standing: RestoreCheckpoint | null): number => (standing?.state === 'whole' ? standing.gone : 0)
+
+const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
+  const there = input.contents.topics.get(selected.name) ?? null
+  if (there === null) return { selected, there, was: 'missing', because: null }
+  if (there.partitions.length !== selected.source.partitions)
+    return {
+      selected,
+      there,
+      was: 'replace',
+      because: `it has ${plural(there.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: keys and offsets would not fit`,
+    }
+  const seen = input.partitions.get(selected.source.name) ?? []
+  const withData = input.options.what !== 'metadata'
+  const purged = withData ? seen.find(({ standing }) => standing?.state === 'purged') : undefined
+  if (purged !== undefined) return { selected, there, was: 'replace', because: `partition ${purged.stored.partition} ${PURGED_REASON}` }
+  const gone = withData ? seen.find(({ standing }) => countDeletedRecords(standing) > 0) : undefined
+  if (gone !== undefined && input.options.existing === 'recreate')
+    return {
+      selected,
+      there,
+      was: 'replace',
+      because: `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.standing), 'record')} since the last restore`,
+    }
+  const foreign = seen.find(({ standing }) => standing?.state === 'foreign')
+  if (foreign?.standing?.state !== 'foreign') return { selected, there, was: 'there', because: null }
+  return { selected, there, was: 'replace', because: `partition ${foreign.stored.partition} is not empty, and ${foreign.standing.because}` }
+}
+
+/** The partitions of a topic that are incomplete in the backup, or may be. */
+const listIncompletePartitions = ({ partitions, lossy }: RestorePlanInput, { source }: TopicToRestore): readonly string[] => {
+  const seen = new Map((partitions.get(source.name) ?? []).map(({ stored }) => [stored.partition, stored]))
+  return Array.from({ length: source.partitions }, (_, partition) => partition)
+    .filter((partition) => lossy !== null || (seen.get(partition)?.gaps ?? [null]).some((gap) => gap === null || !isExpiredGap(gap)))
+    .map((partition) => formatPartition({ topic: source.name, partition }))
+}
+
+const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicComparison[]): RestorePlanResult | null => {
+  const { options } = input
+  const missing = comparisons.filter(({ was }) => was === 'missing').map(({ selected }) => selected.name)
+  if (options.what === 'data' && missing.length > 0)
+    return {
+      refused: `the cluster lacks ${plural(missing.length, 'topic')}: ${missing.slice(0, 5).join(', ')}`,
+      hint: 'first run kdr backup restore … metadata, or restore all',
+    }
+  const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.worthless.has(selected.name))
+  const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
+  if (options.existing === 'recreate' && lacking.length > 0)
+    return {
+      refused: `the backup ${input.lossy === null ? 'does not have' : 'may not have'} all records that kdr would delete, and they may be the last copy: ${lacking.slice(0, 5).join(', ')}`,
+      hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
+    }
+  if (options.existing === 'refuse' && occupied.length > 0)
+    return {
+      refused: occupied
+        .slice(0, 5)
+        .map(({ selected, because }) => `${selected.name} already exists: ${because}`)
+        .join('; '),
+      hint: RECREATE_HINT,
+    }
+  return null
+}
+
+const chooseReplicationFactor = (
+  { options, contents }: RestorePlanInput,
+  { selected, there, was }: TopicComparison,
+  notRestored: NotRestoredItem[],
+): number => {
+  if (there !== null && was === 'there') return there.replicationFactor
+  const requested = options.replicationFactor ?? selected.source.replicationFactor
+  const brokerCount = Math.max(1, contents.brokers)
+  if (requested > brokerCount)
+    notRestored.push({
+      what: `topic ${selected.name}: replication factor ${requested}`,
+      why: `the cluster has only ${brokerCount} brokers, so kdr uses ${brokerCount}`,
+    })
+  return Math.min(requested, brokerCount)
+}
+
+const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRestored: NotRestoredItem[]): TopicRestorePlan => {
+  const { selected, there, was } = comparison
+  const { source, name } = selected
+  const defaults = valueOr(input.contents.defaults, null)
+  const replicationFactor = chooseReplicationFactor(input, comparison, notRestored)
+  const largest = (input.partitions.get(source.name) ?? []).reduce((max, { stored }) => Math.max(max, stored.largestBatch), 0)
+  const own =
+    was === 'there' && there?.overrides.known === true && input.options.what === 'data' && !hasLoadModeConfigs(there.overrides.value)
+      ? there.overrides.value
+      : null
+  if (own === null && source.configs === null) notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
+  // If the topic existed before its data, its settings stay.
+  const overrides = own === null ? (source.configs ?? {}) : Object.fromEntries(own)
+  const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
+  notRestored.push(...final.notRestored)
+  if (final.configs['message.timestamp.type'] === 'LogAppendTime')
+    notRestored.push({
+      what: `topic ${name}: timestamp type of its records`,
+      why: 'the timestamps stay the same, but the batches say CreateTime: with LogAppendTime, the broker would replace the timestamps',
+    })
+  return {
+    topic: source.name,
+    target: name,
+    partitions: source.partitions,
+    replicationFactor,
+    was,
+    replaces: was === 'replace' ? (input.ids.get(name) ?? null) : null,
+    load: buildLoadModeConfigs(final.configs, largest, defaults),
+    final: final.configs,
+  }
+}
+
+/**
+ * The most offsets that kdr fills in one partition, to preserve the offsets after them. This takes some minutes, and less than 1
+ * GB until Kafka deletes the segments.
+ */
+const MAX_FILLED_OFFSETS = 1_000_000_000n
+
+const planPartition = (
+  { contents }: RestorePlanInput,
+  topic: TopicRestorePlan,
+  { stored, records, preserve, standing }: PartitionRestoreFacts,
+): PartitionRestorePlan => {
+  const gone = topic.was === 'there' ? countDeletedRecords(standing) : 0
+  const buildPlan = (how: PartitionRestorePlan['how'], base: bigint): PartitionRestorePlan => ({
+    topic: topic.topic,
+    target: topic.target,
+    partition: stored.partition,
+    how,
+    base,
+    records,
+    gone,
+  })
+  if (topic.was === 'there' && (standing?.state === 'partial' || standing?.state === 'whole')) return buildPlan(standing.how, standing.base)
+  const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
+  const end = extent?.known === true ? extent.value.end : 0n
+  if (preserve !== null && preserve >= end && preserve - end <= MAX_FILLED_OFFSETS) return buildPlan('preserved', preserve)
+  return buildPlan('mapped', end)
+}
+
+const findExpiringByTopic = ({ contents, partitions, now }: RestorePlanInput, topics: readonly TopicRestorePlan[]): RestorePlan['beyond'] =>
+  topics.flatMap(({ topic, target, final }) => {
+    const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
+    const found = findExpiringRecords(final, valueOr(contents.defaults, null), stored, now)
+    return found.records === 0 ? [] : [{ topic: target, ...found }]
+  })
+
+const formatExpiryNotes = ({ contents, keepOld }: RestorePlanInput, topics: readonly TopicRestorePlan[], beyond: RestorePlan['beyond']): readonly string[] => {
+  const settings = new Map(topics.map(({ target, final }) => [target, final]))
+  return beyond.map(({ topic, records }) => {
+    const final = settings.get(topic) ?? {}
+    const [retention, maxBytes] = [getRetentionMs(final, valueOr(contents.defaults, null)), getRetentionBytes(final, valueOr(contents.defaults, null))]
+    const limits = [...(retention === null ? [] : [formatDuration(retention)]), ...(maxBytes === null ? [] : [`${formatBytes(maxBytes)} for each partition`])]
+    const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limits.length === 0 ? '' : ` of ${limits.join(' and ')}`}`
+    return keepOld ? `${message}: kdr keeps them until you agree that they expire` : `${message}: Kafka deletes them soon after the restore`
+  })
+}
+
+const formatTargetPartition = ({ target, partition }: PartitionRestorePlan): string => formatPartition({ topic: target, partition })
+
+/**
+ * Records of an earlier restore that Kafka has deleted since: a repeated restore does not bring them back, and the operator must
+ * know this.
+ */
+const listDeletedSinceRestore = (plans: readonly PartitionRestorePlan[]): readonly NotRestoredItem[] =>
+  plans
+    .filter(({ gone }) => gone > 0)
+    .map((plan) => ({
+      what: `${formatTargetPartition(plan)} ${plan.base} to ${plan.base + BigInt(plan.gone)}`,
+      why: `an earlier restore wrote these records, and Kafka has deleted them since (retention, DeleteRecords): kdr does not load them again; --existing recreate recreates the topic, --topic-prefix restores under another name`,
+    }))
+
+/**
+ * Partitions whose source ended with offsets without a record. kdr cannot write such offsets, so the restored partition ends
+ * earlier.
+ */
+const listShortenedPartitions = (
+  plans: readonly PartitionRestorePlan[],
+  facts: readonly PartitionRestoreFacts[],
+  toTime: Instant | null,
+): readonly NotRestoredItem[] =>
+  plans.flatMap((plan, at) => {
+    const end = plan.base + BigInt(plan.records)
+    const source = facts[at]?.stored.end ?? end
+    if (plan.how !== 'preserved' || toTime !== null || source <= end) return []
+    const why = `the backup has no records at these offsets (for example transaction markers), so new records will get them: if Flink or Connect has stored an offset after ${end}, set it back to ${end}`
+    return [{ what: `${formatTargetPartition(plan)} ${end} to ${source}`, why }]
+  })
+
+/** The bytes of a partition that are still missing in the target. */
+const estimateMissingBytes = ({ stored, records, standing }: PartitionRestoreFacts, was: TopicRestorePlan['was']): number => {
+  const restored = was === 'there' && (standing?.state === 'partial' || standing?.state === 'whole') ? standing.restored : 0
+  return stored.records === 0 ? 0 : (stored.bytes * (records - restored)) / stored.records
+}
+
+const listSpaceNeeds = ({ replicas }: RestorePlanInput, topic: TopicRestorePlan, facts: readonly PartitionRestoreFacts[]): readonly PartitionSpaceNeed[] =>
+  facts.map((one) => ({
+    bytes: estimateMissingBytes(one, topic.was),
+    replicationFactor: topic.replicationFactor,
+    replaced: topic.was === 'replace',
+    replicas: topic.was === 'there' ? (replicas.get(formatPartition({ topic: topic.target, partition: one.stored.partition })) ?? null) : null,
+  }))
+
+export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
+  const comparisons = input.selected.map((selected) => compareTopic(input, selected))
+  const refused = findRefusal(input, comparisons)
+  if (refused !== null) return refused
+  const notRestored: NotRestoredItem[] = []
+  const topics = comparisons.map((each) => planTopic(input, each, notRestored))
+  const withData = input.options.what !== 'metadata'
+  const facts = topics.map((topic) => input.partitions.get(topic.topic) ?? [])
+  const partitions = withData ? topics.flatMap((topic, at) => (facts[at] ?? []).map((one) => planPartition(input, topic, one))) : []
+  const bytes = withData ? facts.flat().reduce((sum, { stored }) => sum + stored.bytes, 0) : 0
+  const space = withData
+    ? checkRestoreDiskSpace({
+        needs: topics.flatMap((topic, at) => listSpaceNeeds(input, topic, facts[at] ?? [])),
+        disks: input.disks,
+        deleted: topics.filter(({ was }) => was === 'replace').length,
+      })
+    : null
+  if (space !== null && space.refused !== null)
+    return {
+      refused: space.refused,
+      hint: 'free disk space, restore fewer topics (--topic), or use a lower --replication-factor; kdr counts log directories with the same free space as one disk',
+    }
+  const mapped = partitions.filter(({ how }) => how === 'mapped').length
+  const gone = listDeletedSinceRestore(partitions)
+  const rows = withData ? facts.flat() : []
+  const beyond = withData ? findExpiringByTopic(input, topics) : []
+  const moved = partitions.filter(({ how, base }, at) => how === 'preserved' && base > (rows[at]?.stored.first ?? base)).length
+  const short = listShortenedPartitions(partitions, rows, input.options.toTime)
+  return {
+    plan: {
+      topics,
+      partitions,
+      beyond: input.keepOld ? beyond : [],
+      records: partitions.reduce((sum, { records }) => sum + records, 0),
+      bytes,
+      notRestored: [...notRestored, ...gone, ...short],
+      notes: [
+        ...(space?.notes ?? []),
+        ...formatExpiryNotes(input, topics, beyond),
+        ...gone.map(({ what, why }) => `${what}: ${why}`),
+        ...(short.length === 0
+          ? []
+          : [
+              `${plural(short.length, 'partition')} will end at a lower offset than the source, because the last offsets have no records (for example transaction markers): Flink or Connect may have stored a higher offset; the report names each partition`,
+            ]),
+        ...(moved === 0
+          ? []
+          : [`${plural(moved, 'partition')} had gaps at the source between two backups: the older records come back right before the others, at new offsets`]),
+        ...(mapped === 0
+          ? []
+          : [
+              `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: reset consumers that store offsets outside Kafka (Flink, Connect sinks)`,
+            ]),
+      ],
+    },
+  }
 }

@@ -1,18 +1,18 @@
-// Loads one partition: knows the unacknowledged batches and the offset of the next record, and repeats batches after an error. A
-// repeated batch keeps its producer id and its sequence number, so that the broker recognises a batch that it has already stored
-// and does not store it twice.
+// The producer state of a load: a sender for each partition, a lane for each broker, and the detection of stalls.
+// A sender knows the unacknowledged batches and the offset of the next record, and retries batches after an error.
+// A retried batch keeps its producer id and its sequence number, so that the broker does not store it twice.
 import { KdrError } from '../../errors.ts'
-import { patchForProduce } from '../../model/batches/patch.ts'
-import { partitionName } from '../../model/partitions.ts'
-import type { ProducerIdentity, RawProduce, RawProduced } from '../../ports/kafka-backup.ts'
-import type { Feed } from './feed.ts'
-import type { Piece } from './pieces.ts'
+import { patchForProduce } from '../../model/batches/rewrite.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
+import type { Millis } from '../../units.ts'
+import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
 
 /** Kafka remembers the last five batches of a producer. With more requests at once, it could not recognise repeated batches. */
-export const IN_FLIGHT = 5
+const MAX_IN_FLIGHT = 5
 
 /** Temporary errors, and errors that follow from an earlier one. Any other error refuses the batch for good. */
-const PASSING: ReadonlySet<string> = new Set([
+const RETRIABLE_ERRORS: ReadonlySet<string> = new Set([
   'NO_ANSWER',
   'UNKNOWN_TOPIC_OR_PARTITION',
   'LEADER_NOT_AVAILABLE',
@@ -31,24 +31,24 @@ const PASSING: ReadonlySet<string> = new Set([
   'THROTTLING_QUOTA_EXCEEDED',
 ])
 
-interface Sent {
-  readonly piece: Piece
+interface SentBatch {
+  readonly piece: OutgoingBatch
   readonly expected: bigint
   readonly sequence: number
   failed: { readonly error: string; readonly message: string | null } | null
   answered: boolean
 }
 
-const SEQUENCES = 2 ** 31
+const SEQUENCE_MODULUS = 2 ** 31
 
-export class Sender {
+export class PartitionSender {
   readonly topic: string
   readonly partition: number
-  readonly feed: Feed
+  readonly feed: BatchFeed
   readonly #identity: ProducerIdentity
   readonly #end: bigint
   /** The sent batches, in order. */
-  readonly #sent: Sent[] = []
+  readonly #sent: SentBatch[] = []
   #next: bigint
   /** Follows the offsets, so that a second kdr that loads as the same producer cannot store a record twice. */
   #sequence: number
@@ -66,25 +66,29 @@ export class Sender {
   stuckSince: number | null = null
   notBefore = 0
 
-  constructor(at: { readonly topic: string; readonly partition: number; readonly next: bigint; readonly end: bigint }, feed: Feed, identity: ProducerIdentity) {
+  constructor(
+    at: { readonly topic: string; readonly partition: number; readonly next: bigint; readonly end: bigint },
+    feed: BatchFeed,
+    identity: ProducerIdentity,
+  ) {
     this.topic = at.topic
     this.partition = at.partition
     this.#next = at.next
-    this.#sequence = Number(at.next % BigInt(SEQUENCES))
+    this.#sequence = Number(at.next % BigInt(SEQUENCE_MODULUS))
     this.#end = at.end
     this.feed = feed
     this.#identity = identity
   }
 
   get name(): string {
-    return partitionName(this)
+    return formatPartition(this)
   }
 
   get done(): boolean {
     return this.ended && this.#sent.length === 0
   }
 
-  /** The broker has stored a batch, so several more may be under way at once. */
+  /** The broker has stored a batch, so several more may be in flight at once. */
   get begun(): boolean {
     return this.#known
   }
@@ -92,24 +96,24 @@ export class Sender {
   /** The size of the next batch; null if kdr can send none now. */
   ready(now: number): number | null {
     if (this.recovering) return this.#underWay === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
-    if (this.#underWay >= (this.#known ? IN_FLIGHT : 1)) return null
+    if (this.#underWay >= (this.#known ? MAX_IN_FLIGHT : 1)) return null
     return this.feed.peek()?.batch.length ?? null
   }
 
-  next(): RawProduce {
+  next(): RawProduceBatch {
     const row = { topic: this.topic, partition: this.partition }
     this.#underWay += 1
-    const again = this.recovering ? this.#sent[0] : undefined
-    if (again !== undefined) {
-      again.failed = null
-      again.answered = false
-      return { ...row, batch: again.piece.batch }
+    const retried = this.recovering ? this.#sent[0] : undefined
+    if (retried !== undefined) {
+      retried.failed = null
+      retried.answered = false
+      return { ...row, batch: retried.piece.batch }
     }
     const piece = this.feed.take()
-    if (this.#next + BigInt(piece.count) > this.#end) throw miscounted(this.name)
+    if (this.#next + BigInt(piece.count) > this.#end) throw recordCountError(this.name)
     patchForProduce(piece.batch, this.#identity, this.#sequence)
     this.#sent.push({ piece, expected: this.#next, sequence: this.#sequence, failed: null, answered: false })
-    this.#sequence = (this.#sequence + piece.count) % SEQUENCES
+    this.#sequence = (this.#sequence + piece.count) % SEQUENCE_MODULUS
     this.#next += BigInt(piece.count)
     return { ...row, batch: piece.batch }
   }
@@ -118,16 +122,16 @@ export class Sender {
    * Handles the answer to a batch. Returns the number of newly acknowledged records. Throws errors that a repetition cannot
    * solve.
    */
-  answered(batch: Buffer, { error, message, baseOffset }: Pick<RawProduced, 'error' | 'message' | 'baseOffset'>, now: number): number {
+  handleResponse(batch: Buffer, { error, message, baseOffset }: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'>, now: number): number {
     this.#underWay -= 1
     const sent = this.#sent.find(({ piece }) => piece.batch === batch)
     if (sent === undefined) throw new Error(`${this.name}: an answer to a batch that was not sent`)
     sent.answered = true
     if (error !== null) {
-      if (!PASSING.has(error)) throw refused(this.name, error, message)
+      if (!RETRIABLE_ERRORS.has(error)) throw batchRejectedError(this.name, error, message)
       sent.failed = { error, message }
       this.stuckSince ??= now
-    } else if (baseOffset !== sent.expected) throw elsewhere(this.name, sent.expected, baseOffset)
+    } else if (baseOffset !== sent.expected) throw foreignWriteError(this.name, sent.expected, baseOffset)
     return this.#settle()
   }
 
@@ -141,7 +145,7 @@ export class Sender {
     }
     if (pieces > 0) {
       this.#known = true
-      this.feed.settled(pieces)
+      this.feed.acknowledge(pieces)
       this.stuckSince = null
     }
     if (this.#underWay === 0) this.recovering = this.#sent.length > 0
@@ -150,7 +154,7 @@ export class Sender {
   }
 
   /** The last error, for messages. */
-  get trouble(): string {
+  get lastError(): string {
     const failed = this.#sent.find(({ failed }) => failed !== null)?.failed
     return failed === null || failed === undefined ? 'no answer' : `${failed.error}${failed.message === null ? '' : `: ${failed.message}`}`
   }
@@ -158,25 +162,160 @@ export class Sender {
   /** Throws if the feed had fewer records than the manifest says. */
   finish(): void {
     this.ended = true
-    if (this.#next !== this.#end) throw miscounted(this.name)
+    if (this.#next !== this.#end) throw recordCountError(this.name)
   }
 }
 
-const miscounted = (name: string): KdrError =>
+const recordCountError = (name: string): KdrError =>
   new KdrError(`the archive has fewer or more records of ${name} than its manifest says`, {
     code: 'archive-corrupt',
     exit: 'corrupt',
     hint: 'kdr backup verify',
   })
 
-const refused = (name: string, error: string, message: string | null): KdrError =>
+const batchRejectedError = (name: string, error: string, message: string | null): KdrError =>
   new KdrError(`${name} refused a batch: ${error}${message === null ? '' : `, ${message}`}`, {
     code: `kafka-${error.toLowerCase().replaceAll('_', '-')}`,
     hint: 'the loaded records stay; fix the cause, then run the same command again',
   })
 
-const elsewhere = (name: string, expected: bigint, found: bigint): KdrError =>
+const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrError =>
   new KdrError(`${name}: the broker stored a batch at offset ${found} instead of ${expected}: another producer writes to this partition`, {
     code: 'foreign-write',
     hint: 'stop the other producer, then restore with --existing recreate or another --topic-prefix',
   })
+
+// A lane has the partitions that one broker leads, and chooses those for the next request. A broker answers one request after the other, so many small
+// partitions wait for each other and share a request.
+
+export interface PartitionToLoad {
+  readonly topic: string
+  readonly partition: number
+  /** The broker that leads it, if known. Partitions with the same leader share requests. */
+  readonly leader: number
+  /** The offset that its next record must get. */
+  readonly next: bigint
+  /** The offset after its last record. */
+  readonly end: bigint
+  /** The most memory that it takes while it is open, in bytes. */
+  readonly memory: number
+  /** Opens the feed when the partition's turn comes. */
+  readonly feed: () => BatchFeed
+}
+
+/** kdr holds back a smaller request while another one is in flight, unless a partition in it has more to send after that. */
+const MIN_PIPELINED_BYTES = 1024 * 1024
+
+export class BrokerLane {
+  readonly leader: number
+  /** When each open request was sent. */
+  readonly inFlight = new Map<readonly PartitionSender[], Millis>()
+  /** Open partitions, each with its memory. */
+  readonly open = new Map<PartitionSender, number>()
+  readonly #partitions: readonly PartitionToLoad[]
+  #opened = 0
+  /** The senders that may have a batch to send. The one that has waited longest comes first. */
+  readonly #ready = new Set<PartitionSender>()
+  /** Some failed batches must be repeated after a pause. */
+  recovering = false
+
+  constructor(leader: number, partitions: readonly PartitionToLoad[]) {
+    this.leader = leader
+    this.#partitions = partitions
+  }
+
+  /** The partition that opens next. */
+  get waiting(): PartitionToLoad | undefined {
+    return this.#partitions[this.#opened]
+  }
+
+  get finished(): boolean {
+    return this.open.size === 0 && this.waiting === undefined
+  }
+
+  /** Opens the waiting partition. */
+  admit(partition: PartitionToLoad, identity: ProducerIdentity): PartitionSender {
+    const sender = new PartitionSender(partition, partition.feed(), identity)
+    this.#opened += 1
+    this.open.set(sender, partition.memory)
+    return sender
+  }
+
+  /** After an answer or a read: closes the partition if it is complete. Returns the memory that this frees. */
+  review(sender: PartitionSender): number {
+    if (!sender.done) {
+      this.#ready.add(sender)
+      return 0
+    }
+    const memory = this.open.get(sender) ?? 0
+    this.#ready.delete(sender)
+    this.open.delete(sender)
+    sender.feed.close()
+    return memory
+  }
+
+  /** The partitions of the next request, with up to `maxBytes` bytes but at least one batch; empty if no request should be sent now. */
+  next(now: Millis, maxBytes: number): { readonly senders: readonly PartitionSender[]; readonly bytes: number } {
+    const senders: PartitionSender[] = []
+    let bytes = 0
+    let hasMore = false
+    this.recovering = false
+    for (const sender of this.#ready) {
+      const size = sender.ready(now)
+      this.recovering ||= sender.recovering
+      if (size === null && !sender.recovering) this.#ready.delete(sender)
+      if (size === null || (senders.length > 0 && bytes + size > maxBytes)) continue
+      senders.push(sender)
+      bytes += size
+      hasMore ||= sender.begun
+    }
+    const full = this.inFlight.size >= MAX_IN_FLIGHT
+    if (full || (this.inFlight.size > 0 && !hasMore && bytes < Math.min(MIN_PIPELINED_BYTES, maxBytes))) return { senders: [], bytes: 0 }
+    for (const sender of senders) {
+      this.#ready.delete(sender)
+      this.#ready.add(sender)
+    }
+    return { senders, bytes }
+  }
+}
+
+/** The longest time without a stored batch. By then, a dead leader has a successor. */
+export const LOAD_STALL_TIMEOUT_MS: Millis = 5 * 60_000
+
+/** kdr names a broker that has stored nothing for this time. */
+export const LOAD_STALL_NOTICE_MS: Millis = 4000
+
+export const LEASE_WAIT_MESSAGE = 'the store and the brokers, to see whether this kdr may still write'
+
+export const leaseTimeoutError = (): KdrError =>
+  new KdrError(`kdr could not see for ${LOAD_STALL_TIMEOUT_MS / 60_000} min whether it may still write`, {
+    code: 'load-stuck',
+    hint: 'check the store and the brokers; the loaded records stay, and the same command continues from there',
+  })
+
+const formatLeaderClause = (leader: number): string => (leader < 0 ? '' : `, which broker ${leader} led,`)
+
+/** The error for a partition that has stored nothing for too long; null if every partition makes progress. */
+export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): KdrError | null => {
+  for (const { open, leader } of lanes)
+    for (const sender of open.keys())
+      if (sender.stuckSince !== null && now - sender.stuckSince > LOAD_STALL_TIMEOUT_MS)
+        return new KdrError(`${sender.name}${formatLeaderClause(leader)} has stored no batch for ${LOAD_STALL_TIMEOUT_MS / 60_000} min: ${sender.lastError}`, {
+          code: 'load-stuck',
+          hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+        })
+  return null
+}
+
+/** The brokers that have stored nothing for a while, each with a partition and the last error; null: all of them store. */
+export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number): string | null => {
+  const descriptions = lanes.flatMap(({ leader, open, inFlight }) => {
+    const unanswered = new Set([...inFlight].flatMap(([senders, since]) => (now - since >= LOAD_STALL_NOTICE_MS ? senders : [])))
+    const stuck = [...open.keys()].filter((sender) => unanswered.has(sender) || (sender.stuckSince !== null && now - sender.stuckSince >= LOAD_STALL_NOTICE_MS))
+    const [first] = stuck
+    if (first === undefined) return []
+    const who = leader < 0 ? first.name : `broker ${leader}, which led ${first.name}`
+    return [`${who}${stuck.length === 1 ? '' : ` and ${stuck.length - 1} more`} (${first.lastError})`]
+  })
+  return descriptions.length === 0 ? null : descriptions.join('; ')
+}

@@ -1,9 +1,12 @@
-// The settings of a topic during a load and afterwards. During the load, Kafka must not delete, compact or refuse old records.
-// Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept.
-import type { NotRestored } from './options.ts'
+// The settings of a topic during a load and afterwards. During the load, Kafka must not delete, compact or refuse old
+// records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept,
+// and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
+import type { Instant } from '../../units.ts'
+import type { NotRestoredItem } from './options.ts'
+import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
 
 /** The topic settings that have the same meaning on another cluster. */
-const TAKEN: ReadonlySet<string> = new Set([
+const PORTABLE_CONFIGS: ReadonlySet<string> = new Set([
   'cleanup.policy',
   'compression.type',
   'compression.gzip.level',
@@ -33,7 +36,7 @@ const TAKEN: ReadonlySet<string> = new Set([
   'unclean.leader.election.enable',
 ])
 
-const DROPPED: Readonly<Record<string, string>> = {
+const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
   'message.format.version': 'Kafka 4 has no such setting, and Kafka 3 ignores it',
   'message.downconversion.enable': 'Kafka 4 has no such setting',
   'leader.replication.throttled.replicas': 'it names replicas of the old cluster',
@@ -46,72 +49,88 @@ const DROPPED: Readonly<Record<string, string>> = {
 /**
  * The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no longer have.
  */
-const LEAST_SEGMENT = 1_048_576
+const MIN_SEGMENT_BYTES = 1_048_576
 
 const LONG_MAX = '9223372036854775807'
 
 /** The limits for timestamps. Kafka 3.6 to 3.9 have all three. */
-const TIMESTAMP_LIMITS = ['message.timestamp.difference.max.ms', 'message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'] as const
+const TIMESTAMP_LIMIT_KEYS = ['message.timestamp.difference.max.ms', 'message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'] as const
 
-export type Defaults = ReadonlyMap<string, string | null>
+type BrokerConfigDefaults = ReadonlyMap<string, string | null>
 
 /** Kafka has these three settings since 3.8 (KIP-390), with the same names for brokers and topics. */
-const LEVELS: ReadonlySet<string> = new Set(['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level'])
+const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set(['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level'])
 
-const lacksLevels = (defaults: Defaults | null): boolean => defaults !== null && (defaults.get('compression.zstd.level') ?? null) === null
+const lacksCompressionLevels = (defaults: BrokerConfigDefaults | null): boolean =>
+  defaults !== null && (defaults.get('compression.zstd.level') ?? null) === null
 
-const knows = (defaults: Defaults, key: string): boolean => (defaults.get(`log.${key}`) ?? null) !== null
+const supportsConfig = (defaults: BrokerConfigDefaults, key: string): boolean => (defaults.get(`log.${key}`) ?? null) !== null
 
-export interface FinalConfigs {
+interface FinalTopicConfigs {
   readonly configs: Readonly<Record<string, string>>
-  readonly notRestored: readonly NotRestored[]
+  readonly notRestored: readonly NotRestoredItem[]
 }
 
 /** `replicas` is the replication factor in this cluster. `defaults` is null if unknown. */
-export const finalConfigs = (topic: string, overrides: Readonly<Record<string, string | null>>, replicas: number, defaults: Defaults | null): FinalConfigs => {
+export const buildFinalTopicConfigs = (
+  topic: string,
+  overrides: Readonly<Record<string, string | null>>,
+  replicas: number,
+  defaults: BrokerConfigDefaults | null,
+): FinalTopicConfigs => {
   const configs: Record<string, string> = {}
-  const notRestored: NotRestored[] = []
+  const notRestored: NotRestoredItem[] = []
   const lost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
   for (const [key, value] of Object.entries(overrides)) {
     if (value === null) lost(key, 'the backup does not have its value')
-    else if (DROPPED[key] !== undefined) lost(key, DROPPED[key])
-    else if (!TAKEN.has(key)) lost(key, 'kdr does not know its meaning on another cluster')
-    else if (TIMESTAMP_LIMITS.some((limit) => limit === key) && defaults !== null && !knows(defaults, key)) lost(key, 'this cluster has no such setting')
-    else if (LEVELS.has(key) && lacksLevels(defaults)) lost(key, 'this cluster has no such setting')
+    else if (DROPPED_CONFIG_REASONS[key] !== undefined) lost(key, DROPPED_CONFIG_REASONS[key])
+    else if (!PORTABLE_CONFIGS.has(key)) lost(key, 'kdr does not know its meaning on another cluster')
+    else if (TIMESTAMP_LIMIT_KEYS.some((limit) => limit === key) && defaults !== null && !supportsConfig(defaults, key))
+      lost(key, 'this cluster has no such setting')
+    else if (COMPRESSION_LEVEL_KEYS.has(key) && lacksCompressionLevels(defaults)) lost(key, 'this cluster has no such setting')
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
       configs[key] = String(replicas)
       lost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
-    } else if (key === 'segment.bytes' && Number(value) < LEAST_SEGMENT && defaults !== null && !knows(defaults, 'message.downconversion.enable')) {
-      configs[key] = String(LEAST_SEGMENT)
-      lost(key, `this cluster accepts at least ${LEAST_SEGMENT}, so kdr sets that instead of ${value}`)
+    } else if (
+      key === 'segment.bytes' &&
+      Number(value) < MIN_SEGMENT_BYTES &&
+      defaults !== null &&
+      !supportsConfig(defaults, 'message.downconversion.enable')
+    ) {
+      configs[key] = String(MIN_SEGMENT_BYTES)
+      lost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
     } else configs[key] = value
   }
-  const common = Number(defaults?.get('min.insync.replicas') ?? 1)
-  if (configs['min.insync.replicas'] === undefined && common > replicas) {
+  const defaultMinIsr = Number(defaults?.get('min.insync.replicas') ?? 1)
+  if (configs['min.insync.replicas'] === undefined && defaultMinIsr > replicas) {
     configs['min.insync.replicas'] = String(replicas)
-    lost('min.insync.replicas', `the default of this cluster, ${common}, is more than the ${replicas} replicas, so kdr sets ${replicas} for this topic`)
+    lost('min.insync.replicas', `the default of this cluster, ${defaultMinIsr}, is more than the ${replicas} replicas, so kdr sets ${replicas} for this topic`)
   }
   return { configs, notRestored }
 }
 
 /** Reserve above the largest batch: the broker counts a little more than the archive. */
-const ROOM = 64 * 1024
-const DEFAULT_MAX_MESSAGE = 1_048_588
+const BATCH_HEADROOM_BYTES = 64 * 1024
+const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
 /** The settings during the load, which override the final ones. */
-export const loadConfigs = (final: Readonly<Record<string, string>>, largestBatch: number, defaults: Defaults | null): Readonly<Record<string, string>> => {
-  const most = Math.max(
-    Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE),
-    largestBatch + ROOM,
-    2 * DEFAULT_MAX_MESSAGE,
+export const buildLoadModeConfigs = (
+  final: Readonly<Record<string, string>>,
+  largestBatch: number,
+  defaults: BrokerConfigDefaults | null,
+): Readonly<Record<string, string>> => {
+  const maxMessageBytes = Math.max(
+    Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
+    largestBatch + BATCH_HEADROOM_BYTES,
+    2 * DEFAULT_MAX_MESSAGE_BYTES,
   )
-  const limits = TIMESTAMP_LIMITS.filter((key) => defaults !== null && knows(defaults, key)).map((key) => [key, LONG_MAX])
+  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && supportsConfig(defaults, key)).map((key) => [key, LONG_MAX])
   const { 'min.insync.replicas': minIsr } = final
   return {
     ...(minIsr === undefined ? {} : { 'min.insync.replicas': minIsr }),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
-    'max.message.bytes': String(most),
+    'max.message.bytes': String(maxMessageBytes),
     'message.timestamp.type': 'CreateTime',
     'retention.bytes': '-1',
     'retention.ms': '-1',
@@ -120,7 +139,7 @@ export const loadConfigs = (final: Readonly<Record<string, string>>, largestBatc
 }
 
 /** Whether a topic still has the settings of an interrupted restore. No other program sets all of these together. */
-export const isLoadMode = (overrides: ReadonlyMap<string, string | null>): boolean =>
+export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>): boolean =>
   overrides.get('retention.ms') === '-1' &&
   overrides.get('retention.bytes') === '-1' &&
   overrides.get('cleanup.policy') === 'delete' &&
@@ -129,7 +148,7 @@ export const isLoadMode = (overrides: ReadonlyMap<string, string | null>): boole
   overrides.has('max.message.bytes')
 
 /** The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable` and keeps all others. */
-export const changesTo = (
+export const diffTopicConfigs = (
   have: ReadonlyMap<string, string | null>,
   want: Readonly<Record<string, string>>,
   removable: readonly string[],
@@ -137,3 +156,84 @@ export const changesTo = (
   ...Object.fromEntries(removable.filter((key) => have.has(key) && want[key] === undefined).map((key) => [key, null])),
   ...Object.fromEntries(Object.entries(want).filter(([key, value]) => have.get(key) !== value)),
 })
+
+type TopicConfigValues = Readonly<Record<string, string>>
+
+const HOUR_MS = 3_600_000
+
+const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): boolean =>
+  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').split(',').includes('delete')
+
+/**
+ * The size limit of a partition in bytes; null without a limit. If the brokers' defaults are unknown, Kafka's own default counts:
+ * no limit.
+ */
+export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): number | null => {
+  const bytes = Number(configs['retention.bytes'] ?? defaults?.get('log.retention.bytes') ?? -1)
+  return bytes < 0 || !hasDeletePolicy(configs, defaults) ? null : bytes
+}
+
+/**
+ * How long Kafka keeps records, in milliseconds; null for forever. If the brokers' defaults are unknown, Kafka's own default
+ * counts: 7 days.
+ */
+export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): number | null => {
+  if (!hasDeletePolicy(configs, defaults)) return null
+  const given = (key: string, unit: number): number | null => {
+    const value = defaults?.get(key)
+    return value === undefined || value === null || value === '' ? null : Number(value) * unit
+  }
+  const own = configs['retention.ms']
+  const ms =
+    own !== undefined
+      ? Number(own)
+      : (given('log.retention.ms', 1) ?? given('log.retention.minutes', 60_000) ?? given('log.retention.hours', HOUR_MS) ?? 168 * HOUR_MS)
+  return ms < 0 ? null : ms
+}
+
+export interface ExpiringRecords {
+  readonly records: number
+  /** The partitions with such records. */
+  readonly partitions: readonly number[]
+  /** The limits that they exceed. */
+  readonly by: readonly ('age' | 'size')[]
+}
+
+const NOTHING_EXPIRES: ExpiringRecords = { records: 0, partitions: [], by: [] }
+
+/** Segments whose newest record is too old: Kafka deletes whole segments. */
+const findSegmentsOverAge = (segments: readonly StoredSegment[], oldest: Instant | null): readonly StoredSegment[] =>
+  oldest === null ? [] : segments.filter(({ segment }) => segment.maxTimestamp < oldest)
+
+/** The oldest segments, until the rest fits the size limit of the topic. */
+const findSegmentsOverSize = (segments: readonly StoredSegment[], bytes: number, maxBytes: number | null): readonly StoredSegment[] => {
+  if (maxBytes === null) return []
+  let left = bytes
+  return segments.filter(({ segment }) => {
+    left -= segment.bytes
+    return left >= maxBytes
+  })
+}
+
+/** The records that Kafka would delete, at least. */
+export const findExpiringRecords = (
+  configs: Readonly<Record<string, string>>,
+  defaults: BrokerConfigDefaults | null,
+  partitions: readonly StoredPartition[],
+  now: Instant,
+): ExpiringRecords => {
+  const retention = getRetentionMs(configs, defaults)
+  const maxBytes = getRetentionBytes(configs, defaults)
+  if (retention === null && maxBytes === null) return NOTHING_EXPIRES
+  const found = partitions.map((stored) => {
+    const { segments, bytes } = stored
+    const [old, many] = [findSegmentsOverAge(segments, retention === null ? null : now - retention), findSegmentsOverSize(segments, bytes, maxBytes)]
+    const records = [...new Set([...old, ...many])].reduce((sum, { segment }) => sum + segment.records, 0)
+    return { partition: stored.partition, records, age: old.length > 0, size: many.length > 0 }
+  })
+  return {
+    records: found.reduce((sum, { records }) => sum + records, 0),
+    partitions: found.filter(({ records }) => records > 0).map(({ partition }) => partition),
+    by: (['age', 'size'] as const).filter((limit) => found.some((each) => each[limit])),
+  }
+}

@@ -1,66 +1,77 @@
-// Shares partitions out, so that every shard has about the same number of bytes.
+// Distributes partitions among shards, so that every shard has about the same number of bytes. Pure.
 
-interface Weighed {
+interface SizedItem {
   readonly bytes: number
 }
 
 /** What a partition without a record costs, as a share of the usual size: a few requests. */
-const EMPTY = 0.2
+const EMPTY_PARTITION_COST = 0.2
 
-/** No shard gets more than this many times its share because partitions are near to it. */
-const MOST = 1.2
+/** Rack affinity gives no shard more than this many times its share. */
+const MAX_IMBALANCE_RATIO = 1.2
 
-/** The shards that are near to an item. */
-export type Near = (item: number) => readonly number[]
+/** The shards that can read an item within their own rack. */
+export type RackAffinity = (item: number) => readonly number[]
 
-/** The one that has the least so far; -1: no shard was given. */
-const least = (loads: Float64Array, among: Iterable<number>): number => {
+/** -1: no shard was given. */
+const findLeastLoaded = (loads: Float64Array, among: Iterable<number>): number => {
   let found = -1
   for (const shard of among) if (found < 0 || (loads[shard] as number) < (loads[found] as number)) found = shard
   return found
 }
 
-const add = (loads: Float64Array, shard: number, more: number): void => {
+const addLoad = (loads: Float64Array, shard: number, more: number): void => {
   loads[shard] = (loads[shard] as number) + more
 }
 
 const sum = (values: Float64Array): number => values.reduce((total, value) => total + value, 0)
 
-interface Dealt {
+interface ShardAssignment {
   readonly shardOf: Uint32Array
   /** The most bytes that a shard has. */
   readonly most: number
 }
 
-/** The largest come first, each to the shard that has the least so far, of those near to it if they have room. */
-const deal = (items: readonly Weighed[], shards: number, near: Near | null): Dealt => {
+/** The largest items come first. Each goes to the least loaded shard in its rack if it fits there, else to the least loaded of all. */
+const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null): ShardAssignment => {
   const sizes = Float64Array.from(items, ({ bytes }) => bytes)
   const total = sum(sizes)
-  const floor = total === 0 ? 1 : (EMPTY * total) / items.length
+  const floor = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
   const costs = sizes.map((bytes) => Math.max(bytes, floor))
   const order = Uint32Array.from(costs.keys()).sort((a, b) => (costs[b] as number) - (costs[a] as number) || a - b)
-  const [loads, held, all] = [new Float64Array(shards), new Float64Array(shards), Uint32Array.from({ length: shards }, (_, shard) => shard)]
-  const [room, space] = [(MOST * sum(costs)) / shards, (MOST * total) / shards]
+  const [loads, bytesByShard, all] = [new Float64Array(shards), new Float64Array(shards), Uint32Array.from({ length: shards }, (_, shard) => shard)]
+  const [maxCost, maxBytes] = [(MAX_IMBALANCE_RATIO * sum(costs)) / shards, (MAX_IMBALANCE_RATIO * total) / shards]
   const shardOf = new Uint32Array(items.length)
   for (const item of order) {
     const [cost, bytes] = [costs[item] as number, sizes[item] as number]
-    const [close, next] = [near === null ? -1 : least(loads, near(item)), least(loads, all)]
-    const fits = close >= 0 && (loads[close] as number) + cost <= room && (held[close] as number) + bytes <= space
-    // A partition larger than a share fits nowhere, and may be near all the same.
-    const shard = fits || (close >= 0 && loads[close] === loads[next]) ? close : next
+    const [preferred, next] = [affinity === null ? -1 : findLeastLoaded(loads, affinity(item)), findLeastLoaded(loads, all)]
+    const fits = preferred >= 0 && (loads[preferred] as number) + cost <= maxCost && (bytesByShard[preferred] as number) + bytes <= maxBytes
+    // A partition larger than a share fits nowhere, but may still stay in its rack.
+    const shard = fits || (preferred >= 0 && loads[preferred] === loads[next]) ? preferred : next
     shardOf[item] = shard
-    add(loads, shard, cost)
-    add(held, shard, bytes)
+    addLoad(loads, shard, cost)
+    addLoad(bytesByShard, shard, bytes)
   }
-  return { shardOf, most: Math.max(...held) }
+  return { shardOf, most: Math.max(...bytesByShard) }
 }
 
-/** The shard of each item, from 0. With `near`, near to it as long as the shards have about the same size. */
-export const balance = (items: readonly Weighed[], shards: number, near: Near | null = null): Uint32Array => {
-  const dealt = deal(items, shards, near)
-  if (near === null) return dealt.shardOf
+/** The shard of each item, from 0. With `affinity`, one in its rack, as long as the shards have about the same size. */
+export const assignShardsBySize = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null = null): Uint32Array => {
+  const assignment = assignGreedily(items, shards, affinity)
+  if (affinity === null) return assignment.shardOf
   const [total, largest] = items.reduce(([sum, most], { bytes }) => [sum + bytes, Math.max(most, bytes)], [0, 0])
-  if (dealt.most <= Math.max((MOST * total) / shards, largest)) return dealt.shardOf
-  const plain = deal(items, shards, null)
-  return plain.most < dealt.most ? plain.shardOf : dealt.shardOf
+  if (assignment.most <= Math.max((MAX_IMBALANCE_RATIO * total) / shards, largest)) return assignment.shardOf
+  const plain = assignGreedily(items, shards, null)
+  return plain.most < assignment.most ? plain.shardOf : assignment.shardOf
+}
+
+/** The partitions of each shard of a restore. Each worker computes this by itself, so the result depends on nothing but the plan and the backup. */
+export const splitIntoShards = <Plan>(plans: readonly Plan[], bytesOf: (plan: Plan) => number, of: number): readonly (readonly Plan[])[] => {
+  const shards = Array.from({ length: of }, (): Plan[] => [])
+  const shardOf = assignShardsBySize(
+    plans.map((plan) => ({ bytes: bytesOf(plan) })),
+    of,
+  )
+  for (const [at, plan] of plans.entries()) shards[shardOf[at] as number]?.push(plan)
+  return shards
 }

@@ -1,124 +1,308 @@
-// Makes a backup of the shards that several kdr have written: checks that each is there, adds what is no record, and writes the
-// manifest last.
+// Seals a sharded backup: reads what the shards have stored, compares it with the overall plan, adds the metadata, and
+// writes the manifest last.
 import { KdrError } from '../../errors.ts'
+import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import type { SchemaManifest } from '../../model/schema-registry.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { formatInstant } from '../../units.ts'
-import { writeMetadata } from '../create/create-backup.ts'
-import { groupsText, groupsWithPlaces } from '../create/describe.ts'
-import { finalOf, resultOf } from '../create/ending.ts'
-import type { CreateOptions, CreatePorts, CreateResult } from '../create/types.ts'
-import { sidecarName } from '../format/backup-manifest.ts'
-import { corrupt, type Problem } from '../format/damage.ts'
-import { METADATA } from '../format/layout.ts'
-import { openArchive, readManifests } from '../read/read-archive.ts'
-import { withSidecar } from '../read/relist.ts'
-import { metadataProblems } from '../verify/check-metadata.ts'
-import { checkMetadata, UnreadableArchive } from '../verify/check-own.ts'
-import { glanceAtEnds, verifyFile } from '../verify/verify-file.ts'
-import { verifyRecords } from '../verify/verify-records.ts'
-import { removeSpent } from '../write/remove-spent.ts'
-import { STORE_LOCK } from '../write/store-lock.ts'
+import { buildGroupBackups, indexCommittedOffsets, serializeGroupBackups } from '../create/consumer-groups.ts'
+import { buildBackupResult, buildFinalManifest, writeMetadataEntries } from '../create/create-backup.ts'
+import { toPartitionKey } from '../create/end-offsets.ts'
+import type { CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, corruptArchiveError } from '../format/errors.ts'
+import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
+import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
+import { ArchiveManifestParser } from '../format/manifest-json.ts'
+import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
+import { loadBackupManifests, openArchive } from '../read/read-archive.ts'
+import { overlayManifestFile } from '../read/unlisted-archives.ts'
+import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
+import { checkPartBoundaries, verifyArchiveFiles } from '../verify/verify-file.ts'
+import { verifyArchiveRecords } from '../verify/verify-records.ts'
+import { readChecksummedLines, removeIfPermitted, unreadableShardFileError } from '../write/marker-files.ts'
+import { BACKUP_STORE_LOCK_KEY } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
-import { isShardFile, PLAN } from './files.ts'
-import { type Gathered, gather, shardsDamaged } from './gather.ts'
-import { requireSameRecipients } from './read-shard.ts'
+import type { ShardedBackupPlan } from './plan-shards.ts'
+import { type BackupShardResult, requireSameRecipients, type ShardPositionRow } from './read-shard.ts'
+import { backupShardResultSchema, isShardFile, SHARDED_PLAN_SUFFIX, shardedBackupPlanSchema, toShardFileName } from './shard-files.ts'
 
-type Ports = Pick<CreatePorts, 'store' | 'clock'>
-type Options = Pick<CreateOptions, 'encryption' | 'holder'>
+const damagedShardsError = (name: string, why: string): KdrError =>
+  new KdrError(`kdr cannot seal ${name}: ${why}`, {
+    code: 'shard-damaged',
+    exit: 'corrupt',
+    hint: 'put back the undamaged files and seal again, or make a new backup',
+  })
 
-export interface SealResult extends CreateResult {
+const missingShardsError = (name: string, shards: readonly number[], of: number): KdrError =>
+  new KdrError(`${name} is not complete: shard ${shards.join(', ')} of ${of} is missing`, {
+    code: 'shards-missing',
+    exit: 'refused',
+    hint: `kdr backup create --shard ${shards[0]}/${of} --of ${name}`,
+  })
+
+const isSameJson = (one: unknown, other: unknown): boolean => toCanonicalJson(one) === toCanonicalJson(other)
+
+/** The manifest of what a shard wrote. Its checksum is in the file that the shard writes last. Throws `shard-unreadable`. */
+const readShardManifest = async (store: BackupStoreReader, file: string, { rows }: BackupShardResult, signal: AbortSignal): Promise<ArchiveManifest> => {
+  if ((await store.head(file, signal)) === null) throw unreadableShardFileError(store, file, 'it is missing')
+  const reader = new ArchiveManifestParser(file)
+  const checksum = new JsonChecksum()
+  try {
+    for await (const chunk of store.stream(file, null, signal)) {
+      checksum.addBytes(chunk)
+      reader.push(chunk)
+    }
+    if (rows !== undefined && rows !== checksum.end()) throw new ArchiveDamageError(CHECKSUM_MISMATCH_TEXT)
+    return reader.end()
+  } catch (error) {
+    if (error instanceof CorruptArchiveError) throw unreadableShardFileError(store, file, error.problem.what)
+    throw error instanceof ArchiveDamageError ? unreadableShardFileError(store, file, error.message) : error
+  }
+}
+
+class CollectedShards {
+  readonly parts: ArchivePartFile[] = []
+  readonly incomplete: string[] = []
+  readonly entries = createEntryRows()
+  readonly partitions = new PartitionBackupRows()
+  readonly positions = new Map<string, ShardPositionRow['indexes']>()
+  readonly name: string
+  readonly plan: ShardedBackupPlan
+  readonly groups: readonly GroupOffsets[]
+  /** Every file had a checksum. */
+  checksummed: boolean
+  /** The index of each topic's first partition among all partitions. As in every backup, the partitions of a topic follow each other. */
+  readonly #topics = new Map<string, { readonly first: number; readonly count: number }>()
+  readonly #total: number
+  readonly #seen = new Set<number>()
+
+  constructor(name: string, plan: ShardedBackupPlan, groups: readonly GroupOffsets[], checksummed: boolean) {
+    this.name = name
+    this.plan = plan
+    this.groups = groups
+    this.checksummed = checksummed
+    let first = 0
+    for (const { name: topic, partitions: count } of plan.seen.metadata.topics) {
+      this.#topics.set(topic, { first, count })
+      first += count
+    }
+    this.#total = first
+  }
+
+  #has(topic: string, partition: number): boolean {
+    return partition < (this.#topics.get(topic)?.count ?? 0)
+  }
+
+  async add(store: BackupStoreReader, shard: number, signal: AbortSignal): Promise<void> {
+    const [doneFile, rowsFile] = [toShardFileName(this.name, shard, 'done'), toShardFileName(this.name, shard, 'rows')]
+    const take = ({ place: key, indexes }: ShardPositionRow): void => void this.positions.set(key, indexes)
+    const { head: done, checksummed } = await readChecksummedLines<BackupShardResult, ShardPositionRow>(store, doneFile, backupShardResultSchema, take, signal)
+    this.checksummed &&= checksummed
+    this.parts.push(...done.parts)
+    this.incomplete.push(...done.incomplete)
+    const { partitions, entries, ...manifest } = await readShardManifest(store, rowsFile, done, signal)
+    if (!isSameJson({ ...manifest, partitions: [], entries: [] }, this.plan.provisional))
+      throw damagedShardsError(this.name, `${rowsFile} and ${this.name}${SHARDED_PLAN_SUFFIX} describe different backups`)
+    let [records, bytes] = [0, 0]
+    for (const partition of partitions) {
+      const at = (this.#topics.get(partition.topic)?.first ?? 0) + partition.partition
+      if (!this.#has(partition.topic, partition.partition) || this.#seen.has(at))
+        throw damagedShardsError(
+          this.name,
+          `${rowsFile} has ${toPartitionKey(partition)}, which ${this.name}${SHARDED_PLAN_SUFFIX} does not give to this shard`,
+        )
+      this.#seen.add(at)
+      this.partitions.set(at, partition)
+      records += partition.records
+      bytes += partition.bytes
+    }
+    if (!isSameJson([partitions.length, records, bytes], [done.partitions, done.records, done.bytes]))
+      throw damagedShardsError(this.name, `${rowsFile} and ${doneFile} count different records`)
+    for (const entry of entries) this.entries.push(entry)
+  }
+
+  /** A contradiction between the plan and the shards; null if there is none. */
+  findContradiction(): string | null {
+    const { name, plan, parts } = this
+    if (this.#seen.size !== this.#total) return `its shards have ${this.#seen.size} of ${this.#total} partitions`
+    if (parts.length !== plan.parts || parts.some((part, at) => part.name !== toPartFileName(name, at + 1))) return 'its shards name other parts than its plan'
+    return this.#topicsDiffer() ?? this.#groupsDiffer()
+  }
+
+  /**
+   * Topics that a plan without a checksum names, but that the cluster did not have. The name may be damaged, or Kafka kept the offsets of a deleted
+   * topic. kdr cannot tell, so the backup is sealed, but is not complete.
+   */
+  listUnknownTopics(): readonly string[] {
+    if (this.checksummed) return []
+    const { leftOut, metadata } = this.plan.seen
+    const known = new Set([...this.#topics.keys(), ...leftOut.map(({ topic }) => topic)])
+    const named = new Set(this.groups.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)))
+    const schemasTopic = (metadata.schemas as Partial<SchemaManifest> | null)?.raw?.topic
+    if (schemasTopic !== undefined) named.add(schemasTopic)
+    return [...named]
+      .filter((topic) => !known.has(topic))
+      .map((topic) => `${this.name}${SHARDED_PLAN_SUFFIX} may be damaged: it names the unknown topic ${topic}`)
+  }
+
+  #topicsDiffer(): string | null {
+    const { provisional, seen } = this.plan
+    const agree = isSameJson([seen.topics, [...this.#topics.keys()], seen.leftOut], [provisional.topics, provisional.topics, provisional.left_out])
+    return agree ? null : `the lists of topics in ${this.name}${SHARDED_PLAN_SUFFIX} differ`
+  }
+
+  /** Each shard was given the committed offsets of its partitions, and has stored them again. */
+  #groupsDiffer(): string | null {
+    const named = this.groups.filter(({ offsets }) => offsets.some(({ topic }) => this.#topics.has(topic))).map(({ group }) => group)
+    if (!isSameJson(named, this.plan.provisional.consumer_groups)) return `the lists of consumer groups in ${this.name}${SHARDED_PLAN_SUFFIX} differ`
+    const kept = this.groups.map((group) => ({ ...group, offsets: group.offsets.filter(({ topic, partition }) => this.#has(topic, partition)) }))
+    const committed = indexCommittedOffsets(kept)
+    for (const key of new Set([...committed.keys(), ...this.positions.keys()]))
+      if (String(committed.get(key)) !== String(this.positions.get(key)?.map(([offset]) => offset)))
+        return `${this.name}${SHARDED_PLAN_SUFFIX} and the shards have different committed offsets of ${key}`
+    return null
+  }
+}
+
+/** Throws where a part is gone or has another size than its shard wrote. */
+const checkPartSizes = async (store: BackupStoreReader, { name: backup, parts }: CollectedShards, signal: AbortSignal): Promise<void> => {
+  for (const { name, bytes } of parts) {
+    const found = await store.head(name, signal)
+    if (found?.bytes !== bytes)
+      throw damagedShardsError(backup, `${name} in ${store.location} ${found === null ? 'is missing' : `has ${found.bytes} bytes, not ${bytes}`}`)
+  }
+}
+
+/** Throws `shards-missing` (exit 5), `shard-unreadable` and `shard-damaged` (both exit 21). */
+const collectShards = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<CollectedShards> => {
+  const groups: GroupOffsets[] = []
+  const { head: plan, checksummed } = await readChecksummedLines<ShardedBackupPlan, GroupOffsets>(
+    store,
+    `${name}${SHARDED_PLAN_SUFFIX}`,
+    shardedBackupPlanSchema,
+    (group) => void groups.push(group),
+    signal,
+  )
+  if (plan.provisional.name !== name) throw damagedShardsError(name, `${name}${SHARDED_PLAN_SUFFIX} belongs to ${plan.provisional.name}`)
+  if (plan.of > plan.parts) throw damagedShardsError(name, `${name}${SHARDED_PLAN_SUFFIX} has more shards than parts`)
+  const missingShards: number[] = []
+  for (let shard = 1; shard <= plan.of; shard += 1) if ((await store.head(toShardFileName(name, shard, 'done'), signal)) === null) missingShards.push(shard)
+  if (missingShards.length > 0) throw missingShardsError(name, missingShards, plan.of)
+  const collected = new CollectedShards(name, plan, groups, checksummed)
+  for (let shard = 1; shard <= plan.of; shard += 1) await collected.add(store, shard, signal)
+  const why = collected.findContradiction()
+  if (why !== null) throw damagedShardsError(name, why)
+  await checkPartSizes(store, collected, signal)
+  return collected
+}
+
+type SealPorts = Pick<CreateBackupPorts, 'store' | 'clock'>
+type SealOptions = Pick<CreateBackupOptions, 'encryption' | 'holder'>
+
+interface SealResult extends CreateBackupResult {
   /** An older kdr wrote files without checksums. kdr has compared them with the parts, which have no topic settings, ACLs or schemas. */
   readonly unchecked: boolean
 }
 
 /** Up to this size, reading all parts costs seconds. Above it, one kdr would need longer than all shards did. */
-const READ_WHOLE_BYTES = 256 << 20
+const MAX_FULL_VERIFY_BYTES = 256 << 20
 
-const NO_PROGRESS = (): void => {}
+const ignoreProgress = (): void => {}
 
 /** Reads the archive from the store as it will be. Files without a checksum prove nothing, so then every record is compared with them. */
-const problemsInParts = async (store: BackupStoreReader, { name, parts, checksummed }: Gathered, signal: AbortSignal): Promise<readonly Problem[]> => {
-  if (checksummed && parts.reduce((sum, { bytes }) => sum + bytes, 0) > READ_WHOLE_BYTES)
-    return glanceAtEnds(store, await readManifests(store, name, signal), signal)
-  const problems = await verifyFile(store, name, null, NO_PROGRESS, signal)
+const verifyParts = async (
+  store: BackupStoreReader,
+  { name, parts, checksummed }: CollectedShards,
+  signal: AbortSignal,
+): Promise<readonly ArchiveProblem[]> => {
+  if (checksummed && parts.reduce((sum, { bytes }) => sum + bytes, 0) > MAX_FULL_VERIFY_BYTES)
+    return checkPartBoundaries(store, await loadBackupManifests(store, name, signal), signal)
+  const problems = await verifyArchiveFiles(store, name, null, ignoreProgress, signal)
   if (checksummed || problems.length > 0) return problems
   const archive = await openArchive(store, name, null, signal)
-  return archive.sidecar.encrypted ? [] : (await verifyRecords(archive, NO_PROGRESS, signal)).found.flatMap((found) => found.problems)
+  return archive.backupManifest.encrypted ? [] : (await verifyArchiveRecords(archive, ignoreProgress, signal)).found.flatMap((found) => found.problems)
 }
 
-const refuseAny = (name: string, [problem]: readonly Problem[]): void => {
-  if (problem !== undefined) throw shardsDamaged(name, `${problem.where}: ${problem.what}`)
+const throwOnProblem = (name: string, [problem]: readonly ArchiveProblem[]): void => {
+  if (problem !== undefined) throw damagedShardsError(name, `${problem.where}: ${problem.what}`)
 }
 
-const writeLastPart = async (options: Options, { store, clock }: Ports, gathered: Gathered, signal: AbortSignal): Promise<CreateResult> => {
-  const { name, plan, groups } = gathered
+const writeLastPart = async (
+  options: SealOptions,
+  { store, clock }: SealPorts,
+  collected: CollectedShards,
+  signal: AbortSignal,
+): Promise<CreateBackupResult> => {
+  const { name, plan, groups } = collected
   const { provisional } = plan
-  const incomplete = [...plan.seen.incomplete, ...gathered.incomplete, ...gathered.doubts()]
+  const incomplete = [...plan.seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
   const seen = { ...plan.seen, groups, chosen: { ...plan.seen.chosen, plans: [] }, incomplete }
   const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({ indexOf: (offset: bigint) => indexes.get(offset) ?? null })
-  const counters = new Map([...gathered.positions].map(([place, indexes]) => [place, counterOf(new Map(indexes))]))
-  checkMetadata(name, seen.metadata, groupsWithPlaces(groups, counters))
-  const manifest = finalOf(provisional, seen, gathered.partitions.list(), formatInstant(clock.now()))
-  refuseAny(name, metadataProblems(manifest, { ...seen.metadata, groups: [] }))
+  const counters = new Map([...collected.positions].map(([key, indexes]) => [key, counterOf(new Map(indexes))]))
+  checkNewMetadata(name, seen.metadata, buildGroupBackups(groups, counters))
+  const manifest = buildFinalManifest(provisional, seen, collected.partitions.list(), formatInstant(clock.now()))
+  throwOnProblem(name, findMetadataProblems(manifest, { ...seen.metadata, groups: [] }))
   const parts = { first: plan.parts + 1, count: null }
-  // What a killed seal left.
+  // Removes what a killed seal left.
   await store.remove([`${name}.part-${parts.first}.tar.gz`], signal, { hide: true })
-  const before = { parts: gathered.parts, entries: gathered.entries.list() }
+  const before = { parts: collected.parts, entries: collected.entries.list() }
   const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption, parts, before }, signal)
   try {
-    await writeMetadata(writer, seen.metadata)
-    await writer.addText(METADATA.groups, () => groupsText(groupsWithPlaces(groups, counters)))
+    await writeMetadataEntries(writer, seen.metadata)
+    await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const check = async (text: string): Promise<void> =>
-      refuseAny(name, await problemsInParts(withSidecar(store, { name, text: Buffer.from(text) }), gathered, signal))
-    return resultOf(manifest, await writer.finish(manifest, check), seen)
-  } catch (thrown) {
-    await writer.abandon(thrown instanceof Error ? thrown : new Error(String(thrown))).catch(() => {})
-    throw thrown
+      throwOnProblem(name, await verifyParts(overlayManifestFile(store, { name, text: Buffer.from(text) }), collected, signal))
+    return buildBackupResult(manifest, await writer.finish(manifest, check), seen)
+  } catch (error) {
+    await writer.abandon(error instanceof Error ? error : new Error(String(error))).catch(() => {})
+    throw error
   }
 }
 
-const seal = async (options: Options, ports: Ports, name: string, signal: AbortSignal): Promise<SealResult> => {
-  const gathered = await gather(ports.store, name, signal)
-  requireSameRecipients(options, gathered.plan.provisional)
+const sealShards = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
+  const collected = await collectShards(ports.store, name, signal)
+  requireSameRecipients(options, collected.plan.provisional)
   try {
-    return { ...(await writeLastPart(options, ports, gathered, signal)), unchecked: !gathered.checksummed }
-  } catch (thrown) {
+    return { ...(await writeLastPart(options, ports, collected, signal)), unchecked: !collected.checksummed }
+  } catch (error) {
     // The shards are still there, and without checksums the likely cause is damage to their files.
-    throw thrown instanceof UnreadableArchive && !gathered.checksummed ? shardsDamaged(name, thrown.why) : thrown
+    throw error instanceof UnreadableArchiveError && !collected.checksummed ? damagedShardsError(name, error.why) : error
   }
 }
 
-/** A kdr that was killed after it had written the manifest could not say so. */
-const sealedBefore = async ({ store }: Ports, name: string, signal: AbortSignal): Promise<SealResult | null> => {
-  if ((await store.head(sidecarName(name), signal)) === null) return null
-  const { manifest, sidecar, problems } = await readManifests(store, name, signal)
-  for (const problem of problems) throw corrupt(problem)
-  return { ...resultOf(manifest, sidecar, { chosen: { forcedFull: null } }), unchecked: false }
+/** For a kdr that was killed after it had written the manifest, and could not report its result. */
+const readSealedResult = async ({ store }: SealPorts, name: string, signal: AbortSignal): Promise<SealResult | null> => {
+  if ((await store.head(toManifestFileName(name), signal)) === null) return null
+  const { manifest, backupManifest, problems } = await loadBackupManifests(store, name, signal)
+  for (const problem of problems) throw corruptArchiveError(problem)
+  return { ...buildBackupResult(manifest, backupManifest, { chosen: { forcedFull: null } }), unchecked: false }
 }
 
 /** As `sealBackup`; the caller has the lock of the store. */
-export const sealLocked = async (options: Options, ports: Ports, name: string, signal: AbortSignal): Promise<SealResult> => {
+export const sealBackupUnderLock = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
   const { store } = ports
-  const before = await sealedBefore(ports, name, signal)
-  if (before === null && (await store.head(`${name}${PLAN}`, signal)) === null)
-    throw new KdrError(`there is no backup ${name} in ${store.where} that waits to be sealed`, {
+  const before = await readSealedResult(ports, name, signal)
+  if (before === null && (await store.head(`${name}${SHARDED_PLAN_SUFFIX}`, signal)) === null)
+    throw new KdrError(`there is no backup ${name} in ${store.location} that waits to be sealed`, {
       code: 'no-such-backup',
       exit: 'noSuchStore',
       hint: 'kdr backup create --shard 1/4 begins one',
     })
-  const result = before ?? (await seal(options, ports, name, signal))
-  // The plan is the last of them, so that a kdr which is killed here can go on.
+  const result = before ?? (await sealShards(options, ports, name, signal))
+  // The plan is removed last, so that a kdr which is killed here can continue.
   const files: string[] = []
   for await (const object of store.list({ prefix: name }, signal)) if (isShardFile(object.name, name)) files.push(object.name)
-  await removeSpent(store, files, signal)
+  await removeIfPermitted(store, files, signal)
   return result
 }
 
 /** Throws `no-such-backup`, `shards-missing` (exit 5), `shard-unreadable`, `shard-damaged`. The shards stay if the backup cannot be made. */
-export const sealBackup = async (options: Options, ports: Ports, name: string, signal: AbortSignal): Promise<SealResult> => {
-  const lock = await ports.store.lock(STORE_LOCK, options.holder, signal)
+export const sealBackup = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
+  const lock = await ports.store.lock(BACKUP_STORE_LOCK_KEY, options.holder, signal)
   try {
-    return await sealLocked(options, ports, name, signal)
+    return await sealBackupUnderLock(options, ports, name, signal)
   } finally {
     await lock.release()
   }

@@ -1,48 +1,156 @@
-// Checks that a manifest is consistent, before kdr uses it: every byte of every part belongs to one entry, every segment belongs
-// to one partition and is in order, and the manifest file beside the archive matches.
-import { canonicalJson, splitChecksum } from '../../model/checksum.ts'
-import { sidecarName } from '../format/backup-manifest.ts'
-import { corrupt, type Problem } from '../format/damage.ts'
-import { mostManifest } from '../format/json-text.ts'
-import { partName } from '../format/layout.ts'
-import type { Manifest, Sidecar } from '../format/manifest.ts'
-import { indexManifest, type ManifestIndex } from '../format/manifest-index.ts'
-import { sidecarOf } from '../format/manifest-text.ts'
-import { readJson } from '../format/parse-json.ts'
-import { ManifestChecks } from './check-rows.ts'
+// Checks that a manifest is consistent, before kdr uses it or stores it: every byte of every part belongs to one entry,
+// every segment belongs to one partition and is in order, and the metadata and the manifest file match.
+import { createHash } from 'node:crypto'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { splitChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { buildBackupManifest, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
+import { ArchiveDamageError, type ArchiveProblem, corruptArchiveError } from '../format/errors.ts'
+import { buildStoredMember } from '../format/gzip-member.ts'
+import { computeMaxJsonBytes, computeMaxManifestBytes, parseJsonOrThrow } from '../format/json.ts'
+import { buildTarEndBlocks, IDENTITY_ENTRY_PATH, METADATA_ENTRY_PATHS, type ParsedSegmentPath, parseSegmentPath, toPartFileName } from '../format/layout.ts'
+import type {
+  ArchiveManifest,
+  ArchiveSegment,
+  BackupManifest,
+  BackupMetadata,
+  GroupBackup,
+  ManifestEntry,
+  PartitionBackup,
+  TopicBackup,
+} from '../format/manifest.ts'
+import { buildManifestIndex, buildPartitionIndex, type ManifestIndex, type ManifestRowVisitor } from '../format/manifest-index.ts'
+import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from '../format/manifest-json.ts'
+
+/**
+ * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes (100 MiB by
+ * default).
+ */
+const MAX_SEGMENT_BYTES = 256 << 20
+
+/** The last member of every part. */
+export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndBlocks()])])
+
+/** After this many problems, kdr says only how many more there are. */
+const MAX_ROW_PROBLEMS = 100
+
+/** Checks the positions of the entries, and the order and the sums of the segments. Call it for all rows, then `end`. */
+class ManifestRowChecker implements ManifestRowVisitor {
+  readonly #sidecar: BackupManifest
+  readonly #manifest: ArchiveManifest
+  readonly #said: string[] = []
+  #unsaid = 0
+  /** Where the entries of each part end so far. */
+  readonly #ends = new Map<number, number>()
+  #part = 1
+  /** The last offset, the records and the bytes of the segments of each partition. */
+  readonly #last: BigInt64Array
+  readonly #records: Float64Array
+  readonly #bytes: Float64Array
+
+  constructor(backupManifest: BackupManifest, manifest: ArchiveManifest) {
+    const { length } = manifest.partitions
+    this.#sidecar = backupManifest
+    this.#manifest = manifest
+    this.#last = new BigInt64Array(length).fill(-1n)
+    this.#records = new Float64Array(length)
+    this.#bytes = new Float64Array(length)
+  }
+
+  partition({ topic, partition, start, end }: PartitionBackup): void {
+    if (BigInt(start) > BigInt(end)) this.#say(`the end of ${topic}-${partition} is before its start`)
+  }
+
+  entry(entry: ManifestEntry, name: ParsedSegmentPath | null): void {
+    const { path, part, length, bytes, encrypted } = entry
+    if (part < this.#part) this.#say(`${path} is listed after the entries of a later part`)
+    if (part > this.#sidecar.parts.length) this.#say(`${path} should be in part ${part}, but there are only ${this.#sidecar.parts.length}`)
+    else this.#place(entry)
+    this.#part = Math.max(this.#part, part)
+    if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES) this.#say(`${path} is too large: ${bytes} bytes`)
+    if (encrypted !== (this.#manifest.encryption !== null && path !== IDENTITY_ENTRY_PATH))
+      this.#say(`${path} is marked as ${encrypted ? '' : 'not '}encrypted, which does not match the backup`)
+  }
+
+  segment({ path, baseOffset, lastOffset, records, bytes }: ArchiveSegment, entry: ManifestEntry, at: number): void {
+    const [first, last] = [BigInt(baseOffset), BigInt(lastOffset)]
+    if (parseSegmentPath(path)?.baseOffset !== first) this.#say(`${path} is listed with offset ${baseOffset}, which does not match its path`)
+    if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes) this.#say(`${path} has two sizes in the manifest`)
+    if (bytes > MAX_SEGMENT_BYTES) this.#say(`${path} is too large: ${bytes} bytes`)
+    if (first <= (this.#last[at] as bigint) || last < first) this.#say(`${path} is out of order`)
+    this.#last[at] = last
+    this.#records[at] = (this.#records[at] as number) + records
+    this.#bytes[at] = (this.#bytes[at] as number) + bytes
+  }
+
+  /** All problems, one line each. */
+  end(): readonly string[] {
+    const { parts, manifest: final } = this.#sidecar
+    this.#place({ part: parts.length, path: 'the manifest', ...final })
+    for (const [index, { name, bytes }] of parts.entries()) {
+      const end = this.#ends.get(index + 1)
+      // One of several writers did not need this part: it has nothing but its provisional manifest.
+      if (end === undefined) continue
+      if (end + PART_END_MEMBER.length !== bytes) this.#say(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
+    }
+    let at = 0
+    for (const { topic, partition, end, records, bytes } of this.#manifest.partitions) {
+      const name = `${topic}-${partition}`
+      if (records !== this.#records[at]) this.#say(`the segments of ${name} do not have as many records as the partition`)
+      if (bytes !== this.#bytes[at]) this.#say(`the segments of ${name} do not have as many bytes as the partition`)
+      if ((this.#last[at] as bigint) >= BigInt(end)) this.#say(`the segments of ${name} end after the partition`)
+      at += 1
+    }
+    return this.#unsaid === 0 ? this.#said : [...this.#said, `${this.#unsaid} more problems`]
+  }
+
+  /** Members must follow each other without a gap. */
+  #place({ part, path, offset, length }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void {
+    const end = this.#ends.get(part)
+    if (end === undefined && offset === 0) this.#say(`${this.#sidecar.parts[part - 1]?.name} does not begin with its provisional manifest`)
+    if (end !== undefined && offset !== end) this.#say(`${path} should begin at byte ${end} of ${this.#sidecar.parts[part - 1]?.name}, not at ${offset}`)
+    this.#ends.set(part, offset + length)
+  }
+
+  #say(problem: string): void {
+    if (this.#said.length < MAX_ROW_PROBLEMS) this.#said.push(problem)
+    else this.#unsaid += 1
+  }
+}
 
 /** The fields that contradict the manifest, or the note that it has more fields. */
-const sidecarProblems = (text: string, sidecar: Sidecar, manifest: Manifest): string[] => {
-  const follows: Readonly<Record<string, unknown>> = { ...sidecarOf(manifest, sidecar.parts, sidecar.manifest) }
-  const differing = Object.entries(sidecar).flatMap(([key, value]) => (JSON.stringify(value) === JSON.stringify(follows[key]) ? [] : [key]))
+const findManifestFileProblems = (text: string, backupManifest: BackupManifest, manifest: ArchiveManifest): string[] => {
+  const derived: Readonly<Record<string, unknown>> = { ...buildBackupManifest(manifest, backupManifest.parts, backupManifest.manifest) }
+  const differing = Object.entries(backupManifest).flatMap(([key, value]) => (JSON.stringify(value) === JSON.stringify(derived[key]) ? [] : [key]))
   if (differing.length > 0) return [`it differs from the manifest in the archive: ${differing.join(', ')}`]
-  const { content } = splitChecksum(readJson(text, (what) => corrupt({ where: sidecarName(sidecar.name), what })))
-  return canonicalJson(content) === canonicalJson(sidecar) ? [] : ['it has fields that kdr did not write']
+  const { content } = splitChecksum(parseJsonOrThrow(text, (what) => corruptArchiveError({ where: toManifestFileName(backupManifest.name), what })))
+  return toCanonicalJson(content) === toCanonicalJson(backupManifest) ? [] : ['it has fields that kdr did not write']
 }
 
 /** Checks the names of the backup and its parts, before kdr can read the manifest. */
-export const nameProblems = (sidecar: Sidecar, name: string): readonly string[] => [
-  ...(sidecar.name === name ? [] : [`it belongs to ${sidecar.name}`]),
-  ...sidecar.parts.flatMap((part, index) => (part.name === partName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
+export const findBackupNameProblems = (backupManifest: BackupManifest, name: string): readonly string[] => [
+  ...(backupManifest.name === name ? [] : [`it belongs to ${backupManifest.name}`]),
+  ...backupManifest.parts.flatMap((part, index) => (part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
 ]
 
-export interface CheckedManifest {
+interface ManifestCheckResult {
   readonly index: ManifestIndex
-  readonly problems: readonly Problem[]
+  readonly problems: readonly ArchiveProblem[]
 }
 
 /** `text` is that of the manifest file. */
-export const checkManifest = (
+export const checkManifestConsistency = (
   text: string,
-  sidecar: Sidecar,
-  manifest: Manifest,
+  backupManifest: BackupManifest,
+  manifest: ArchiveManifest,
   where: { readonly sidecar: string; readonly manifest: string },
-): CheckedManifest => {
-  const checks = new ManifestChecks(sidecar, manifest)
-  const index = indexManifest(manifest, checks)
+): ManifestCheckResult => {
+  const checks = new ManifestRowChecker(backupManifest, manifest)
+  const index = buildManifestIndex(manifest, checks)
   const problems = [
     ...(manifest.status === 'in-progress' ? ['it is the manifest of an unfinished archive'] : []),
-    ...(sidecar.manifest.bytes <= mostManifest(sidecar.manifest.length) ? [] : ['its size is not plausible for a compressed manifest']),
+    ...(backupManifest.manifest.bytes <= computeMaxManifestBytes(backupManifest.manifest.length)
+      ? []
+      : ['its size is not plausible for a compressed manifest']),
     ...(manifest.topics_count === manifest.topics.length ? [] : ['its number of topics is wrong']),
     ...(manifest.consumer_groups_count === manifest.consumer_groups.length ? [] : ['its number of groups is wrong']),
     ...checks.end(),
@@ -51,8 +159,152 @@ export const checkManifest = (
   return {
     index,
     problems: [
-      ...sidecarProblems(text, sidecar, manifest).map((what) => ({ what, where: where.sidecar })),
+      ...findManifestFileProblems(text, backupManifest, manifest).map((what) => ({ what, where: where.sidecar })),
       ...problems.map((what) => ({ what, where: where.manifest })),
     ],
+  }
+}
+
+// Compares the three lists of topics in an archive: the names in the manifest, its partitions, and metadata/topics.json, which a
+// restore uses. If one list lacked a topic, a restore would silently leave it out.
+
+/** The most problems to report in full. After them comes the number of the others. */
+const MAX_METADATA_PROBLEMS = 20
+
+/** The partitions of a topic in the manifest. */
+interface TopicPartitionSummary {
+  count: number
+  highest: number
+  readonly id: string | null
+  /** A partition with another topic id. */
+  other: PartitionBackup | null
+}
+
+const summarizeByTopic = (partitions: readonly PartitionBackup[]): ReadonlyMap<string, TopicPartitionSummary> => {
+  const topics = new Map<string, TopicPartitionSummary>()
+  for (const row of partitions) {
+    const rows = topics.get(row.topic) ?? { count: 0, highest: -1, id: row.topicId, other: null }
+    rows.count += 1
+    rows.highest = Math.max(rows.highest, row.partition)
+    if (row.topicId !== rows.id) rows.other ??= row
+    topics.set(row.topic, rows)
+  }
+  return topics
+}
+
+/** The contradiction between a topic and its partitions in the manifest; null if there is none. */
+const findTopicContradiction = ({ name, id, partitions }: TopicBackup, rows: TopicPartitionSummary | undefined): string | null => {
+  if (rows === undefined) return `the manifest has no partition of ${name}`
+  if (rows.count !== partitions || rows.highest >= partitions) return `${name} should have ${partitions} partitions, but the manifest has ${rows.count}`
+  const other = rows.id === id ? rows.other : { partition: 0, topicId: rows.id }
+  return other === null ? null : `${name} has the id ${id ?? 'none'}, but its partition ${other.partition} has ${other.topicId ?? 'none'}`
+}
+
+/** Groups with an offset in a partition that the manifest does not have. */
+const findStrayGroupOffsets = ({ groups }: BackupMetadata, partitions: readonly PartitionBackup[]): string[] => {
+  const found: string[] = []
+  const partitionIndex = buildPartitionIndex(partitions)
+  for (const { group, offsets } of groups) {
+    const at = offsets.find((row) => partitionIndex.indexOf(row) < 0)
+    if (at !== undefined) found.push(`group ${group} has an offset in ${at.topic}-${at.partition}, which is not in the manifest`)
+  }
+  return found
+}
+
+/** Groups that the manifest names but whose offsets are missing: a restore would leave them out. */
+export const findGroupsWithoutOffsets = ({ consumer_groups: named }: ArchiveManifest, { groups }: BackupMetadata): readonly string[] => {
+  const kept = new Set(groups.map(({ group }) => group))
+  return named.filter((group) => !kept.has(group))
+}
+
+/** The contradictions between the metadata and the manifest of an archive. With any of them, kdr must not restore it. */
+export const findMetadataProblems = (manifest: ArchiveManifest, metadata: BackupMetadata): readonly ArchiveProblem[] => {
+  const rows = summarizeByTopic(manifest.partitions)
+  const described = new Set(metadata.topics.map(({ name }) => name))
+  const named = new Set(manifest.topics)
+  const topics = [
+    ...(described.size < metadata.topics.length ? ['it lists a topic twice'] : []),
+    ...[...new Set([...named, ...rows.keys()])].filter((topic) => !described.has(topic)).map((topic) => `it lacks ${topic}, which is in the manifest`),
+    ...metadata.topics.flatMap((topic) => {
+      const why = named.has(topic.name) ? findTopicContradiction(topic, rows.get(topic.name)) : `the manifest does not have ${topic.name}`
+      return why === null ? [] : [why]
+    }),
+  ]
+  const problems = [
+    ...topics.map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.topics}` })),
+    ...findStrayGroupOffsets(metadata, manifest.partitions).map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.groups}` })),
+  ]
+  if (problems.length <= MAX_METADATA_PROBLEMS) return problems
+  return [...problems.slice(0, MAX_METADATA_PROBLEMS), { what: `${problems.length - MAX_METADATA_PROBLEMS} more problems`, where: manifest.name }]
+}
+
+// Checks a new archive with kdr's own reader before kdr finishes the backup. So the operator learns about an unreadable backup
+// while the records still exist, not during a restore.
+
+export class UnreadableArchiveError extends KdrError {
+  readonly why: string
+
+  constructor(name: string, why: string, cause?: unknown) {
+    super(`kdr deleted the new backup ${name} because it could not read it again: ${why}`, {
+      code: 'archive-unreadable',
+      hint: 'back up fewer topics at a time with --topic, or report this to the developers of kdr',
+      cause,
+    })
+    this.why = why
+  }
+}
+
+/** The size field of a tar header has 33 bits. */
+const MAX_TAR_ENTRY_BYTES = 8 * 2 ** 30 - 1
+
+interface ReadBackManifest {
+  /** As a reader finds it. */
+  readonly manifest: ArchiveManifest
+  /** The size and the SHA-256 of its text. */
+  readonly bytes: number
+  readonly sha256: string
+}
+
+/** Reads the text of a manifest before kdr stores it. Throws `archive-unreadable`. */
+export const readBackNewManifest = async (name: string, text: Iterable<Buffer>): Promise<ReadBackManifest> => {
+  const reader = new ArchiveManifestParser('its manifest')
+  const digest = createHash('sha256')
+  let bytes = 0
+  try {
+    for (const piece of text) {
+      reader.push(piece)
+      digest.update(piece)
+      bytes += piece.length
+      // A large manifest takes a minute, and uploads go on meanwhile.
+      await new Promise(setImmediate)
+    }
+    if (bytes > MAX_TAR_ENTRY_BYTES) throw new ArchiveDamageError(`its manifest has ${bytes} bytes, but kdr reads at most ${MAX_TAR_ENTRY_BYTES}`)
+    const manifest = reader.end()
+    return { manifest, bytes, sha256: digest.digest('hex') }
+  } catch (error) {
+    throw new UnreadableArchiveError(name, errorMessage(error), error)
+  }
+}
+
+/** Checks the text of the manifest file before kdr stores it. Throws `archive-unreadable`. */
+export const checkNewManifestFile = (name: string, text: string, own: ReadBackManifest): void => {
+  try {
+    const backupManifest = parseBackupManifest(text, 'its backup manifest')
+    const { problems } = checkManifestConsistency(text, backupManifest, own.manifest, { sidecar: 'its backup manifest', manifest: 'its manifest' })
+    const [problem] = problems
+    if (problem !== undefined) throw new UnreadableArchiveError(name, `${problem.where}: ${problem.what}`)
+  } catch (error) {
+    throw error instanceof UnreadableArchiveError ? error : new UnreadableArchiveError(name, errorMessage(error), error)
+  }
+}
+
+/** Throws `archive-unreadable`. */
+export const checkNewMetadata = (name: string, metadata: Omit<BackupMetadata, 'groups'>, groups: Iterable<GroupBackup>): void => {
+  try {
+    const texts = Object.fromEntries(Object.entries({ ...metadata, groups: [] }).map(([key, value]) => [key, JSON.stringify(value)]))
+    parseBackupMetadata(texts as Record<keyof BackupMetadata, string>, 'its')
+    for (const group of groups) validateGroupBackup(group, `its metadata: group ${group.group}`)
+  } catch (error) {
+    throw new UnreadableArchiveError(name, errorMessage(error), error)
   }
 }

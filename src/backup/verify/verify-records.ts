@@ -1,54 +1,194 @@
-// Decodes every batch of an archive and compares its records with the manifest. Digests only prove that the archive has not
-// changed; this also proves that kdr wrote it correctly.
-import { type KdrError, wordsOf } from '../../errors.ts'
-import { partitionName } from '../../model/partitions.ts'
-import type { Problem } from '../format/damage.ts'
-import type { BackupMetadata, PartitionBackup } from '../format/manifest.ts'
-import type { Archive } from '../read/read-archive.ts'
-import { groupsWithoutPosition, metadataProblems } from './check-metadata.ts'
-import { checkSegment, closePartition, type Position, Walk } from './check-partition.ts'
-import type { Found } from './findings.ts'
+// Decodes every batch of an archive and compares its records with the manifest. Digests only prove that the archive has
+// not changed; this also proves that kdr wrote it correctly.
+import { errorMessage, type KdrError } from '../../errors.ts'
+import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { ArchiveProblem } from '../format/errors.ts'
+import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
+import type { BackupArchive } from '../read/read-archive.ts'
+import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest.ts'
+import type { PartitionFindings } from './results.ts'
 
-export interface RecordFindings {
-  /** Only places with something to say. A warning: the archive itself is good, but the operator should know this. */
-  readonly found: readonly Found[]
+/** The most problems to report for a partition. After them comes the number of the others. */
+const MAX_REPORTED_PROBLEMS = 20
+/** Confluent's wire format: a zero byte, then the schema id, big-endian. */
+const SCHEMA_HEADER_BYTES = 5
+
+interface GroupOffsetToVerify {
+  readonly group: string
+  readonly offset: bigint
+  readonly archivedIndex: number | null
+}
+
+/** The contents of one partition, counted from its records. */
+class PartitionScan {
+  readonly problems: ArchiveProblem[] = []
+  readonly schemaIds = new Map<number, number>()
+  readonly #where: string
+  /** Sorted by offset, like the records, so that one pass is enough. */
+  readonly #positions: readonly GroupOffsetToVerify[]
+  readonly #before: number[] = []
+  #unsaid = 0
+  records = 0
+  bytes = 0
+  /** The offsets without a record since the first batch, counted as kdr backup create does. */
+  holes = 0n
+  begun = false
+  next: bigint
+  minTimestamp = -1
+  maxTimestamp = -1
+  largestBatch = 0
+
+  constructor(where: string, start: bigint, positions: readonly GroupOffsetToVerify[]) {
+    this.#where = where
+    this.#positions = [...positions].sort((one, other) => (one.offset < other.offset ? -1 : 1))
+    this.next = start
+  }
+
+  report(what: string, at = this.#where): void {
+    if (this.problems.length < MAX_REPORTED_PROBLEMS) this.problems.push({ what, where: at })
+    else this.#unsaid += 1
+  }
+
+  record(record: DecodedRecord): void {
+    for (let next = this.#positions[this.#before.length]; next !== undefined && next.offset <= record.offset; next = this.#positions[this.#before.length])
+      this.#before.push(this.records)
+    this.records += 1
+    for (const field of [record.key, record.value]) {
+      if (field === null || field.length < SCHEMA_HEADER_BYTES || field[0] !== 0) continue
+      const id = field.readInt32BE(1)
+      if (id > 0) this.schemaIds.set(id, (this.schemaIds.get(id) ?? 0) + 1)
+    }
+  }
+
+  addTimestamps(min: number, max: number): void {
+    if (min >= 0) this.minTimestamp = this.minTimestamp < 0 ? min : Math.min(this.minTimestamp, min)
+    this.maxTimestamp = Math.max(this.maxTimestamp, max)
+  }
+
+  /** Compares the number of records before each group's offset with the number in the backup, which a restore uses. */
+  checkGroupOffsets(): void {
+    for (const [at, position] of this.#positions.entries()) {
+      const counted = this.#before[at] ?? this.records
+      if (position.archivedIndex !== null && position.archivedIndex !== counted)
+        this.report(`group ${position.group} should have ${position.archivedIndex} records before its offset ${position.offset}, but there are ${counted}`)
+    }
+    if (this.#unsaid > 0) this.problems.push({ what: `${this.#unsaid} more problems`, where: this.#where })
+  }
+}
+
+const decodeOrReport = (scan: PartitionScan, batch: BatchView, where: string): readonly DecodedRecord[] => {
+  try {
+    return decodeRecords(batch)
+  } catch (error) {
+    scan.report(`kdr cannot decode the batch at offset ${batch.baseOffset}: ${errorMessage(error)}`, where)
+    return []
+  }
+}
+
+/** Compares the header of a batch with its records. */
+const checkBatch = (scan: PartitionScan, batch: BatchView, where: string): void => {
+  const at = `the batch at offset ${batch.baseOffset}`
+  if (batch.baseOffset < scan.next) scan.report(`${at} begins before ${scan.next}, the end of the batch before`, where)
+  if (!hasValidBatchCrc(batch.bytes)) scan.report(`${at} has a wrong CRC-32C`, where)
+  if (batch.control) scan.report(`${at} is a control batch, which a restore cannot write`, where)
+  const records = decodeOrReport(scan, batch, where)
+  if (records.length !== batch.count) scan.report(`${at} should have ${batch.count} records, but has ${records.length}`, where)
+  let before = batch.baseOffset - 1n
+  for (const record of records) {
+    if (record.offset <= before || record.offset > batch.lastOffset) scan.report(`${at} has a record at offset ${record.offset}, out of order`, where)
+    before = record.offset
+    scan.record(record)
+  }
+  const span = batch.lastOffset - batch.baseOffset + 1n - BigInt(records.length)
+  scan.holes += span + (scan.begun ? batch.baseOffset - scan.next : 0n)
+  scan.begun = true
+  scan.largestBatch = Math.max(scan.largestBatch, batch.bytes.length)
+  scan.bytes += batch.bytes.length
+  scan.next = batch.lastOffset + 1n
+}
+
+const reportMismatch = (scan: PartitionScan, where: string, what: string, expected: number | bigint, found: number | bigint): void => {
+  if (BigInt(expected) !== BigInt(found)) scan.report(`the manifest says ${expected} ${what}, but kdr found ${found}`, where)
+}
+
+const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): void => {
+  const [records, size] = [scan.records, scan.bytes]
+  let batches = 0
+  let [min, max] = [-1, -1]
+  let first: bigint | null = null
+  for (const batch of walkBatches(bytes)) {
+    batches += 1
+    first ??= batch.baseOffset
+    // Uses the batch headers, like kdr backup create; -1 means no timestamp.
+    const times = getBatchTimeRange(batch)
+    if (times.min >= 0) min = min < 0 ? times.min : Math.min(min, times.min)
+    max = Math.max(max, times.max)
+    checkBatch(scan, batch, segment.path)
+  }
+  if (scan.bytes - size !== bytes.length) scan.report(`the last ${bytes.length - (scan.bytes - size)} bytes are not a complete batch`, segment.path)
+  reportMismatch(scan, segment.path, 'records', segment.records, scan.records - records)
+  reportMismatch(scan, segment.path, 'batches', segment.batches, batches)
+  reportMismatch(scan, segment.path, 'as its earliest timestamp', segment.minTimestamp, min)
+  reportMismatch(scan, segment.path, 'as its latest timestamp', segment.maxTimestamp, max)
+  if (first !== null) reportMismatch(scan, segment.path, 'as its first offset', BigInt(segment.baseOffset), first)
+  if (batches > 0) reportMismatch(scan, segment.path, 'as its last offset', BigInt(segment.lastOffset), scan.next - 1n)
+  scan.addTimestamps(min, max)
+}
+
+const checkPartitionTotals = (scan: PartitionScan, partition: PartitionBackup, where: string): void => {
+  reportMismatch(scan, where, 'records', partition.records, scan.records)
+  reportMismatch(scan, where, 'bytes of batches', partition.bytes, scan.bytes)
+  reportMismatch(scan, where, 'as its earliest timestamp', partition.minTimestamp, scan.minTimestamp)
+  reportMismatch(scan, where, 'as its latest timestamp', partition.maxTimestamp, scan.maxTimestamp)
+  reportMismatch(scan, where, 'bytes in its largest batch', partition.largestBatch, scan.largestBatch)
+  // A wrong number would make a restore preserve offsets incorrectly, or would hide lost offsets.
+  reportMismatch(scan, where, 'offsets without a record', partition.holes, scan.holes)
+  if (scan.next > BigInt(partition.end)) scan.report(`its last offset is ${scan.next - 1n}, after its end ${partition.end}`)
+  scan.checkGroupOffsets()
+}
+
+interface RecordFindings {
+  /** Only partitions with a problem or a warning. A warning: the archive itself is good, but the operator should know this. */
+  readonly found: readonly PartitionFindings[]
   readonly partitions: number
   readonly records: number
 }
 
-/** The part of an archive that one of several kdr verifies. */
-interface RecordPart {
-  /** Whether it has this partition, by its place in the manifest. */
+/** The part of an archive that one of several workers verifies. */
+interface RecordVerifyScope {
+  /** Whether it has this partition, by its index in the manifest. */
   has(at: number): boolean
   /** Whether it also compares the lists of the archive. */
   readonly lists: boolean
 }
 
-const ALL: RecordPart = { has: () => true, lists: true }
+const WHOLE_ARCHIVE: RecordVerifyScope = { has: () => true, lists: true }
 
 /** Reports the bytes of record batches read so far, after every segment. */
-export type RecordProgress = (bytes: number) => void
+type RecordProgressListener = (bytes: number) => void
 
 /** The offsets of all groups, by partition. */
-const positionsIn = ({ groups }: BackupMetadata): ReadonlyMap<string, readonly Position[]> => {
-  const places = new Map<string, Position[]>()
+const indexGroupOffsets = ({ groups }: BackupMetadata): ReadonlyMap<string, readonly GroupOffsetToVerify[]> => {
+  const byPartition = new Map<string, GroupOffsetToVerify[]>()
   for (const { group, offsets } of groups)
     for (const { offset, archivedIndex, ...at } of offsets) {
       const position = { group, offset: BigInt(offset), archivedIndex }
-      const known = places.get(partitionName(at))
-      if (known === undefined) places.set(partitionName(at), [position])
+      const known = byPartition.get(formatPartition(at))
+      if (known === undefined) byPartition.set(formatPartition(at), [position])
       else known.push(position)
     }
-  return places
+  return byPartition
 }
 
 /** The schema ids in the backup; null if it has no schemas. */
-const schemaIdsOf = (schemas: unknown): ReadonlySet<number> | null => {
+const collectSchemaIds = (schemas: unknown): ReadonlySet<number> | null => {
   if (typeof schemas !== 'object' || schemas === null || !('versions' in schemas) || !Array.isArray(schemas.versions)) return null
   return new Set(schemas.versions.map((version: { readonly id?: unknown }) => Number(version.id)))
 }
 
-const positionWarnings = (positions: readonly Position[], { end }: PartitionBackup, where: string): readonly Problem[] =>
+const buildOffsetWarnings = (positions: readonly GroupOffsetToVerify[], { end }: PartitionBackup, where: string): readonly ArchiveProblem[] =>
   positions
     .filter(({ offset }) => offset > BigInt(end))
     .map(({ group, offset }) => ({
@@ -56,7 +196,7 @@ const positionWarnings = (positions: readonly Position[], { end }: PartitionBack
       where,
     }))
 
-const schemaWarnings = (seen: ReadonlyMap<number, number>, known: ReadonlySet<number> | null, where: string): readonly Problem[] => {
+const buildSchemaWarnings = (seen: ReadonlyMap<number, number>, known: ReadonlySet<number> | null, where: string): readonly ArchiveProblem[] => {
   if (known === null) return []
   const missing = [...seen].filter(([id]) => !known.has(id))
   // So many different ids mean that the values only look like schema ids.
@@ -71,41 +211,55 @@ const schemaWarnings = (seen: ReadonlyMap<number, number>, known: ReadonlySet<nu
   ]
 }
 
-const isCorruption = (thrown: unknown): thrown is KdrError => thrown instanceof Error && 'exit' in thrown && thrown.exit === 'corrupt'
+const isCorruption = (error: unknown): error is KdrError => error instanceof Error && 'exit' in error && error.exit === 'corrupt'
 
 /** Decodes the segments of one partition. Reports their bytes one by one. */
-const walkPartition = async (archive: Archive, partition: PartitionBackup, walk: Walk, read: (bytes: number) => void, signal: AbortSignal): Promise<void> => {
+const scanPartition = async (
+  archive: BackupArchive,
+  partition: PartitionBackup,
+  scan: PartitionScan,
+  read: (bytes: number) => void,
+  signal: AbortSignal,
+): Promise<void> => {
   for (const segment of partition.segments) {
     signal.throwIfAborted()
     try {
       const content = await archive.segment(partition, segment, signal)
       try {
-        checkSegment(walk, { ...segment, path: `${archive.sidecar.name}: ${segment.path}` }, content.bytes)
+        checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, content.bytes)
         read(content.bytes.length)
       } finally {
         content.release()
       }
-    } catch (thrown) {
-      if (!isCorruption(thrown)) throw thrown
-      walk.say(wordsOf(thrown))
+    } catch (error) {
+      if (!isCorruption(error)) throw error
+      scan.report(errorMessage(error))
       read(0)
     }
   }
 }
 
 /** Checks one archive, or a part of it. For a chain, call it for each archive. Throws errors of the store and the key, and the signal's reason. */
-export const verifyRecords = async (archive: Archive, progress: RecordProgress, signal: AbortSignal, part = ALL): Promise<RecordFindings> => {
-  const { manifest, sidecar } = archive
+export const verifyArchiveRecords = async (
+  archive: BackupArchive,
+  progress: RecordProgressListener,
+  signal: AbortSignal,
+  scope = WHOLE_ARCHIVE,
+): Promise<RecordFindings> => {
+  const { manifest, backupManifest } = archive
   const metadata = await archive.metadata(signal)
-  const known = schemaIdsOf(metadata.schemas)
-  const places = positionsIn(metadata)
-  const found: Found[] = []
-  const note = (at: number, problems: readonly Problem[], warnings: readonly Problem[]): void => {
+  const known = collectSchemaIds(metadata.schemas)
+  const byPartition = indexGroupOffsets(metadata)
+  const found: PartitionFindings[] = []
+  const note = (at: number, problems: readonly ArchiveProblem[], warnings: readonly ArchiveProblem[]): void => {
     if (problems.length + warnings.length > 0) found.push({ at, problems, warnings })
   }
-  if (part.lists) {
-    const lost = groupsWithoutPosition(manifest, metadata).map((group) => ({ what: `the backup has no offsets of group ${group}`, where: sidecar.name }))
-    note(-1, metadataProblems(manifest, metadata), lost)
+  if (scope.lists) {
+    const lost = findGroupsWithoutOffsets(manifest, metadata).map((group) => ({
+      what: `the backup has no offsets of group ${group}`,
+      where: backupManifest.name,
+    }))
+    note(-1, findMetadataProblems(manifest, metadata), lost)
   }
   let [at, partitions, records, bytes] = [-1, 0, 0, 0]
   const read = (more: number): void => {
@@ -114,15 +268,15 @@ export const verifyRecords = async (archive: Archive, progress: RecordProgress, 
   }
   for (const partition of manifest.partitions) {
     at += 1
-    if (!part.has(at)) continue
-    const where = `${sidecar.name}: ${partitionName(partition)}`
-    const positions = places.get(partitionName(partition)) ?? []
-    const walk = new Walk(where, BigInt(partition.start), positions)
-    await walkPartition(archive, partition, walk, read, signal)
-    closePartition(walk, partition, where)
+    if (!scope.has(at)) continue
+    const where = `${backupManifest.name}: ${formatPartition(partition)}`
+    const positions = byPartition.get(formatPartition(partition)) ?? []
+    const scan = new PartitionScan(where, BigInt(partition.start), positions)
+    await scanPartition(archive, partition, scan, read, signal)
+    checkPartitionTotals(scan, partition, where)
     partitions += 1
-    records += walk.records
-    note(at, walk.said, [...positionWarnings(positions, partition, where), ...schemaWarnings(walk.schemaIds, known, where)])
+    records += scan.records
+    note(at, scan.problems, [...buildOffsetWarnings(positions, partition, where), ...buildSchemaWarnings(scan.schemaIds, known, where)])
   }
   return { found, partitions, records }
 }

@@ -1,63 +1,69 @@
 // Writes an archive as a stream directly to the store: the provisional manifest, the entries in the order of the calls, and the
 // final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
-import { passing } from '../../model/slabs.ts'
+import { freeEachAfterUse } from '../../model/memory.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
-import { sidecarName } from '../format/backup-manifest.ts'
-import { gzipContent, zstdContent } from '../format/compression.ts'
-import { deflatedStream } from '../format/deflated-stream.ts'
-import { sha256 } from '../format/digest.ts'
-import type { Sealer } from '../format/encryption.ts'
-import { deflatedMember, storedMember } from '../format/gzip-member.ts'
-import { isEntryPath } from '../format/layout.ts'
-import { type Compression, MANIFEST, type Manifest, type ManifestEntry, type PartFile, type Sidecar } from '../format/manifest.ts'
-import { manifestText, sidecarOf, sidecarText } from '../format/manifest-text.ts'
-import { entryRows } from '../format/rows/manifest-rows.ts'
-import { mtimeOf, paddingOf, tarHead } from '../format/tar-head.ts'
-import { checkSidecarText, readOwn } from '../verify/check-own.ts'
-import { openPartFiles, type PartRange } from './part-files.ts'
+import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
+import { compressGzip, compressZstd } from '../format/compression.ts'
+import type { ArchiveEncrypter } from '../format/encryption.ts'
+import { buildDeflatedMember, buildStoredMember, deflateMemberStream } from '../format/gzip-member.ts'
+import { buildTarHeader, computeTarPadding, isArchiveEntryPath, toTarMtime } from '../format/layout.ts'
+import {
+  type ArchiveCompression,
+  type ArchiveManifest,
+  type ArchivePartFile,
+  type BackupManifest,
+  MANIFEST_ENTRY_PATH,
+  type ManifestEntry,
+} from '../format/manifest.ts'
+import { serializeArchiveManifest } from '../format/manifest-json.ts'
+import { createEntryRows } from '../format/packed-rows.ts'
+import { computeSha256InWorker } from '../format/sha256.ts'
+import { checkNewManifestFile, readBackNewManifest } from '../verify/check-manifest.ts'
+import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
+import { toObjectSource } from './marker-files.ts'
 
 export interface ArchiveWriter {
   /** Adds a small entry. Deflates it by default. */
-  add(path: string, content: Buffer, how?: { readonly compression?: Exclude<Compression, 'zstd'> }): Promise<ManifestEntry>
+  add(path: string, content: Buffer, how?: { readonly compression?: Exclude<ArchiveCompression, 'zstd'> }): Promise<ManifestEntry>
   /** Adds an entry of any size, deflated. `pieces` makes its text twice, so that it need not fit in memory. */
   addText(path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry>
   /**
    * Adds a segment with batches in order. The caller may reuse `pieces` when the promise resolves. Calls may overlap; kdr writes
    * them in their order. The path of the entry is `path`, with `.zst` or `.gz` for compressed content.
    */
-  addSegment(path: string, pieces: readonly Buffer[], how: { readonly compression: Compression }): Promise<ManifestEntry>
+  addSegment(path: string, pieces: readonly Buffer[], how: { readonly compression: ArchiveCompression }): Promise<ManifestEntry>
   /**
    * Finishes the backup. Replaces `entries` of the given manifest by the written ones. Throws `archive-unreadable` if kdr's own
    * reader rejects the result. `check` gets the text of the backup manifest when all parts are stored; if it throws, there is no backup.
    */
-  finish(manifest: Manifest, check?: (text: string) => Promise<void>): Promise<Sidecar>
+  finish(manifest: ArchiveManifest, check?: (text: string) => Promise<void>): Promise<BackupManifest>
   /** Ends the parts of one of several writers. Another one finishes the backup. */
-  hand(): Promise<Written & { readonly entries: readonly ManifestEntry[] }>
+  finishParts(): Promise<WrittenArchiveParts & { readonly entries: readonly ManifestEntry[] }>
   /** Deletes an unfinished archive. Does nothing after `finish`. */
   abandon(reason: Error): Promise<void>
   /** The size of the archive so far. */
   readonly written: number
 }
 
-export interface ArchiveOptions {
+export interface ArchiveWriterOptions {
   readonly store: BackupStoreWriter
   readonly name: string
-  readonly provisional: Manifest
-  readonly encryption: Sealer | null
+  readonly provisional: ArchiveManifest
+  readonly encryption: ArchiveEncrypter | null
   /** If several write one archive: the parts of this writer; all of them if omitted. */
-  readonly parts?: PartRange
+  readonly parts?: ArchivePartRange
   /** What others have written before, in the order of the parts. */
-  readonly before?: Written
+  readonly before?: WrittenArchiveParts
 }
 
 /** What one of several writers has added to an archive. */
-interface Written {
-  readonly parts: readonly PartFile[]
+interface WrittenArchiveParts {
+  readonly parts: readonly ArchivePartFile[]
   readonly entries: Iterable<ManifestEntry>
 }
 
-interface Content {
+interface EntryContent {
   readonly path: string
   readonly pieces: readonly Buffer[]
   readonly encrypted: boolean
@@ -65,40 +71,41 @@ interface Content {
   readonly deflate: boolean
 }
 
-const bytesOf = (pieces: readonly Buffer[]): number => pieces.reduce((sum, { length }) => sum + length, 0)
+const sumBytes = (pieces: readonly Buffer[]): number => pieces.reduce((sum, { length }) => sum + length, 0)
 
 /** The content of a segment in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
-const segmentContent = async (path: string, pieces: readonly Buffer[], compression: Compression, sealer: Sealer | null): Promise<Content> => {
-  if (compression === 'none' && sealer === null) return { path, pieces, encrypted: false, deflate: false }
-  if (compression === 'gzip' && sealer === null) return { path, pieces, encrypted: false, deflate: true }
+const encodeSegment = async (
+  path: string,
+  pieces: readonly Buffer[],
+  compression: ArchiveCompression,
+  encrypter: ArchiveEncrypter | null,
+): Promise<EntryContent> => {
+  if (compression === 'none' && encrypter === null) return { path, pieces, encrypted: false, deflate: false }
+  if (compression === 'gzip' && encrypter === null) return { path, pieces, encrypted: false, deflate: true }
   const plain = Buffer.concat(pieces)
-  const small = compression === 'zstd' ? await zstdContent(plain) : compression === 'gzip' ? await gzipContent(plain) : plain
+  const small = compression === 'zstd' ? await compressZstd(plain) : compression === 'gzip' ? await compressGzip(plain) : plain
   const ending = compression === 'zstd' ? '.zst' : compression === 'gzip' ? '.gz' : ''
-  const content = sealer === null ? small : await sealer.seal(small)
-  return { path: `${path}${ending}`, pieces: [content], encrypted: sealer !== null, deflate: false }
+  const content = encrypter === null ? small : await encrypter.encrypt(small)
+  return { path: `${path}${ending}`, pieces: [content], encrypted: encrypter !== null, deflate: false }
 }
 
-const memberOf = async (content: Content, mtime: number): Promise<Iterable<Buffer>> => {
-  const bytes = bytesOf(content.pieces)
-  const tar = [...tarOf(content.path, bytes, mtime, content.pieces)]
-  return content.deflate ? await deflatedMember(tar) : storedMember(tar)
+const buildEntryMember = async (content: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
+  const bytes = sumBytes(content.pieces)
+  const tar = [...buildTarEntry(content.path, bytes, mtime, content.pieces)]
+  return content.deflate ? await buildDeflatedMember(tar) : buildStoredMember(tar)
 }
 
-/** An entry as it lies in the tar. */
-function* tarOf(path: string, bytes: number, mtime: number, content: Iterable<Buffer>): Generator<Buffer> {
-  yield tarHead(path, bytes, mtime)
+/** An entry with its tar header and padding. */
+function* buildTarEntry(path: string, bytes: number, mtime: number, content: Iterable<Buffer>): Generator<Buffer> {
+  yield buildTarHeader(path, bytes, mtime)
   yield* content
-  yield Buffer.alloc(paddingOf(bytes))
+  yield Buffer.alloc(computeTarPadding(bytes))
 }
 
-async function* once(text: string): AsyncGenerator<Buffer> {
-  yield Buffer.from(text)
-}
-
-const ALL: PartRange = { first: 1, count: null }
+const ALL_PARTS: ArchivePartRange = { first: 1, count: null }
 
 /** Avoids an unhandled rejection. Callers that do not await the promise get the error from `finish`. */
-const heard = <T>(promise: Promise<T>): Promise<T> => {
+const markHandled = <T>(promise: Promise<T>): Promise<T> => {
   promise.catch(() => {})
   return promise
 }
@@ -107,52 +114,55 @@ const heard = <T>(promise: Promise<T>): Promise<T> => {
  * Throws the store's errors, `zstd-unsupported` and the signal's reason. After an error, the caller must call `abandon` to delete
  * the archive. `finish` does this itself.
  */
-export const openArchiveWriter = ({ store, name, provisional, encryption, parts = ALL, before }: ArchiveOptions, signal: AbortSignal): ArchiveWriter => {
-  const mtime = mtimeOf(provisional.backup_date)
+export const openArchiveWriter = (
+  { store, name, provisional, encryption, parts = ALL_PARTS, before }: ArchiveWriterOptions,
+  signal: AbortSignal,
+): ArchiveWriter => {
+  const mtime = toTarMtime(provisional.backup_date)
   /** In the order of the calls, which is that of the archive. */
-  const entries = entryRows()
+  const entries = createEntryRows()
   for (const entry of before?.entries ?? []) entries.push(entry)
   let added = entries.length
   let finished = false
-  const plain = (path: string, pieces: readonly Buffer[], deflate: boolean): Content => ({ path, pieces, encrypted: false, deflate })
-  const begun = plain(MANIFEST, [...manifestText({ ...provisional, status: 'in-progress' })], true)
-  const files = openPartFiles(store, name, () => memberOf(begun, mtime), parts, signal)
+  const plain = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({ path, pieces, encrypted: false, deflate })
+  const provisionalContent = plain(MANIFEST_ENTRY_PATH, [...serializeArchiveManifest({ ...provisional, status: 'in-progress' })], true)
+  const files = openPartFileWriter(store, name, () => buildEntryMember(provisionalContent, mtime), parts, signal)
   const stopped = (): void => files.fail(signal.reason)
   if (signal.aborted) stopped()
   signal.addEventListener('abort', stopped, { once: true })
 
-  const write = async (making: Promise<Content>) => {
-    const digesting = making.then(({ pieces }) => sha256(pieces))
+  const write = async (pendingContent: Promise<EntryContent>) => {
+    const digesting = pendingContent.then(({ pieces }) => computeSha256InWorker(pieces))
     digesting.catch(() => {})
-    const place = await files.push(making.then((content) => memberOf(content, mtime)))
-    return { ...place, content: await making, digest: await digesting }
+    const location = await files.push(pendingContent.then((content) => buildEntryMember(content, mtime)))
+    return { ...location, content: await pendingContent, digest: await digesting }
   }
-  const addWhen = async (making: Promise<Content>): Promise<ManifestEntry> => {
+  const addWhen = async (pendingContent: Promise<EntryContent>): Promise<ManifestEntry> => {
     const index = added++
-    const { content, digest, part, offset, length } = await write(making)
-    const entry: ManifestEntry = { path: content.path, part, offset, length, bytes: bytesOf(content.pieces), sha256: digest, encrypted: content.encrypted }
+    const { content, digest, part, offset, length } = await write(pendingContent)
+    const entry: ManifestEntry = { path: content.path, part, offset, length, bytes: sumBytes(content.pieces), sha256: digest, encrypted: content.encrypted }
     entries.set(index, entry)
     return entry
   }
-  const addContent = (making: Promise<Content>): Promise<ManifestEntry> => heard(addWhen(making))
-  const sealed = async (path: string, content: Buffer, sealer: Sealer): Promise<Content> => ({
+  const addContent = (pendingContent: Promise<EntryContent>): Promise<ManifestEntry> => markHandled(addWhen(pendingContent))
+  const sealed = async (path: string, content: Buffer, encrypter: ArchiveEncrypter): Promise<EntryContent> => ({
     path,
-    pieces: [await sealer.seal(content)],
+    pieces: [await encrypter.encrypt(content)],
     encrypted: true,
     deflate: false,
   })
-  const pathProblem = (path: string): Error | null => (isEntryPath(path) ? null : new Error(`an archive cannot have an entry ${path}`))
+  const pathProblem = (path: string): Error | null => (isArchiveEntryPath(path) ? null : new Error(`an archive cannot have an entry ${path}`))
 
   const addPieces = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
     const index = added++
     const digest = createHash('sha256')
     let bytes = 0
-    for (const piece of passing(pieces())) {
+    for (const piece of freeEachAfterUse(pieces())) {
       digest.update(piece)
       bytes += piece.length
     }
-    const place = await files.push(deflatedStream(tarOf(path, bytes, mtime, passing(pieces()))))
-    const entry: ManifestEntry = { path, ...place, bytes, sha256: digest.digest('hex'), encrypted: false }
+    const location = await files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(pieces()))))
+    const entry: ManifestEntry = { path, ...location, bytes, sha256: digest.digest('hex'), encrypted: false }
     entries.set(index, entry)
     return entry
   }
@@ -162,17 +172,19 @@ export const openArchiveWriter = ({ store, name, provisional, encryption, parts 
   const finish: ArchiveWriter['finish'] = async (manifest, check) => {
     if (manifest.name !== name || manifest.backup_date !== provisional.backup_date)
       throw new Error('the manifest belongs to another backup than the provisional one')
-    const final: Manifest = { ...manifest, entries: entries.list() }
-    const own = await readOwn(name, passing(manifestText(final)))
+    const final: ArchiveManifest = { ...manifest, entries: entries.list() }
+    const own = await readBackNewManifest(name, freeEachAfterUse(serializeArchiveManifest(final)))
     const { bytes, sha256: digest } = own
-    const { offset, length } = await files.push(deflatedStream(tarOf(MANIFEST, bytes, mtime, passing(manifestText(final)))))
-    const sidecar = sidecarOf(final, [...(before?.parts ?? []), ...(await files.close())], { offset, length, bytes, sha256: digest })
-    const marker = sidecarText(sidecar)
-    checkSidecarText(name, marker, own)
-    await check?.(marker)
-    await store.put(sidecarName(name), once(marker), signal)
+    const { offset, length } = await files.push(
+      deflateMemberStream(buildTarEntry(MANIFEST_ENTRY_PATH, bytes, mtime, freeEachAfterUse(serializeArchiveManifest(final)))),
+    )
+    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], { offset, length, bytes, sha256: digest })
+    const manifestJson = serializeBackupManifest(backupManifest)
+    checkNewManifestFile(name, manifestJson, own)
+    await check?.(manifestJson)
+    await store.put(toManifestFileName(name), toObjectSource(manifestJson), signal)
     finished = true
-    return sidecar
+    return backupManifest
   }
   const abandon = async (reason: unknown): Promise<void> => {
     if (finished) return
@@ -188,24 +200,24 @@ export const openArchiveWriter = ({ store, name, provisional, encryption, parts 
     addText: (path, pieces) => {
       const problem = pathProblem(path)
       if (problem !== null) return Promise.reject(problem)
-      return encryption === null ? heard(addPieces(path, pieces)) : addContent(sealed(path, Buffer.concat([...pieces()]), encryption))
+      return encryption === null ? markHandled(addPieces(path, pieces)) : addContent(sealed(path, Buffer.concat([...pieces()]), encryption))
     },
     addSegment: (path, pieces, { compression }) => {
       const problem = pathProblem(path)
       if (problem !== null) return Promise.reject(problem)
-      return addContent(segmentContent(path, pieces, compression, encryption))
+      return addContent(encodeSegment(path, pieces, compression, encryption))
     },
     finish: async (manifest, check) => {
       try {
         return await finish(manifest, check)
-      } catch (thrown) {
-        await abandon(thrown).catch(() => {})
-        throw thrown
+      } catch (error) {
+        await abandon(error).catch(() => {})
+        throw error
       } finally {
         signal.removeEventListener('abort', stopped)
       }
     },
-    hand: async () => {
+    finishParts: async () => {
       const ended = await files.close()
       finished = true
       signal.removeEventListener('abort', stopped)

@@ -1,14 +1,14 @@
 // A JUnit report of a run: one case for each step, each guard that refused and each verification. CI systems can show it.
 import { writeFileSync } from 'node:fs'
 import type { RunEvent } from '../../engine/events.ts'
-import { KdrError, wordsOf } from '../../errors.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 
-interface Case {
+interface JunitCase {
   readonly name: string
   readonly group: string
   seconds: number
   result: 'passed' | 'failure' | 'error' | 'skipped'
-  says: string
+  message: string
 }
 
 export interface JunitReport {
@@ -17,7 +17,7 @@ export interface JunitReport {
   readonly text: () => string
 }
 
-const xml = (text: string): string =>
+const escapeXml = (text: string): string =>
   text
     .replaceAll('&', '&amp;')
     .replaceAll('<', '&lt;')
@@ -29,36 +29,35 @@ const xml = (text: string): string =>
     // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern looks for them
     .replace(/[\u0000-\u001f\u007f-\u009f\ufffe\uffff]|\p{Surrogate}/gu, '?')
 
-const caseText = ({ name, group, seconds, result, says }: Case): string => {
-  const open = `    <testcase classname="${xml(group)}" name="${xml(name)}" time="${seconds.toFixed(3)}"`
+const formatJunitCase = ({ name, group, seconds, result, message }: JunitCase): string => {
+  const open = `    <testcase classname="${escapeXml(group)}" name="${escapeXml(name)}" time="${seconds.toFixed(3)}"`
   if (result === 'passed') return `${open}/>`
-  return `${open}><${result} message="${xml(says)}"/></testcase>`
+  return `${open}><${result} message="${escapeXml(message)}"/></testcase>`
 }
 
-/** The whole document. */
-export const junitText = (suite: string, cases: readonly Readonly<Case>[]): string => {
-  const count = (result: Case['result']): number => cases.filter((each) => each.result === result).length
+export const formatJunitXml = (suite: string, cases: readonly Readonly<JunitCase>[]): string => {
+  const count = (result: JunitCase['result']): number => cases.filter((each) => each.result === result).length
   const totals = `tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" skipped="${count('skipped')}"`
-  const body = cases.map(caseText).join('\n')
-  return `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n  <testsuite name="${xml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
+  const body = cases.map(formatJunitCase).join('\n')
+  return `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n  <testsuite name="${escapeXml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
 }
 
-export const junitReport = (): JunitReport => {
-  const cases = new Map<string, Case>()
+export const createJunitReport = (): JunitReport => {
+  const cases = new Map<string, JunitCase>()
   let suite = 'kdr'
   let phase = 'run'
-  const at = (key: string): Case => {
-    const found = cases.get(key) ?? { name: key, group: `${suite}.${phase}`, seconds: 0, result: 'error', says: 'did not finish' }
+  const at = (key: string): JunitCase => {
+    const found = cases.get(key) ?? { name: key, group: `${suite}.${phase}`, seconds: 0, result: 'error', message: 'did not finish' }
     cases.set(key, found)
     return found
   }
-  const settle = (key: string, result: Case['result'], says: string, seconds = 0): void => {
+  const settle = (key: string, result: JunitCase['result'], says: string, seconds = 0): void => {
     Object.assign(at(key), { result, says, seconds })
   }
   const sink = (event: RunEvent): void => {
     if (event.type === 'run.started') suite = event.scenario
     else if (event.type === 'phase.started') phase = event.phase
-    else if (event.type === 'step.started') cases.set(event.key, { ...at(event.key), name: event.title, result: 'error', says: 'did not finish' })
+    else if (event.type === 'step.started') cases.set(event.key, { ...at(event.key), name: event.title, result: 'error', message: 'did not finish' })
     else if (event.type === 'step.settled') settle(event.key, 'passed', '', event.seconds)
     else if (event.type === 'step.nothing') settle(event.key, 'skipped', event.why)
     else if (event.type === 'step.skipped') settle(event.key, 'skipped', event.reason)
@@ -72,19 +71,19 @@ export const junitReport = (): JunitReport => {
     settle(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
     cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite}.guards` })
   }
-  return { sink, text: () => junitText(suite, [...cases.values()]) }
+  return { sink, text: () => formatJunitXml(suite, [...cases.values()]) }
 }
 
 /** Throws `junit-unwritable`, exit usage. */
 export const writeJunit = (file: string, text: string): void => {
   try {
     writeFileSync(file, text)
-  } catch (thrown) {
-    throw new KdrError(`the JUnit report cannot be written to ${file}: ${wordsOf(thrown)}`, {
+  } catch (error) {
+    throw new KdrError(`the JUnit report cannot be written to ${file}: ${errorMessage(error)}`, {
       code: 'junit-unwritable',
       exit: 'usage',
       hint: 'name a file in a folder that exists and may be written',
-      cause: thrown,
+      cause: error,
     })
   }
 }

@@ -1,13 +1,11 @@
-// Text on a terminal: wrapping, tables, symbols with an ASCII fallback. Every status is a word or a symbol; colour only repeats
-// it.
-
-import { visible } from '../../model/foreign-text.ts'
-import type { Terminal } from '../terminal.ts'
-import { painter, safe, withoutColours } from './safe-text.ts'
+// Text layout for a terminal: wrapping, tables, Markdown pages, symbols with an ASCII fallback. Every status is a word
+// or a symbol; colour only repeats it.
+import { escapeControlChars } from '../../model/escaping.ts'
+import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
 
 type Paint = (text: string) => string
 
-export interface Style {
+export interface TextStyle {
   readonly ok: string
   readonly bad: string
   readonly warn: string
@@ -22,52 +20,52 @@ export interface Style {
   readonly bold: Paint
 }
 
-const plain: Paint = (text) => text
+const noPaint: Paint = (text) => text
 
 /** The codes that switch a colour on and off. */
-const codesOf = (paint: Paint): readonly [on: number, off: number] => {
+const getColourCodes = (paint: Paint): readonly [on: number, off: number] => {
   const [on = 0, off = 0] = (paint(' ').match(/\d+/g) ?? []).map(Number)
   return [on, off]
 }
 
 /** Loads chalk only if the terminal shows colours. */
-export const styleFor = async (terminal: Pick<Terminal, 'colour' | 'unicode'>): Promise<Style> => {
+export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode'>): Promise<TextStyle> => {
   const symbols = terminal.unicode
     ? { ok: '✔', bad: '✘', warn: '!', none: '–', busy: '…', bullet: '•', rule: '─' }
     : { ok: 'ok', bad: 'FAILED', warn: '!', none: '-', busy: '...', bullet: '*', rule: '-' }
-  if (!terminal.colour) return { ...symbols, green: plain, red: plain, yellow: plain, dim: plain, bold: plain }
+  if (!terminal.colour) return { ...symbols, green: noPaint, red: noPaint, yellow: noPaint, dim: noPaint, bold: noPaint }
   const { Chalk } = await import('chalk')
   const chalk = new Chalk({ level: 1 })
-  const paint = (colour: Paint): Paint => painter(codesOf(colour))
+  const paint = (colour: Paint): Paint => createPainter(getColourCodes(colour))
   return { ...symbols, green: paint(chalk.green), red: paint(chalk.red), yellow: paint(chalk.yellow), dim: paint(chalk.dim), bold: paint(chalk.bold) }
 }
 
 /** Characters that take two columns on every terminal, and characters that take none. */
-const WIDE = /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
-const NONE = /[\p{Mn}\p{Me}\p{Cf}]/gu
-const count = (text: string, pattern: RegExp): number => text.match(pattern)?.length ?? 0
+const WIDE_CHARACTER_PATTERN = /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
+const ZERO_WIDTH_PATTERN = /[\p{Mn}\p{Me}\p{Cf}]/gu
+const countMatches = (text: string, pattern: RegExp): number => text.match(pattern)?.length ?? 0
 
 /** The number of columns that a line takes. */
-export const widthOf = (text: string): number => {
-  const plain = withoutColours(text)
-  return /^[ -~]*$/.test(plain) ? plain.length : [...plain].length + count(plain, WIDE) - count(plain, NONE)
+export const measureColumns = (text: string): number => {
+  const plain = stripColours(text)
+  return /^[ -~]*$/.test(plain) ? plain.length : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
 }
 
 /**
  * Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line after the
  * first.
  */
-export const wrap = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
+export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
   const lines: string[] = []
   let line = indent
-  let used = widthOf(indent)
+  let used = measureColumns(indent)
   let empty = true
-  for (const word of safe(text).split(' ')) {
-    const more = widthOf(word)
+  for (const word of sanitiseText(text).split(' ')) {
+    const more = measureColumns(word)
     if (!empty && used + 1 + more > width) {
       lines.push(line)
       line = hang
-      used = widthOf(hang)
+      used = measureColumns(hang)
       empty = true
     }
     line += empty ? word : ` ${word}`
@@ -78,13 +76,13 @@ export const wrap = (text: string, width: number, indent = '', hang = indent): r
 }
 
 /** Cuts a text to one line of at most `width` columns. */
-export const clip = (text: string, width: number, ellipsis = '…'): string => {
-  const flat = safe(text)
-  if (widthOf(flat) <= width) return flat
+export const clipText = (text: string, width: number, ellipsis = '…'): string => {
+  const flat = sanitiseText(text)
+  if (measureColumns(flat) <= width) return flat
   let cut = ''
   let left = width - ellipsis.length
-  for (const character of withoutColours(flat)) {
-    left -= widthOf(character)
+  for (const character of stripColours(flat)) {
+    left -= measureColumns(character)
     if (left < 0) break
     cut += character
   }
@@ -92,18 +90,42 @@ export const clip = (text: string, width: number, ellipsis = '…'): string => {
 }
 
 /** Columns as wide as their widest cell; the last one is not padded. */
-export const table = (cells: readonly (readonly string[])[], gap = '  '): readonly string[] => {
-  const rows = cells.map((row) => row.map(visible))
+export const formatTable = (cells: readonly (readonly string[])[], gap = '  '): readonly string[] => {
+  const rows = cells.map((row) => row.map(escapeControlChars))
   const columns = rows.reduce((most, row) => Math.max(most, row.length), 0)
-  const widths = Array.from({ length: columns }, (_, column) => rows.reduce((most, row) => Math.max(most, widthOf(row[column] ?? '')), 0))
+  const widths = Array.from({ length: columns }, (_, column) => rows.reduce((most, row) => Math.max(most, measureColumns(row[column] ?? '')), 0))
   return rows.map((row) =>
     row
-      .map((cell, column) => (column === row.length - 1 ? cell : cell + ' '.repeat((widths[column] ?? 0) - widthOf(cell))))
+      .map((cell, column) => (column === row.length - 1 ? cell : cell + ' '.repeat((widths[column] ?? 0) - measureColumns(cell))))
       .join(gap)
       .trimEnd(),
   )
 }
 
 /** `a, b and 12 more`. The journal has the whole list. */
-export const some = (items: readonly string[], limit = 12): string =>
+export const joinWithLimit = (items: readonly string[], limit = 12): string =>
   items.length <= limit ? items.join(', ') : `${items.slice(0, limit).join(', ')} and ${items.length - limit} more`
+
+// On a terminal, the text of a Markdown page is wrapped. Commands stay whole, so that they can be copied. A file or a pipe gets the page as it is.
+
+/** Indentation, then the marker of a list item. */
+const LIST_PREFIX_PATTERN = /^\s*(?:(?:\d+\.|-) (?:\[ \] )?)?/
+
+export const wrapMarkdownPage = (page: string, { interactive, columns }: Pick<Terminal, 'interactive' | 'columns'>): readonly string[] => {
+  let inCodeBlock = false
+  return page.split('\n').flatMap((line) => {
+    const fence = /^\s*```/.test(line)
+    if (fence) inCodeBlock = !inCodeBlock
+    if (!interactive || fence || inCodeBlock) return [line]
+    const [prefix = ''] = LIST_PREFIX_PATTERN.exec(line) ?? []
+    return wrapText(line.slice(prefix.length), columns, prefix, ' '.repeat(prefix.length))
+  })
+}
+
+/** One line for each value, with its label in the first column. */
+export const formatLabelledValues = (facts: readonly (readonly [name: string, value: string])[], columns: number): readonly string[] => {
+  const width = Math.max(...facts.map(([name]) => name.length)) + 2
+  return facts.flatMap(([name, value]) => wrapText(value, columns, `  ${name.padEnd(width)}`, ' '.repeat(width + 2)))
+}
+
+export const formatThousands = (count: number): string => count.toLocaleString('en-US')

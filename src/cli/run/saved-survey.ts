@@ -1,29 +1,33 @@
 // Surveys a cluster in the form that kdr saves and compares.
-import { KdrError, wordsOf } from '../../errors.ts'
-import { type SavedSurvey, savedSurveyText } from '../../model/saved-survey.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
-import type { World } from '../wiring/open-world.ts'
+import type { World } from '../wiring/world.ts'
 
 /** Enough for tens of thousands of partitions through a tunnel. */
-const WITHIN = minutes(1)
+const SAVED_SURVEY_TIMEOUT_MS = minutes(1)
 /** A broken cluster must not delay its own recovery for long. A large cluster gets more time. */
-const IN_A_HURRY = seconds(8)
+const BASELINE_SURVEY_TIMEOUT_MS = seconds(8)
 
-type Surveyed = Pick<World, 'name' | 'ports' | 'timeout'>
+type SurveyableWorld = Pick<World, 'name' | 'ports' | 'timeout'>
 
 /** Throws `cluster-not-seen` (exit 7): without an answer from the cluster, its losses are unknown. */
-export const surveyOf = async (world: Surveyed, signal: AbortSignal, usual: Millis = WITHIN): Promise<SavedSurvey> => {
-  const { takeSavedSurvey } = await import('../../survey/saved.ts')
+export const captureSavedSurvey = async (
+  world: SurveyableWorld,
+  signal: AbortSignal,
+  defaultTimeout: Millis = SAVED_SURVEY_TIMEOUT_MS,
+): Promise<SavedSurvey> => {
+  const { takeSavedSurvey } = await import('../../survey/saved-survey.ts')
   try {
-    return await takeSavedSurvey(world.ports, { cluster: world.name, within: world.timeout ?? usual, fixed: world.timeout !== undefined }, signal)
+    return await takeSavedSurvey(world.ports, { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined }, signal)
   } catch (cause) {
     signal.throwIfAborted()
-    throw new KdrError(`kdr could not survey ${world.name}: ${wordsOf(cause)}`, { code: 'cluster-not-seen', exit: 'unknown', hint: 'kdr diagnose', cause })
+    throw new KdrError(`kdr could not survey ${world.name}: ${errorMessage(cause)}`, { code: 'cluster-not-seen', exit: 'unknown', hint: 'kdr diagnose', cause })
   }
 }
 
 /** The survey that a run saves before it changes anything. */
-export const baselineOf =
-  (world: Surveyed) =>
+export const createBaselineCapture =
+  (world: SurveyableWorld) =>
   async (signal: AbortSignal): Promise<string> =>
-    savedSurveyText(await surveyOf(world, signal, IN_A_HURRY))
+    serializeSavedSurvey(await captureSavedSurvey(world, signal, BASELINE_SURVEY_TIMEOUT_MS))

@@ -1,46 +1,168 @@
-// Opens one cluster: its platform, Kafka, ZooKeeper and the services beside them. What every cluster needs is loaded with this file;
-// a platform only where the cluster runs on it.
+// Opens one cluster: its platform, Kafka, ZooKeeper and the services beside them. What every cluster needs is loaded
+// with this file; a platform only where the cluster runs on it. Without addresses in the configuration, kdr asks the
+// platform before the first survey.
+import { createHash } from 'node:crypto'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
-import { openServices } from '../../adapters/http/open-services.ts'
-import { openKafka } from '../../adapters/kafka/open.ts'
-import { openLogin } from '../../adapters/kafka/tokens/open-login.ts'
+import { openServiceProbe } from '../../adapters/http/client.ts'
+import { resolveSaslLogin } from '../../adapters/kafka/connection/sasl.ts'
+import { openKafka } from '../../adapters/kafka/open-kafka.ts'
 import { openSchemaRegistry } from '../../adapters/schema-registry/open-registry.ts'
-import { actor, processStartOf } from '../../adapters/system/actor.ts'
+import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
-import { fileReader } from '../../adapters/system/files.ts'
-import { fileLock } from '../../adapters/system/lock.ts'
-import { type ClusterSettings, stateRoot } from '../../config/load.ts'
-import type { Observe } from '../../engine/interaction.ts'
-import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import type { Lock } from '../../ports/run-store.ts'
+import { createFileLock } from '../../adapters/system/file-lock.ts'
+import { createFileReader } from '../../adapters/system/file-reader.ts'
+import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
+import type { SurveyTaker } from '../../engine/interaction.ts'
+import { KdrError, usageError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { buildPrintCommand, formatToolInput } from '../../model/kafka-tools.ts'
+import { known } from '../../model/known.ts'
+import type { NodeRole } from '../../model/node.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
-import { observer } from '../../survey/observe.ts'
-import { seconds } from '../../units.ts'
+import { createSurveyTaker } from '../../survey/observe.ts'
+import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
+import { type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
-import { addressesOf, listedOnce } from './addresses.ts'
-import type { ChosenCluster } from './choose-cluster.ts'
-import { PATIENCE, requestTimeout, surveyDeadline } from './limits.ts'
-import { withFiles } from './long-input.ts'
-import type { World } from './open-world.ts'
-import { backupReader, kafkaProbe, kafkaReader, kafkaWriter, platformWriter, readerOf, registryReader, registryWriter, restoreWriter } from './port-halves.ts'
-import { withLogin } from './tool-login.ts'
+import type { ChosenCluster } from './cluster-names.ts'
+import {
+  pickBackupReader,
+  pickKafkaProbe,
+  pickKafkaReader,
+  pickKafkaWriter,
+  pickPlatformReader,
+  pickPlatformWriter,
+  pickRegistryReader,
+  pickRegistryWriter,
+  pickRestoreWriter,
+} from './port-halves.ts'
+import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout, type World } from './world.ts'
+
+/** The configured addresses, else those that the platform's nodes advertise. */
+const resolveClusterAddresses = async (
+  { name, kind, settings }: ChosenCluster,
+  platform: PlatformReader,
+  clock: Clock,
+  timeout: Millis,
+  abort: AbortSignal,
+) => {
+  const signal = clock.deadline(timeout, abort)
+  const { bootstrap, zookeeper } = settings
+  // The file of a lab names every server: without ZooKeeper servers, the lab has none.
+  if (bootstrap.length > 0 && (zookeeper.length > 0 || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
+  // If the platform cannot list its nodes, go on: the survey shows them as unknown and says why.
+  const nodes = await platform.members(signal).catch((error: unknown) => {
+    if (abort.aborted) throw abort.reason
+    return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
+  })
+  if (nodes === null) return { endpoints: bootstrap, zookeeper }
+  const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
+  const endpoints = bootstrap.length > 0 ? bootstrap : of('broker')
+  if (endpoints.length > 0) return { endpoints, zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')) }
+  throw usageError(
+    `no broker address is known for ${name}`,
+    kind === 'found' ? 'add --bootstrap kafka-1:9092, with the address of a broker' : `set clusters.${name}.kafka.bootstrap`,
+    'no-bootstrap',
+  )
+}
+
+/**
+ * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the survey's time.
+ */
+const cacheFirstNodeList = (reader: PlatformReader): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
+  let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
+  const first: PlatformReader['members'] = async (signal) => {
+    listed = await reader.members(signal)
+    return listed
+  }
+  const nodes: PlatformReader['members'] = async (signal) => {
+    const kept = listed
+    listed = null
+    return kept ?? reader.members(signal)
+  }
+  return { first: { ...reader, members: first }, platform: { ...reader, members: nodes } }
+}
+
+/** If kdr knows no such file, the operator has to write one. */
+const DEFAULT_CLIENT_PROPERTIES = 'client.properties'
+/** The option for the login file, for tools that do not call it `--command-config`. */
+const LOGIN_OPTION_BY_TOOL: Readonly<Record<string, string>> = {
+  'kafka-leader-election': '--admin.config',
+  'kafka-console-producer': '--producer.config',
+  'kafka-producer-perf-test': '--producer.config',
+}
+
+/** These tools read ZooKeeper or disks, not brokers. */
+const TOOLS_WITHOUT_BROKER: ReadonlySet<string> = new Set(['zookeeper-shell', 'kafka-storage', 'kafka-dump-log', 'kafka-metadata-shell'])
+
+const findPorts = (text: string): readonly string[] => [...text.matchAll(/:(\d{2,5})\b/g)].map(([, port = '']) => port)
+
+type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' | 'commandConfig'>
+
+/**
+ * Adds the login file to printed commands of Kafka's own tools: without it they hang or are refused on a secured cluster. A platform's commands may use another
+ * listener than `kafka.bootstrap` names, such as the broker's own; those stay as they are.
+ */
+export const withCommandConfig = (
+  commands: PlatformCommands,
+  { tls, sasl, bootstrap, commandConfig = DEFAULT_CLIENT_PROPERTIES }: ClusterLoginSettings,
+): PlatformCommands => {
+  if (tls === null && sasl === null) return commands
+  const own = new Set(bootstrap.flatMap(findPorts))
+  const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
+    const option = LOGIN_OPTION_BY_TOOL[tool] ?? '--command-config'
+    const plain = commands.kafka(tool, args, input)
+    const elsewhere = own.size > 0 && !findPorts(plain).some((port) => own.has(port))
+    // First: kafka-metadata-quorum and kafka-transactions refuse it after their own commands.
+    return elsewhere || TOOLS_WITHOUT_BROKER.has(tool) || args.includes(option) ? plain : commands.kafka(tool, [option, commandConfig, ...args], input)
+  }
+  return { ...commands, kafka }
+}
+
+/** A terminal takes no more in one line. */
+const MAX_COMMAND_CHARS = 4095
+
+/**
+ * Printed commands contain what Kafka's tools read, such as a list of partitions. A long list goes into a file instead. The same text always has the same file,
+ * so printing a command again creates no new one.
+ */
+export const withInputFiles = (commands: PlatformCommands, folder: string): PlatformCommands => ({
+  ...commands,
+  kafka: (tool, args, input) => {
+    const command = commands.kafka(tool, args, input)
+    if (input === undefined || command.length <= MAX_COMMAND_CHARS) return command
+    const text = formatToolInput(input)
+    const file = join(folder, `${tool}-${createHash('sha256').update(text).digest('hex').slice(0, 12)}`)
+    try {
+      mkdirSync(folder, { recursive: true, mode: 0o700 })
+      writeFileSync(file, `${text}\n`, { mode: 0o600 })
+    } catch {
+      // The whole command still runs from a file or a pipe.
+      return command
+    }
+    return `cat ${shellQuote(file)}${command.slice(buildPrintCommand(input).length)}`
+  },
+})
 
 /** A Lease on Kubernetes, which covers all hosts; else a lock file, which covers this host only. */
-const lockOf = async (settings: ClusterSettings, env: Invocation['env']): Promise<Lock> => {
-  if (settings.platform.kind !== 'kubernetes') return fileLock(stateRoot(env))
-  const { kubernetesLock } = await import('../../adapters/kubernetes/lock/lease.ts')
-  return kubernetesLock({ ...settings.platform, cluster: settings.name, env }, { ...actor(), processStartOf })
+const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']): Promise<RunLock> => {
+  if (settings.platform.kind !== 'kubernetes') return createFileLock(resolveStateDir(env))
+  const { openKubernetesLock } = await import('../../adapters/kubernetes/lease.ts')
+  return openKubernetesLock({ ...settings.platform, cluster: settings.name, env }, { ...getLocalActor(), processStartOf: readProcessStart })
 }
 
 const openPlatform = async ({ name: cluster, platform, bootstrap }: ClusterSettings, env: Invocation['env']): Promise<PlatformReader & PlatformWriter> => {
   if (platform.kind === 'docker') return (await import('../../adapters/docker/open-docker.ts')).openDocker({ ...platform, cluster, env })
   if (platform.kind === 'kubernetes') {
-    const [{ openKubernetes }, { logIn }] = await Promise.all([
+    const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([
       import('../../adapters/kubernetes/open-kubernetes.ts'),
-      import('../../adapters/kubernetes/login/kubeconfig.ts'),
+      import('../../adapters/kubernetes/kubeconfig.ts'),
     ])
-    await logIn({ ...platform, env })
+    await awaitKubeLogin({ ...platform, env })
     return openKubernetes({ ...platform, cluster, env })
   }
   if (platform.kind === 'hosts') return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster })
@@ -49,31 +171,34 @@ const openPlatform = async ({ name: cluster, platform, bootstrap }: ClusterSetti
 }
 
 /**
- * Time to list the platform's nodes, for their addresses: at most this share of the survey's limit, so that a silent platform
- * leaves time to survey the rest. A platform that answers usually needs less than 0.5 s.
+ * Time to list the platform's nodes, for their addresses: at most this share of the survey timeout, so that a silent platform leaves time to survey the rest. A
+ * platform that answers usually needs less than 0.5 s.
  */
-const DISCOVERY = { most: 0.6, usual: seconds(0.5) } as const
+const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 
 /** Opens no connection to Kafka yet; the first survey does. */
 export const composeWorld = async (
   chosen: ChosenCluster,
-  half: 'read' | 'write',
-  { env, interruption, terminal, globals: { timeout: chosenLimit } }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
-  limit = () => surveyDeadline(chosen.settings.platform.kind),
+  access: 'read' | 'write',
+  { env, interruption, terminal, globals: { timeout: timeoutFlag } }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
+  getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
 ): Promise<World> => {
-  const [opened, lock] = await Promise.all([openPlatform(chosen.settings, env), lockOf(chosen.settings, env)])
+  const [opened, lock] = await Promise.all([openPlatform(chosen.settings, env), openClusterLock(chosen.settings, env)])
   const { settings } = chosen
-  const reader = readerOf(opened, chosen.name, terminal.redact)
-  const { first, platform } = listedOnce({ ...reader, commands: withFiles(withLogin(reader.commands, settings), join(stateRoot(env), 'commands')) })
-  const clock = systemClock()
-  const [began, within] = [clock.monotonic(), chosenLimit ?? limit()]
-  const { endpoints, zookeeper } = await addressesOf(chosen, first, clock, within * DISCOVERY.most, interruption.signal)
+  const reader = pickPlatformReader(opened, chosen.name, terminal.redact)
+  const { first, platform } = cacheFirstNodeList({
+    ...reader,
+    commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
+  })
+  const clock = systemClock
+  const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
+  const { endpoints, zookeeper } = await resolveClusterAddresses(chosen, first, clock, surveyTimeout * ADDRESS_LOOKUP_TIME.most, interruption.signal)
   const tls = settings.tls === null ? null : { ...settings.tls, rejectUnauthorized: true as const }
   const dial = platform.dial
-  const timeout = requestTimeout(settings.platform.kind, chosenLimit)
-  const settingsOfKafka = { bootstrap: endpoints, clientId: 'kdr', tls, sasl: openLogin(settings.sasl, { env, endpoints, learn: terminal.learn }), dial }
-  const kafka = openKafka({ ...settingsOfKafka, requestTimeout: timeout })
-  const patient = openKafka({ ...settingsOfKafka, requestTimeout: PATIENCE * timeout })
+  const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
+  const kafkaSettings = { bootstrap: endpoints, clientId: 'kdr', tls, sasl: resolveSaslLogin(settings.sasl, { env, endpoints, learn: terminal.learn }), dial }
+  const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })
+  const backupKafka = openKafka({ ...kafkaSettings, requestTimeout: BACKUP_TIMEOUT_FACTOR * timeout })
   const coordination =
     zookeeper.length === 0
       ? null
@@ -83,37 +208,37 @@ export const composeWorld = async (
   const registry = openSchemaRegistry({ dial, ca, auth, timeout })
   const ports: ReadPorts = {
     clock,
-    platform: settings.platform.kind === 'none' ? (await import('./no-platform.ts')).seenByKafka(platform, kafka) : platform,
-    kafka: kafkaReader(kafka),
-    backup: backupReader(patient),
+    platform: settings.platform.kind === 'none' ? (await import('./no-platform.ts')).withKafkaNodeList(platform, kafka) : platform,
+    kafka: pickKafkaReader(kafka),
+    backup: pickBackupReader(backupKafka),
     coordination,
     connect: settings.connect?.urls.length === 0 ? null : connect,
-    registry: registryReader(registry),
-    files: fileReader(),
+    registry: pickRegistryReader(registry),
+    files: createFileReader(),
   }
   const close = async (): Promise<void> => {
-    await Promise.allSettled([kafka.close(), patient.close(), coordination?.close(), platform.close()])
+    await Promise.allSettled([kafka.close(), backupKafka.close(), coordination?.close(), platform.close()])
   }
-  const looking = {
+  const surveySettings = {
     endpoints,
     zookeeper,
     ...(settings.connect === null ? {} : { connect: settings.connect.urls }),
     registry: settings.schemaRegistry,
-    fixed: chosenLimit !== undefined,
+    fixed: timeoutFlag !== undefined,
   }
   // The first survey gets less time: the search for addresses is part of the same wait.
-  const firstDeadline = within - Math.max(0, clock.monotonic() - began - DISCOVERY.usual)
-  const observe: Observe = observer(ports, { ...looking, deadline: within, firstDeadline })
+  const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - began - ADDRESS_LOOKUP_TIME.usual)
+  const observe: SurveyTaker = createSurveyTaker(ports, { ...surveySettings, deadline: surveyTimeout, firstDeadline })
   const write =
-    half === 'read'
+    access === 'read'
       ? null
       : {
-          platform: platformWriter(opened),
-          kafka: kafkaWriter(kafka),
-          probe: kafkaProbe(kafka),
-          restore: restoreWriter(patient),
-          registry: registryWriter(registry),
-          services: openServices({ dial, ca: null, auth: null, timeout }),
+          platform: pickPlatformWriter(opened),
+          kafka: pickKafkaWriter(kafka),
+          probe: pickKafkaProbe(kafka),
+          restore: pickRestoreWriter(backupKafka),
+          registry: pickRegistryWriter(registry),
+          services: openServiceProbe({ dial, ca: null, auth: null, timeout }),
         }
-  return { ...chosen, ports, observe, write, endpoints, within, ...(chosenLimit === undefined ? {} : { timeout: chosenLimit }), lock, close }
+  return { ...chosen, ports, observe, write, endpoints, surveyTimeout, ...(timeoutFlag === undefined ? {} : { timeout: timeoutFlag }), lock, close }
 }

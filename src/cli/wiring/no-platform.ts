@@ -2,17 +2,17 @@
 // kdr can diagnose such a cluster and back it up, but it cannot start, stop or change its nodes.
 import { connect } from 'node:net'
 import { KdrError } from '../../errors.ts'
-import type { Advice, Diagnosis } from '../../model/diagnosis.ts'
-import { fed, withBootstrap } from '../../model/kafka-tools.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
-import type { Member } from '../../model/member.ts'
-import { shellWord } from '../../model/shell-word.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { namedBy } from './cluster-flags.ts'
+import { substituteClusterFlags } from './cluster-names.ts'
 
 /** `hint` says what to do meanwhile. */
-export const onlyKafka = (cluster: string, hint = 'kdr show prints the steps of a recovery, to do by hand'): KdrError =>
+export const noPlatformError = (cluster: string, hint = 'kdr show prints the steps of a recovery, to do by hand'): KdrError =>
   new KdrError(`kdr reaches only the Kafka of ${cluster}, not its nodes: it cannot start, stop or repair them`, {
     code: 'no-platform',
     exit: 'refused',
@@ -20,17 +20,17 @@ export const onlyKafka = (cluster: string, hint = 'kdr show prints the steps of 
   })
 
 /** Only Kafka's own tools are sure to exist here. */
-const commandsOf = (bootstrap: readonly string[]): PlatformCommands => {
+const buildManualCommands = (bootstrap: readonly string[]): PlatformCommands => {
   const byHand = (what: string) => `# ${what}, with the tool that runs your nodes`
   return {
     list: () => byHand('list the nodes'),
-    logs: (member) => byHand(`read the log of ${member}`),
-    stop: (member) => byHand(`stop ${member}`),
-    start: (member) => byHand(`start ${member}`),
-    restart: (member) => byHand(`restart ${member}`),
-    reconnect: (member) => byHand(`reconnect ${member}`),
+    logs: (node) => byHand(`read the log of ${node}`),
+    stop: (node) => byHand(`stop ${node}`),
+    start: (node) => byHand(`start ${node}`),
+    restart: (node) => byHand(`restart ${node}`),
+    reconnect: (node) => byHand(`reconnect ${node}`),
     format: () => null,
-    kafka: (tool, args, input) => fed([`${tool}.sh`, ...withBootstrap(tool, args, bootstrap.join(','))].map(shellWord).join(' '), input),
+    kafka: (tool, args, input) => pipeToolInput([`${tool}.sh`, ...addBootstrapArgs(tool, args, bootstrap.join(','))].map(shellQuote).join(' '), input),
   }
 }
 
@@ -39,7 +39,7 @@ const NOT_CONFIGURED = unknown('the platform is not configured', 'configuration'
 /**
  * A broker from Kafka's metadata, named by its address. The address is null if topics name the broker but it is not registered.
  */
-const memberOf = (id: number, endpoint: string | null): Member => ({
+const buildBrokerNode = (id: number, endpoint: string | null): ClusterNode => ({
   name: endpoint ?? `broker ${id}`,
   roles: ['broker'],
   id: known(id, 'Metadata'),
@@ -61,14 +61,14 @@ const memberOf = (id: number, endpoint: string | null): Member => ({
 })
 
 /** Lists only brokers: those that are registered, and those that partitions name as replicas. Other nodes stay unseen. */
-const listedBrokers =
+const createBrokerLister =
   (kafka: Pick<KafkaReader, 'metadata'>): PlatformReader['members'] =>
   async (signal) => {
     const { brokers, partitions } = await kafka.metadata(signal)
     const serving = new Set(brokers.map(({ id }) => id))
     return [
-      ...brokers.map(({ id, endpoint }) => memberOf(id, endpoint)),
-      ...[...partitions.hosts()].filter((id) => !serving.has(id)).map((id) => memberOf(id, null)),
+      ...brokers.map(({ id, endpoint }) => buildBrokerNode(id, endpoint)),
+      ...[...partitions.hosts()].filter((id) => !serving.has(id)).map((id) => buildBrokerNode(id, null)),
     ]
   }
 
@@ -76,12 +76,12 @@ const listedBrokers =
  * The platform as far as Kafka shows it. The cluster id identifies the cluster: its addresses differ from one machine to the next, and
  * a lock or a resumed run must not depend on them.
  */
-export const seenByKafka = (platform: PlatformReader, kafka: Pick<KafkaReader, 'metadata' | 'glance'>): PlatformReader => ({
+export const withKafkaNodeList = (platform: PlatformReader, kafka: Pick<KafkaReader, 'metadata' | 'partialMetadata'>): PlatformReader => ({
   ...platform,
-  members: listedBrokers(kafka),
+  members: createBrokerLister(kafka),
   identity: async (signal) => {
     const target = await platform.identity(signal)
-    const id = await kafka.glance([], signal).then(
+    const id = await kafka.partialMetadata([], signal).then(
       ({ clusterId }) => clusterId,
       () => null,
     )
@@ -91,29 +91,29 @@ export const seenByKafka = (platform: PlatformReader, kafka: Pick<KafkaReader, '
 })
 
 /** `next` is a `kdr recover`, which kdr would refuse; `kdr show` takes the same arguments. */
-const byHand =
+const toManualAdvice =
   (flags: readonly string[] | undefined) =>
-  <T extends Advice>(advice: T): T => {
+  <T extends DiagnosisAdvice>(advice: T): T => {
     if (advice.next.length === 0) return advice
-    const show = ['kdr', 'show', ...namedBy(flags, advice.next).slice(1)].map(shellWord).join(' ')
+    const show = ['kdr', 'show', ...substituteClusterFlags(flags, advice.next).slice(1)].map(shellQuote).join(' ')
     return { ...advice, next: [], instead: `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}` }
   }
 
 /** Names the steps of each recovery instead of the recovery: without a platform, kdr would refuse it. */
-export const withoutRecovery = (diagnosis: Diagnosis, flags?: readonly string[]): Diagnosis => ({
-  ...byHand(flags)(diagnosis),
-  incidents: diagnosis.incidents.map(byHand(flags)),
+export const withManualRecovery = (diagnosis: Diagnosis, flags?: readonly string[]): Diagnosis => ({
+  ...toManualAdvice(flags)(diagnosis),
+  incidents: diagnosis.incidents.map(toManualAdvice(flags)),
 })
 
 export const openNoPlatform = (cluster: string, bootstrap: readonly string[]): PlatformReader & PlatformWriter => {
-  const refuse = () => Promise.reject(onlyKafka(cluster))
+  const refuse = () => Promise.reject(noPlatformError(cluster))
   return {
     kind: 'process',
-    commands: commandsOf(bootstrap),
+    commands: buildManualCommands(bootstrap),
     identity: async () => ({ platform: 'process', cluster, identity: `kafka ${[...bootstrap].sort().join(',')}` }),
     members: refuse,
     logs: refuse,
-    data: refuse,
+    archiveDataDirs: refuse,
     replicas: refuse,
     events: async () => [],
     dial: (host, port) => connect({ host, port, noDelay: true }),
@@ -124,7 +124,7 @@ export const openNoPlatform = (cluster: string, bootstrap: readonly string[]): P
     reconnect: refuse,
     exec: refuse,
     inspect: refuse,
-    place: refuse,
+    installZooKeeperData: refuse,
     workloads: null,
     rebuild: null,
     builder: null,

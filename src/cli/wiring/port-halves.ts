@@ -2,20 +2,20 @@
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter } from '../../ports/schema-registry.ts'
+import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter } from '../../ports/services.ts'
 
 /**
  * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Hides secrets in log
  * lines as soon as they are read, before the lines are cut: half a secret would no longer be recognised.
  */
-export const readerOf = (platform: PlatformReader, cluster: string, redact: (text: string) => string): PlatformReader => ({
+export const pickPlatformReader = (platform: PlatformReader, cluster: string, redact: (text: string) => string): PlatformReader => ({
   kind: platform.kind,
   commands: platform.commands,
   identity: async (signal) => ({ ...(await platform.identity(signal)), cluster }),
   members: (signal) => platform.members(signal),
-  logs: async (member, options, signal) => (await platform.logs(member, options, signal)).map(redact),
-  data: (member, signal) => platform.data(member, signal),
-  replicas: (member, signal) => platform.replicas(member, signal),
+  logs: async (node, options, signal) => (await platform.logs(node, options, signal)).map(redact),
+  archiveDataDirs: (node, signal) => platform.archiveDataDirs(node, signal),
+  replicas: (node, signal) => platform.replicas(node, signal),
   events: (since, signal) => platform.events(since, signal),
   dial: (host, port, intake) => platform.dial(host, port, intake),
   permissions: (need, signal) => platform.permissions(need, signal),
@@ -25,14 +25,14 @@ export const readerOf = (platform: PlatformReader, cluster: string, redact: (tex
   close: () => platform.close(),
 })
 
-export const kafkaReader = (kafka: KafkaReader): KafkaReader => ({
+export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
   ping: (endpoints, signal) => kafka.ping(endpoints, signal),
   metadata: (signal) => kafka.metadata(signal),
-  glance: (topics, signal) => kafka.glance(topics, signal),
+  partialMetadata: (topics, signal) => kafka.partialMetadata(topics, signal),
   logDirs: (brokers, signal) => kafka.logDirs(brokers, signal),
   quorum: (controllers, signal) => kafka.quorum(controllers, signal),
   metadataOffset: (endpoint, signal) => kafka.metadataOffset(endpoint, signal),
-  onRecord: (controllers, signal) => kafka.onRecord(controllers, signal),
+  controllerMetadata: (controllers, signal) => kafka.controllerMetadata(controllers, signal),
   offsets: (question, partitions, signal) => kafka.offsets(question, partitions, signal),
   endOfEpoch: (partitions, signal) => kafka.endOfEpoch(partitions, signal),
   reassigning: (signal) => kafka.reassigning(signal),
@@ -46,7 +46,7 @@ export const kafkaReader = (kafka: KafkaReader): KafkaReader => ({
   close: () => kafka.close(),
 })
 
-export const backupReader = ({
+export const pickBackupReader = ({
   topics,
   topicOverrides,
   acls,
@@ -55,8 +55,8 @@ export const backupReader = ({
   brokerSettings,
   groupOffsets,
   groupNames,
-  permits,
-  judgeTopics,
+  authorizedOperations,
+  validateTopics,
   fetchRaw,
   sizes,
 }: KafkaRestoreReader): KafkaRestoreReader => ({
@@ -68,24 +68,34 @@ export const backupReader = ({
   brokerSettings,
   groupOffsets,
   groupNames,
-  permits,
-  judgeTopics,
+  authorizedOperations,
+  validateTopics,
   fetchRaw,
   ...(sizes === undefined ? {} : { sizes }),
 })
 
-export const platformWriter = ({ stop, start, reconnect, exec, inspect, place, workloads, builder, room }: PlatformWriter): PlatformWriter => ({
+export const pickPlatformWriter = ({
   stop,
   start,
   reconnect,
   exec,
   inspect,
-  place,
+  installZooKeeperData,
   workloads,
   builder,
-  ...(room === undefined ? {} : { room }),
+  diskSpace,
+}: PlatformWriter): PlatformWriter => ({
+  stop,
+  start,
+  reconnect,
+  exec,
+  inspect,
+  installZooKeeperData,
+  workloads,
+  builder,
+  ...(diskSpace === undefined ? {} : { diskSpace }),
 })
-export const kafkaWriter = ({ electLeaders, alterConfigs, reassign, append, removeVoter, addVoter }: KafkaWriter): KafkaWriter => ({
+export const pickKafkaWriter = ({ electLeaders, alterConfigs, reassign, append, removeVoter, addVoter }: KafkaWriter): KafkaWriter => ({
   electLeaders,
   alterConfigs,
   reassign,
@@ -93,8 +103,8 @@ export const kafkaWriter = ({ electLeaders, alterConfigs, reassign, append, remo
   ...(removeVoter === undefined ? {} : { removeVoter }),
   ...(addVoter === undefined ? {} : { addVoter }),
 })
-export const kafkaProbe = ({ createTopic, deleteTopic, produce }: KafkaProbe): KafkaProbe => ({ createTopic, deleteTopic, produce })
-export const restoreWriter = ({
+export const pickKafkaProbe = ({ createTopic, deleteTopic, produce }: KafkaProbe): KafkaProbe => ({ createTopic, deleteTopic, produce })
+export const pickRestoreWriter = ({
   createTopics,
   alterTopics,
   deleteTopics,
@@ -118,8 +128,8 @@ export const restoreWriter = ({
   produceRaw,
 })
 
-type Registry = SchemaRegistryReader & SchemaRegistryWriter & SchemaRegistryProbe
-export const registryReader = ({ subjects, list, versions, schema, byId, config, mode, compatible }: Registry): SchemaRegistryReader => ({
+type SchemaRegistryPorts = SchemaRegistryReader & SchemaRegistryWriter & SchemaRegistryProbe
+export const pickRegistryReader = ({ subjects, list, versions, schema, byId, config, mode, compatible }: SchemaRegistryPorts): SchemaRegistryReader => ({
   subjects,
   list,
   versions,
@@ -129,7 +139,7 @@ export const registryReader = ({ subjects, list, versions, schema, byId, config,
   mode,
   compatible,
 })
-export const registryWriter = ({
+export const pickRegistryWriter = ({
   setMode,
   setConfig,
   importVersion,
@@ -137,4 +147,4 @@ export const registryWriter = ({
   register,
   configure,
   remove,
-}: Registry): SchemaRegistryWriter & SchemaRegistryProbe => ({ setMode, setConfig, importVersion, deleteVersion, register, configure, remove })
+}: SchemaRegistryPorts): SchemaRegistryWriter & SchemaRegistryProbe => ({ setMode, setConfig, importVersion, deleteVersion, register, configure, remove })

@@ -1,33 +1,66 @@
-// Finds the runbook that fits, with the first-match table of kafka-operations.md and one survey. A row that cannot be decided ends the
-// match with `unknown` and names what could not be read. `healthy` needs every row to be known false.
-
-import { LOOK } from '../../engine/guarding.ts'
-import { type Diagnosis, type Evidence, type Incident, LAYERS } from '../../model/diagnosis.ts'
-import { claim, examined } from '../../model/evidence.ts'
+// Diagnoses a cluster from one survey: the runbook that fits, what to do next, and the impact on clients.
+import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
-import { adviceFor, warningsFor } from './advice.ts'
-import { speaksAgainst, speaksFor } from './evidence.ts'
-import { type Answer, type Context, type Facts, factsOf, type TableRow } from './rows.ts'
-import type { Table } from './table.ts'
+import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import { DEPENDENCY_LAYERS, type Diagnosis, type DiagnosisClue, type Incident, type Survey } from '../../model/survey.ts'
+import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
+import { evidenceAgainst, evidenceFor, joinTruncated } from '../findings.ts'
+import { REBUILD_ON_NEW_DISKS_ADVICE, usesKraft } from '../quorum/identity.ts'
+import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule, type RuleResult } from './rules.ts'
+import type { DiagnosisTable } from './table.ts'
 
-interface Asked {
-  readonly row: TableRow
-  readonly answer: Answer
+// What to run, what to do by hand if there is no command, and what not to do.
+
+interface RuleAdvice {
+  /** Arguments after `kdr`; empty: there is no command. */
+  readonly next: readonly string[]
+  /** What to do by hand if kdr has no command; null: it has one. */
+  readonly instead: string | null
 }
 
-const MIGRATION = {
+const METADATA_LOST_WARNING = 'do not edit meta.properties or start brokers: restore the metadata first'
+
+/** What not to do while this diagnosis holds. */
+const listWarnings = ({ doNot }: DiagnosisTableRule, answer: RuleResult): readonly string[] =>
+  answer.doNot ?? (answer.final === true ? [METADATA_LOST_WARNING, ...doNot] : doNot)
+
+const ZOOKEEPER_LOST_ADVICE = `restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+/** kdr cannot put a copy on controllers: if most of their disks are lost, so is the metadata. */
+const KRAFT_LOST_ADVICE = `attach and mount the disks of the controllers before you change any broker. If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+
+/** The advice for one rule that holds. */
+const buildAdvice = (rule: DiagnosisTableRule, answer: RuleResult, survey: Survey, { takeBroker }: DiagnosisTable): RuleAdvice => {
+  if (answer.final === true) return { next: [], instead: usesKraft(survey) ? KRAFT_LOST_ADVICE : ZOOKEEPER_LOST_ADVICE }
+  const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
+  if (answer.advice !== undefined)
+    return { next: [], instead: answer.command === undefined ? answer.advice : `${answer.advice}: kdr ${[...answer.command, ...cluster].join(' ')}` }
+  const scenario = answer.scenario ?? rule.scenario
+  if (scenario === null) return { next: [], instead: rule.instead ?? null }
+  const brokers = takeBroker.has(scenario) ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)]) : []
+  return { next: ['recover', scenario, ...brokers, ...cluster], instead: null }
+}
+
+// The first rule that holds decides (kafka-operations.md). A rule that cannot be decided ends the match with `unknown` and names what could not be read.
+// `healthy` needs every rule to be known false.
+
+interface EvaluatedRule {
+  readonly row: DiagnosisTableRule
+  readonly answer: RuleResult
+}
+
+const MIGRATION_ADVICE = {
   doNot: ['do not restart, stop or reconfigure anything: a ZooKeeper-to-KRaft migration is running; finish it or roll it back first'],
   instead: 'finish the migration or roll it back with its own procedure, then run kdr diagnose again',
 }
 
-const LOOK_AGAIN = 'do not restart, stop or delete anything because of this diagnosis: run kdr diagnose again from another machine'
+const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis: run kdr diagnose again from another machine'
 
-const unknownBecause = (
+const buildUnknownDiagnosis = (
   because: string,
-  facts: Facts,
-  evidence: readonly Evidence[],
-  { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = { doNot: [LOOK_AGAIN], instead: hintOf(facts.survey) },
+  facts: DiagnosisFacts,
+  evidence: readonly DiagnosisClue[],
+  { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = { doNot: [UNKNOWN_VERDICT_WARNING], instead: findAccessHint(facts.survey) },
 ): Diagnosis => ({
   verdict: 'unknown',
   brokers: [...facts.status].filter(([, seen]) => seen.status !== 'up').map(([id]) => id),
@@ -42,49 +75,49 @@ const unknownBecause = (
 })
 
 /** How to make the missing information readable: the first hint of the port that failed, or else where to look. */
-const hintOf = ({ members, brokers, coordination, partitions, clusterId, registry, connect, transactions }: Survey): string => {
+const findAccessHint = ({ members: nodes, brokers, coordination, partitions, clusterId, registry, connect, transactions }: Survey): string => {
   const ofBrokers = brokers.known ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs]) : []
   const ofRegistry = registry.known && registry.value !== null ? [...registry.value.instances.map(({ reads }) => reads), registry.value.leader] : []
-  const seen = [members, brokers, coordination, partitions, clusterId, ...ofBrokers, registry, ...ofRegistry, connect, transactions]
-  return seen.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? LOOK
+  const seen = [nodes, brokers, coordination, partitions, clusterId, ...ofBrokers, registry, ...ofRegistry, connect, transactions]
+  return seen.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
 }
 
 /** Why kdr cannot judge anything; null: it can. */
-const blindness = (facts: Facts, { rows }: Table): string | null => {
+const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: DiagnosisTable): string | null => {
   const { survey } = facts
   if (!survey.brokers.known) {
     const unread = survey.members.known ? 'the brokers could not be read' : 'neither the platform nor the brokers could be read'
     return `nothing to judge by: ${unread} (${survey.brokers.why})`
   }
-  // A lost disk does not show whose it was. But kdr can still see that all disks are lost.
-  if (facts.ids.length === 0 && facts.absent.length === 0 && !rows.some((row) => row.everything === true && row.ask(facts).holds === true))
+  // A lost disk does not show which broker it belonged to. But kdr can still see that all disks are lost.
+  if (facts.ids.length === 0 && facts.absent.length === 0 && !rows.some((row) => row.everything === true && row.evaluate(facts).holds === true))
     return 'nothing to judge by: kdr found no broker'
   return survey.members.known ? null : `the platform could not be read: ${survey.members.why}`
 }
 
-const migrationOf = (survey: Survey): Known<boolean> | null =>
+const getMigrationState = (survey: Survey): Known<boolean> | null =>
   survey.coordination.known && survey.coordination.value.kind === 'zookeeper' ? survey.coordination.value.migrating : null
 
-const ascending = (brokers: readonly number[]): readonly number[] => [...brokers].sort((a, b) => a - b)
+const sortIds = (brokers: readonly number[]): readonly number[] => [...brokers].sort((a, b) => a - b)
 
-const incidentOf = ({ row, answer }: Asked, survey: Survey, table: Table): Incident => ({
+const toIncident = ({ row, answer }: EvaluatedRule, survey: Survey, table: DiagnosisTable): Incident => ({
   layer: row.layer,
   verdict: row.verdict,
-  brokers: ascending(answer.brokers),
+  brokers: sortIds(answer.brokers),
   because: answer.because,
-  ...adviceFor(row, answer, survey, table),
+  ...buildAdvice(row, answer, survey, table),
 })
 
-/** In order of dependency. In each layer the first row that holds counts. */
-const compoundOf = (asked: readonly Asked[], match: Asked): readonly Asked[] =>
-  LAYERS.flatMap((layer) => {
-    const speaker = match.row.layer === layer ? match : asked.find((each) => each.row.layer === layer && each.answer.holds === true)
-    return speaker === undefined ? [] : [speaker]
+/** In order of dependency. In each layer the first rule that holds counts. */
+const pickRulePerLayer = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly EvaluatedRule[] =>
+  DEPENDENCY_LAYERS.flatMap((layer) => {
+    const deciding = match.row.layer === layer ? match : evaluated.find((each) => each.row.layer === layer && each.answer.holds === true)
+    return deciding === undefined ? [] : [deciding]
   })
 
 /** The evidence: first that of the match, then what speaks for and against each other candidate. */
-const evidenceOf = (asked: readonly Asked[], match: Asked): readonly Evidence[] => {
-  const all = [match, ...asked.filter((each) => each !== match)].flatMap(({ answer }) => answer.evidence)
+const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly DiagnosisClue[] => {
+  const all = [match, ...evaluated.filter((each) => each !== match)].flatMap(({ answer }) => answer.evidence)
   return all.filter((item, at) => all.findIndex((other) => JSON.stringify(other) === JSON.stringify(item)) === at)
 }
 
@@ -92,7 +125,7 @@ const evidenceOf = (asked: readonly Asked[], match: Asked): readonly Evidence[] 
 const isBlocking = ({ layer, verdict, next }: Incident): boolean => layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
 
 /** The recovery of a lost quorum also starts its brokers, so they need no second command. */
-const withOneCommand = (incidents: readonly Incident[]): readonly Incident[] => {
+const deferToQuorumRecovery = (incidents: readonly Incident[]): readonly Incident[] => {
   const quorum = incidents.find(({ layer, verdict }) => layer === 'quorum' && verdict !== 'at-risk')
   if (quorum === undefined) return incidents
   const instead = isBlocking(quorum)
@@ -103,47 +136,47 @@ const withOneCommand = (incidents: readonly Incident[]): readonly Incident[] => 
   return incidents.map((each) => (waits(each) ? { ...each, next: [], instead } : each))
 }
 
-const openIn = (asked: readonly Asked[]): readonly string[] => [
-  ...new Set(asked.flatMap(({ answer: { holds, because, open } }) => (holds === null ? [because] : open === undefined ? [] : [open]))),
+const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] => [
+  ...new Set(evaluated.flatMap(({ answer: { holds, because, open } }) => (holds === null ? [because] : open === undefined ? [] : [open]))),
 ]
 
-const found = (match: Asked, asked: readonly Asked[], survey: Survey, table: Table): Diagnosis => {
-  const together = compoundOf(asked, match)
-  const incidents = withOneCommand(together.map((each) => incidentOf(each, survey, table)))
-  // The layer on which the others depend comes first, even if another row matched first.
+const buildProblemDiagnosis = (match: EvaluatedRule, evaluated: readonly EvaluatedRule[], survey: Survey, table: DiagnosisTable): Diagnosis => {
+  const together = pickRulePerLayer(evaluated, match)
+  const incidents = deferToQuorumRecovery(together.map((each) => toIncident(each, survey, table)))
+  // The layer on which the others depend comes first, even if another rule matched first.
   const first = incidents.find(({ next }) => next.length > 0)
-  const own = incidentOf(match, survey, table)
+  const own = toIncident(match, survey, table)
   return {
     ...own,
-    evidence: evidenceOf(asked, match),
+    evidence: collectEvidence(evaluated, match),
     compound: together.map(({ row }) => row.verdict),
     incidents,
-    notSeen: openIn(asked),
-    doNot: [...new Set([match, ...together].flatMap(({ row, answer }) => warningsFor(row, answer)))],
+    notSeen: listOpenQuestions(evaluated),
+    doNot: [...new Set([match, ...together].flatMap(({ row, answer }) => listWarnings(row, answer)))],
     next: own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own)) ? [] : (first?.next ?? []),
     instead: own.instead,
   }
 }
 
-const healthyWords = (brokers: number, partitions: number): string => {
+const describeHealthy = (brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
   return `${up}, there is a quorum, and ${partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'}`
 }
 
-/** No row holds. That alone is no good news: every broker must have been seen to serve, and the partitions must have been read. */
-const healthyOf = (facts: Facts, denied: readonly Evidence[], notSeen: readonly string[]): Diagnosis => {
+/** No rule holds. That alone is no good news: every broker must have been seen to serve, and the partitions must have been read. */
+const buildHealthyDiagnosis = (facts: DiagnosisFacts, counterEvidence: readonly DiagnosisClue[], notSeen: readonly string[]): Diagnosis => {
   const { partitions } = facts.survey
   const statuses = [...facts.status.values()]
   const other = statuses.find(({ status }) => status !== 'up')
-  if (other !== undefined) return unknownBecause(`not known: ${other.because}`, facts, denied)
-  if (!partitions.known) return unknownBecause(`not known: the partitions: ${partitions.why}`, facts, denied)
-  const up = examined(statuses.length, 'broker')
-  if (up === null) return unknownBecause('nothing to judge by: kdr found no broker', facts, denied)
+  if (other !== undefined) return buildUnknownDiagnosis(`not known: ${other.because}`, facts, counterEvidence)
+  if (!partitions.known) return buildUnknownDiagnosis(`not known: the partitions: ${partitions.why}`, facts, counterEvidence)
+  const up = toEvidence(statuses.length, 'broker')
+  if (up === null) return buildUnknownDiagnosis('nothing to judge by: kdr found no broker', facts, counterEvidence)
   return {
-    verdict: claim('healthy', up),
+    verdict: claimGoodNews('healthy', up),
     brokers: [],
-    because: healthyWords(up.count, partitions.value.size),
-    evidence: denied.map((item) => speaksFor('healthy', item.what, item.source)),
+    because: describeHealthy(up.count, partitions.value.size),
+    evidence: counterEvidence.map((item) => evidenceFor('healthy', item.what, item.source)),
     compound: [],
     incidents: [],
     notSeen,
@@ -154,28 +187,145 @@ const healthyOf = (facts: Facts, denied: readonly Evidence[], notSeen: readonly 
 }
 
 /** Pure; errors: none. Source of the table: kafka-operations.md §1. */
-export const diagnoseBy =
-  (table: Table) =>
-  (survey: Survey, context: Context = {}): Diagnosis => {
-    const facts = factsOf(survey, context)
-    const blind = blindness(facts, table)
-    if (blind !== null) return unknownBecause(blind, facts, [])
-    const migrating = migrationOf(survey)
+export const createDiagnoser =
+  (table: DiagnosisTable) =>
+  (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
+    const facts = buildDiagnosisFacts(survey, context)
+    const unreadable = findUndiagnosableReason(facts, table)
+    if (unreadable !== null) return buildUnknownDiagnosis(unreadable, facts, [])
+    const migrating = getMigrationState(survey)
     if (migrating?.known === true && migrating.value) {
       const why = 'a ZooKeeper-to-KRaft migration is running (KIP-866): kdr does not change such clusters'
-      return unknownBecause(why, facts, [speaksFor('unknown', why, migrating.by)], MIGRATION)
+      return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], MIGRATION_ADVICE)
     }
-    const asked = table.rows.map((row): Asked => ({ row, answer: row.ask(facts) }))
-    const quorumHeld = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)
-    const denied: Evidence[] = []
-    for (const each of asked) {
+    const evaluated = table.rows.map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
+    const lastQuorumRule = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)
+    const counterEvidence: DiagnosisClue[] = []
+    for (const each of evaluated) {
       const { row, answer } = each
-      if (answer.holds === true) return found(each, asked, survey, table)
+      if (answer.holds === true) return buildProblemDiagnosis(each, evaluated, survey, table)
       if (answer.holds === null)
-        return unknownBecause(`not known: ${answer.because}`, facts, [...denied, speaksAgainst('healthy', `not known: ${answer.because}`, row.verdict)])
-      denied.push(...answer.evidence)
-      if (row === quorumHeld && migrating !== null && !migrating.known)
-        return unknownBecause(`not known: whether a migration to KRaft is running (${migrating.why})`, facts, denied)
+        return buildUnknownDiagnosis(`not known: ${answer.because}`, facts, [
+          ...counterEvidence,
+          evidenceAgainst('healthy', `not known: ${answer.because}`, row.verdict),
+        ])
+      counterEvidence.push(...answer.evidence)
+      if (row === lastQuorumRule && migrating !== null && !migrating.known)
+        return buildUnknownDiagnosis(`not known: whether a migration to KRaft is running (${migrating.why})`, facts, counterEvidence)
     }
-    return healthyOf(facts, denied, openIn(asked))
+    return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
   }
+
+// The effect on clients: partitions without a leader, partitions that refuse writes with acks=all, partitions that lack replicas, and their topics.
+
+export interface ClientImpact {
+  /** `not checked`: the cluster has no partitions. */
+  readonly level: GoodNews<'no impact'> | 'affected' | 'unknown' | 'not checked'
+  /** One line. */
+  readonly text: string
+  /** The number of partitions without a leader that clients can reach; null: not known. */
+  readonly leaderless: number | null
+  /** The number of partitions that have a leader but refuse writes with acks=all. */
+  readonly refusingWrites: number | null
+  readonly underReplicated: number | null
+  /** Topics of those partitions, the worst first; empty if they could not be read. */
+  readonly topics: readonly string[]
+}
+
+const buildUncountedImpact = (level: 'affected' | 'unknown', text: string): ClientImpact => ({
+  level,
+  text,
+  leaderless: null,
+  refusingWrites: null,
+  underReplicated: null,
+  topics: [],
+})
+
+type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
+const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
+
+/**
+ * `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to serve. Returns null if nothing is
+ * wrong, undefined if too little is known.
+ */
+const classifyPartition = (
+  row: PartitionRow,
+  table: PartitionTable,
+  out: ReadonlySet<number>,
+  hidden: ReadonlySet<number>,
+): PartitionProblem | null | undefined => {
+  // Metadata names no leader if that broker lacks the listener through which kdr asked.
+  if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return undefined
+  if (row.leader < 0 || out.has(row.leader)) return 'leaderless'
+  const isr = row.isr.filter((id) => !out.has(id)).length
+  const minIsr = getEffectiveMinIsr(table, row)
+  if (minIsr.known && isr < minIsr.value) return 'refusingWrites'
+  if (!minIsr.known && isr < row.replicas.length) return undefined
+  if (isr < row.replicas.length) return 'underReplicated'
+  return hidden.has(row.leader) ? undefined : null
+}
+
+const formatCount = (number: number, one: string, many: string): readonly string[] => (number === 0 ? [] : [`${number} ${number === 1 ? one : many}`])
+
+const describeImpact = (counts: ReadonlyMap<PartitionProblem, number>, topics: readonly string[], total: number, unreadable: number): string => {
+  const text = [
+    ...formatCount(counts.get('leaderless') ?? 0, 'has no leader that clients reach', 'have no leader that clients reach'),
+    ...formatCount(counts.get('refusingWrites') ?? 0, 'refuses writes with acks=all', 'refuse writes with acks=all'),
+    ...formatCount(counts.get('underReplicated') ?? 0, 'lacks replicas', 'lack replicas'),
+    ...formatCount(unreadable, 'has an unknown state', 'have an unknown state'),
+  ]
+  return `of ${total} partitions, ${text.join(', ')}${topics.length > 0 ? `; topics: ${joinTruncated(topics)}` : ''}`
+}
+
+/** Leaders and ISRs are only a part of what clients need. Of all problems, only a quorum that lacks a spare node costs them nothing. */
+const isHarmless = ({ verdict, incidents }: DiagnosisSummary): boolean =>
+  verdict === 'healthy' || (verdict === 'at-risk' && incidents.every((each) => each.layer === 'quorum' && each.verdict === 'at-risk'))
+
+type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents'>
+
+/** No partition lacks a leader or a replica. */
+const describeNoImpact = (partitions: number, diagnosis: DiagnosisSummary): Pick<ClientImpact, 'level' | 'text'> => {
+  const evidence = toEvidence(partitions, 'partition')
+  if (evidence === null)
+    return isHarmless(diagnosis)
+      ? { level: 'not checked', text: 'not checked: the cluster has no partitions' }
+      : { level: 'unknown', text: 'not known: kdr found no partition' }
+  const whole = partitions === 1 ? 'the partition has a leader and every replica' : `all ${describeEvidence(evidence)} have a leader and every replica`
+  if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${whole}` }
+  return { level: 'unknown', text: `not known: ${whole}, but that does not show that clients work` }
+}
+
+/** Pure; errors: none. A partition counts once, by its worst problem. */
+export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary): ClientImpact => {
+  const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
+  const status = new Map(ids.map((id) => [id, getBrokerStatus(survey, id).status]))
+  if (ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung'))
+    return buildUncountedImpact('affected', 'no broker is up: clients cannot reach any partition')
+  if (!survey.partitions.known) return buildUncountedImpact('unknown', `not known: ${survey.partitions.why}`)
+  const table = survey.partitions.value
+  const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
+  const unreached = new Set(
+    (survey.brokers.known ? survey.brokers.value : []).flatMap(({ id, advertised }) => (advertised?.known === true && !advertised.value ? [id] : [])),
+  )
+  const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
+  const counts = new Map<PartitionProblem, number>()
+  const topics = new Map<string, PartitionProblem>()
+  let unreadable = 0
+  for (const row of table.rows()) {
+    const problem = unreached.has(row.leader) ? 'leaderless' : classifyPartition(row, table, out, hidden)
+    if (problem === undefined) unreadable += 1
+    if (problem === undefined || problem === null) continue
+    counts.set(problem, (counts.get(problem) ?? 0) + 1)
+    const worst = topics.get(row.topic)
+    if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst)) topics.set(row.topic, problem)
+  }
+  const named = PROBLEMS_WORST_FIRST.flatMap((problem) => [...topics].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])))
+  const level = counts.size > 0 ? 'affected' : 'unknown'
+  return {
+    ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis) : { level, text: describeImpact(counts, named, table.size, unreadable) }),
+    leaderless: counts.get('leaderless') ?? 0,
+    refusingWrites: counts.get('refusingWrites') ?? 0,
+    underReplicated: counts.get('underReplicated') ?? 0,
+    topics: named,
+  }
+}

@@ -1,26 +1,29 @@
+// Plans that move replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
+import { isKnownTrue, known } from '../../model/known.ts'
+import { formatPartition, getEffectiveMinIsr, getTargetReplicas, type PartitionRow, PartitionTable } from '../../model/partitions.ts'
+import { findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
+import { getBrokerStatus } from '../brokers/status.ts'
+
 // Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan respects racks, and never
 // leaves fewer replicas than min.insync.replicas needs.
-import { isKnownTrue } from '../../model/known.ts'
-import { minIsrOf, type PartitionRow, partitionName, targetOf } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
-import { brokerStatus } from '../diagnosis/status.ts'
 
-export interface Move {
+export interface ReplicaMove {
   readonly topic: string
   readonly partition: number
   readonly before: readonly number[]
   readonly after: readonly number[]
 }
 
-export interface ReassignmentPlan {
-  readonly moves: readonly Move[]
+interface ReassignmentPlan {
+  readonly moves: readonly ReplicaMove[]
   /** Partitions that cannot move now, with the reason. */
   readonly stuck: readonly { readonly name: string; readonly because: string }[]
   /** Partitions without a leader that have no replica on another broker: there is nothing to copy. */
   readonly lost: readonly string[]
 }
 
-interface Ground {
+interface ReplicaPlacement {
   readonly racks: ReadonlyMap<number, string | null>
   readonly gone: ReadonlySet<number>
   /** The number of replicas on each live broker. The broker with fewer replicas is chosen. */
@@ -28,33 +31,33 @@ interface Ground {
 }
 
 /** A live broker that does not host the partition yet: preferably on a new rack, then the one with the fewest replicas. */
-const successor = ({ racks, load }: Ground, kept: readonly number[]): number | undefined => {
+const chooseReplacement = ({ racks, load }: ReplicaPlacement, kept: readonly number[]): number | undefined => {
   const taken = new Set(kept.map((id) => racks.get(id)).filter((rack) => rack !== null && rack !== undefined))
   const sameRack = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
   return [...load.keys()].filter((id) => !kept.includes(id)).sort((a, b) => sameRack(a) - sameRack(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)[0]
 }
 
 /** A new broker takes the place of each lost one, so that the preferred leader stays the same. Places that no broker can take are dropped. */
-const afterOf = (ground: Ground, row: PartitionRow): readonly number[] => {
-  let after: readonly number[] = row.replicas.filter((id) => !ground.gone.has(id))
+const replaceLostReplicas = (placement: ReplicaPlacement, row: PartitionRow): readonly number[] => {
+  let after: readonly number[] = row.replicas.filter((id) => !placement.gone.has(id))
   const slots: number[] = []
   for (const id of row.replicas) {
-    if (!ground.gone.has(id)) slots.push(id)
+    if (!placement.gone.has(id)) slots.push(id)
     else {
-      const next = successor(ground, after)
+      const next = chooseReplacement(placement, after)
       if (next === undefined) continue
       after = [...after, next]
       slots.push(next)
-      ground.load.set(next, (ground.load.get(next) ?? 0) + 1)
+      placement.load.set(next, (placement.load.get(next) ?? 0) + 1)
     }
   }
   return slots
 }
 
 /** Running reassignments that will remove the partition from these brokers. One without a leader to copy from, or that keeps a replica there, never ends. */
-export const movesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly Move[] => {
+export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly ReplicaMove[] => {
   return (reassigning.known ? reassigning.value : []).flatMap((each) => {
-    const after = targetOf(each)
+    const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
     const led = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
     return leaves && led ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
@@ -62,22 +65,22 @@ export const movesAway = ({ partitions, reassigning }: Survey, gone: readonly nu
 }
 
 /** Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read: check `partitions.known` first. */
-export const reassignmentPlan = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
+export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
   const brokers = now.brokers.known ? now.brokers.value : []
-  const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && brokerStatus(now, id).status === 'up')
+  const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && getBrokerStatus(now, id).status === 'up')
   const rows = now.partitions.known ? [...now.partitions.value.rows()] : []
   const table = now.partitions.known ? now.partitions.value : null
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
-  const ground: Ground = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), gone: new Set(gone), load }
-  const moves: Move[] = []
-  const leaving = new Set(movesAway(now, gone).map(partitionName))
+  const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), gone: new Set(gone), load }
+  const moves: ReplicaMove[] = []
+  const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   const stuck: { name: string; because: string }[] = []
   const lost: string[] = []
   for (const row of rows) {
-    if (!row.replicas.some((id) => ground.gone.has(id))) continue
-    const name = partitionName(row)
+    if (!row.replicas.some((id) => placement.gone.has(id))) continue
+    const name = formatPartition(row)
     if (leaving.has(name)) continue
-    if (row.leader < 0 && row.replicas.every((id) => ground.gone.has(id))) {
+    if (row.leader < 0 && row.replicas.every((id) => placement.gone.has(id))) {
       lost.push(name)
       continue
     }
@@ -85,8 +88,8 @@ export const reassignmentPlan = (now: Survey, gone: readonly number[]): Reassign
       stuck.push({ name, because: 'there is no leader to copy from' })
       continue
     }
-    const after = afterOf(ground, row)
-    const minIsr = table === null ? null : minIsrOf(table, { topic: row.topic, replicas: after })
+    const after = replaceLostReplicas(placement, row)
+    const minIsr = table === null ? null : getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
     if (minIsr?.known !== true) stuck.push({ name, because: 'min.insync.replicas could not be read' })
     else if (after.length < Math.max(1, minIsr.value))
       stuck.push({ name, because: `${after.length} replicas would be left, but min.insync.replicas is ${minIsr.value}: add a broker first` })
@@ -95,4 +98,151 @@ export const reassignmentPlan = (now: Survey, gone: readonly number[]): Reassign
   return { moves, stuck, lost }
 }
 
-export const moveWords = ({ topic, partition, before, after }: Move): string => `${topic}-${partition}: [${before.join(',')}] → [${after.join(',')}]`
+export const formatReplicaMove = ({ topic, partition, before, after }: ReplicaMove): string =>
+  `${topic}-${partition}: [${before.join(',')}] → [${after.join(',')}]`
+
+// Which replicas leave a disk that is nearly full: the largest first, and only those whose records other brokers have in sync.
+
+interface ReplicaSize {
+  /** The disk that it is on. */
+  readonly path: string
+  readonly topic: string
+  readonly partition: number
+  readonly bytes: number
+}
+
+interface DiskCapacity {
+  readonly usable: number
+  readonly total: number
+}
+
+/** By path, as the platform measures them, else as the broker reports them; null: one of them could not be read. */
+const getDiskCapacities = (now: Survey, broker: number): ReadonlyMap<string, DiskCapacity> | null => {
+  const volumes = (findBrokerNode(now, broker)?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
+    path,
+    usable: usableBytes.known ? usableBytes.value : null,
+    total: totalBytes.known ? totalBytes.value : null,
+  }))
+  const dirs = findBrokerById(now, broker)?.logDirs
+  const reported = (dirs?.known === true ? dirs.value : []).map(({ path, usableBytes: usable, totalBytes: total }) => ({ path, usable, total }))
+  const disks = volumes.length > 0 && volumes.every(({ usable, total }) => usable !== null && total !== null) ? volumes : reported
+  const seen = disks.flatMap(({ path, usable, total }) => (usable === null || total === null ? [] : [[path, { usable, total }] as const]))
+  return disks.length === 0 || seen.length < disks.length ? null : new Map(seen)
+}
+
+/** Bytes that have to go until no more than this share of the disk is used. */
+const computeExcessBytes = ({ usable, total }: DiskCapacity, share: number): number => total - usable - share * total
+
+/** Disks of which more than this share is used, with their excess bytes; empty if the sizes are not known. */
+export const findOverfullDisks = (now: Survey, broker: number, share: number): ReadonlyMap<string, number> =>
+  new Map(
+    Array.from(getDiskCapacities(now, broker) ?? [], ([path, space]) => [path, computeExcessBytes(space, share)] as const).filter(([, bytes]) => bytes > 0),
+  )
+
+/** kdr cannot tell on which of its disks a broker puts a new replica, so the fullest one counts. */
+const findFullestDisk = (now: Survey, broker: number): DiskCapacity | null => {
+  const [fullest] = [...(getDiskCapacities(now, broker)?.values() ?? [])].sort((one, other) => one.usable / one.total - other.usable / other.total)
+  return fullest ?? null
+}
+
+/** Every other replica is in sync, and without this one there are as many as min.insync.replicas asks for. */
+export const isInSyncElsewhere = (table: PartitionTable, row: PartitionRow, broker: number): boolean => {
+  const others = row.replicas.filter((id) => id !== broker)
+  const minIsr = getEffectiveMinIsr(table, row)
+  const inSync = others.filter((id) => row.isr.includes(id))
+  return row.leader >= 0 && inSync.length === others.length && minIsr.known && inSync.length >= Math.max(1, minIsr.value)
+}
+
+/** Brokers without space count as unregistered, so that the plan skips them and still knows their racks. */
+const keepBrokersWithSpace = (
+  brokers: readonly SurveyedBroker[],
+  spaces: ReadonlyMap<number, DiskCapacity>,
+  bytes: number,
+  share: number,
+): readonly SurveyedBroker[] =>
+  brokers.map((broker) => {
+    const space = spaces.get(broker.id)
+    return space !== undefined && computeExcessBytes(space, share) + bytes <= 0 ? broker : { ...broker, registered: known(false, 'no room') }
+  })
+
+/** Empty if the disk has enough space, its size is not known, or no broker can take a replica. */
+export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonly ReplicaSize[], share: number): readonly ReplicaMove[] => {
+  const left = new Map(findOverfullDisks(now, broker, share))
+  if (left.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
+  const table = now.partitions.value
+  const brokers = now.brokers.value
+  const moving = new Set(now.reassigning.value.map(formatPartition))
+  const spaces = new Map(
+    brokers.flatMap(({ id }) => (id === broker ? [] : [[id, findFullestDisk(now, id)] as const])).flatMap(([id, at]) => (at === null ? [] : [[id, at]])),
+  )
+  const moves: ReplicaMove[] = []
+  for (const replica of [...sizes].sort((one, other) => other.bytes - one.bytes)) {
+    const row = table.find(replica)
+    const over = left.get(replica.path) ?? 0
+    if (over <= 0 || replica.bytes === 0) continue
+    if (row === undefined || moving.has(formatPartition(replica)) || !row.replicas.includes(broker) || !isInSyncElsewhere(table, row, broker)) continue
+    const alone = { ...now.partitions, value: PartitionTable.of(table.topics, [row]) }
+    const candidates = { ...now.brokers, value: keepBrokersWithSpace(brokers, spaces, replica.bytes, share) }
+    const [move] = planReassignment({ ...now, partitions: alone, brokers: candidates }, [broker]).moves
+    // Without a broker that takes it, the partition would have a replica less.
+    if (move === undefined || move.after.length < move.before.length) continue
+    const [receiver] = move.after.filter((id) => !move.before.includes(id))
+    const space = receiver === undefined ? undefined : spaces.get(receiver)
+    if (receiver === undefined || space === undefined) continue
+    spaces.set(receiver, { ...space, usable: space.usable - replica.bytes })
+    left.set(replica.path, over - replica.bytes)
+    moves.push(move)
+  }
+  return moves
+}
+
+// Whether a broker needs disk space: it died of a full disk, serves without a full log directory, or is about to fill one.
+
+/** `diskUsed`: from this used share on, the disk of a serving broker counts as nearly full. */
+export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): boolean => {
+  if (getBrokerStatus(now, broker).status === 'up')
+    return isServingWithoutLogDir(now, broker) || describeFullDisk(now, broker) !== null || findOverfullDisks(now, broker, diskUsed).size > 0
+  const { room, because } = getDiskSpaceStatus(now, broker)
+  return room !== 'enough' || because !== null
+}
+
+/** Serving brokers that need disk space: those with a full disk, else those with one that is nearly full. */
+export const listServingWithFullDisk = (now: Survey, diskUsed: number): readonly number[] => {
+  const serving = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => getBrokerStatus(now, id).status === 'up')
+  const full = serving.filter((id) => isServingWithoutLogDir(now, id) || describeFullDisk(now, id) !== null)
+  return full.length > 0 ? full : serving.filter((id) => needsDiskSpace(now, id, diskUsed))
+}
+
+// Partitions that another replica leads, although the preferred one is in the ISR.
+
+interface NonPreferredPartition {
+  readonly topic: string
+  readonly partition: number
+}
+
+/** The first replica of the assignment is the preferred leader. With `broker`, only its partitions count. */
+export const needsPreferredElection = (row: PartitionRow, broker?: number): boolean => {
+  const [preferred] = row.replicas
+  if (preferred === undefined || (broker !== undefined && preferred !== broker)) return false
+  return row.leader >= 0 && row.leader !== preferred && row.isr.includes(preferred)
+}
+
+/** Partitions that prefer `broker`, or all. Also empty if the partitions could not be read: check `survey.partitions.known` first. */
+export const listNonPreferredLeaders = (survey: Survey, broker?: number): readonly NonPreferredPartition[] =>
+  survey.partitions.known
+    ? Array.from(survey.partitions.value.rows())
+        .filter((row) => needsPreferredElection(row, broker))
+        .map(({ topic, partition }) => ({ topic, partition }))
+    : []
+
+/** The share of led partitions whose leader is not the preferred one, 0 to 1. */
+export const computeLeaderImbalance = (rows: Iterable<PartitionRow>): number => {
+  let led = 0
+  let skewed = 0
+  for (const row of rows) {
+    if (row.leader < 0) continue
+    led += 1
+    if (row.leader !== row.replicas[0]) skewed += 1
+  }
+  return led === 0 ? 0 : skewed / led
+}

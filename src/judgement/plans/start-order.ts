@@ -1,115 +1,138 @@
-// The order in which dead brokers must start so that no election is unclean. It follows the last known ISRs: the controller may elect only
-// their live members (PartitionStateMachine).
-
+// When and in which order dead brokers must start so that no election is unclean. The order follows the last known
+// ISRs: the controller may elect only their live replicas (PartitionStateMachine).
 import { isKnownFalse } from '../../model/known.ts'
-import { lastLeaderOf, mayLead } from '../../model/may-lead.ts'
-import type { Member } from '../../model/member.ts'
-import { type PartitionRow, partitionName } from '../../model/partitions.ts'
-import { memberOfBroker, type Survey } from '../../model/survey.ts'
-import { few } from '../diagnosis/evidence.ts'
-import { brokerStatus } from '../diagnosis/status.ts'
-import { classifyFailure } from '../failures/classify.ts'
-import { type Comparison, describeBehind } from '../replicas/compare.ts'
-import { provenGone } from './unclean.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { findCrashedLastLeader, formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { type Millis, seconds } from '../../units.ts'
+import { classifyFailure } from '../brokers/classify-failure.ts'
+import { getBrokerStatus } from '../brokers/status.ts'
+import { joinTruncated } from '../findings.ts'
+import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
+import { isDataProvenLost } from './unclean-election.ts'
 
-export interface ToStart {
+// How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from ZooKeeper, or which
+// KRaft controllers grant.
+
+/** Kafka's own defaults (KIP-537, KIP-631). */
+const SESSION_TIMEOUT_SETTINGS = {
+  zookeeper: { key: 'zookeeper.session.timeout.ms', otherwise: seconds(18) },
+  kraft: { key: 'broker.session.timeout.ms', otherwise: seconds(9) },
+} as const
+
+/** The longest session time-out in the known configurations, at least the default. */
+const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
+  const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
+  const all = nodes.known ? nodes.value : []
+  const timeouts = all.flatMap(({ configured }) => (configured?.known === true ? Number(configured.value[key]) : []))
+  return Math.max(otherwise, ...timeouts.filter((length) => Number.isFinite(length)))
+}
+
+const MIN_EXPIRY_WAIT_MS = seconds(40)
+
+/** The time after which every session has certainly ended. A session counts from the last message of its broker, which may come late. */
+export const computeSessionExpiryWait = (now: Survey): Millis => Math.max(MIN_EXPIRY_WAIT_MS, 2 * findLongestSession(now) + seconds(4))
+
+export interface PlannedBrokerStart {
   readonly broker: number
   readonly because: string
 }
 
-export interface StartOrder {
-  readonly order: readonly ToStart[]
+export interface BrokerStartOrder {
+  readonly order: readonly PlannedBrokerStart[]
   /** Brokers that must not start now, with the reason and what must come first. */
-  readonly held: readonly ToStart[]
+  readonly held: readonly PlannedBrokerStart[]
   /** Partitions that lose records if the operator forces a start of this order. */
   readonly atRisk: readonly string[]
 }
 
 /** A partition without a leader: its replicas, those of the last known ISR that can still lead, and whether only those may. */
-interface Leaderless {
+interface WaitingPartition {
   readonly name: string
   readonly replicas: readonly number[]
-  readonly record: readonly number[]
+  readonly lastKnownIsr: readonly number[]
   /** All its replicas crashed: Kafka elects the last leader, which may lack unflushed records. */
   readonly crashed: boolean
   readonly clean: boolean
 }
 
-interface Pool {
+interface StartOrderState {
   readonly survey: Survey
-  readonly leaderless: readonly Leaderless[]
+  readonly leaderless: readonly WaitingPartition[]
   readonly live: Set<number>
   /** Partitions for which a broker that may lead lacks records of another disk. */
-  readonly uneven: readonly Comparison[]
+  readonly uneven: readonly ReplicaComparison[]
 }
 
-const intact = (member: Member | undefined): boolean =>
-  member !== undefined && member.volumes.length > 0 && member.volumes.every(({ state }) => state.known && state.value === 'intact')
+const hasIntactDisks = (node: ClusterNode | undefined): boolean =>
+  node !== undefined && node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value === 'intact')
 
-const rowsOf = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
+const listPartitions = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
 
-const cleanOnly = ({ partitions }: Survey, { topic }: PartitionRow): boolean => {
+const isUncleanOff = ({ partitions }: Survey, { topic }: PartitionRow): boolean => {
   const unclean = partitions.known ? partitions.value.topic(topic)?.uncleanElection : undefined
   return unclean !== undefined && isKnownFalse(unclean)
 }
 
 /** Partitions without a leader that no live broker can lead, but this one can. */
-const unlockedBy = ({ leaderless, live }: Pool, broker: number): readonly Leaderless[] =>
-  leaderless.filter(({ record }) => record.includes(broker) && !record.some((id) => live.has(id)))
+const listUnlockedBy = ({ leaderless, live }: StartOrderState, broker: number): readonly WaitingPartition[] =>
+  leaderless.filter(({ lastKnownIsr }) => lastKnownIsr.includes(broker) && !lastKnownIsr.some((id) => live.has(id)))
 
 /** Partitions that this broker would lead although it lacks records: a broker of the last known ISR must lead them first. */
-const staleFor = ({ leaderless, live }: Pool, broker: number): readonly Leaderless[] =>
-  leaderless.filter(({ replicas, record, clean }) => !clean && replicas.includes(broker) && !record.includes(broker) && !record.some((id) => live.has(id)))
+const listStaleOn = ({ leaderless, live }: StartOrderState, broker: number): readonly WaitingPartition[] =>
+  leaderless.filter(
+    ({ replicas, lastKnownIsr, clean }) => !clean && replicas.includes(broker) && !lastKnownIsr.includes(broker) && !lastKnownIsr.some((id) => live.has(id)),
+  )
 
 /** Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be elected by kdr. */
-const isSettled = ({ live }: Pool, { whole, eligible, crashed }: Comparison): boolean =>
+const hasSafeLeader = ({ live }: StartOrderState, { whole, eligible, crashed }: ReplicaComparison): boolean =>
   whole.some(({ broker }) => live.has(broker)) || (!crashed && eligible?.some((id) => live.has(id)) === true)
 
 /** What the broker would lead without, if it started now. `harmful`: only records that were, or may well have been, acknowledged. */
-const lackedBy = (pool: Pool, broker: number, harmful: boolean): readonly { readonly name: string; readonly detail: string }[] =>
-  pool.uneven.flatMap((compared) => {
+const listMissingRecords = (state: StartOrderState, broker: number, harmful: boolean): readonly { readonly name: string; readonly detail: string }[] =>
+  state.uneven.flatMap((compared) => {
     const behind = compared.behind.find((each) => each.copy.broker === broker && (each.harmful || !harmful))
-    return behind === undefined || isSettled(pool, compared) ? [] : [{ name: compared.name, detail: describeBehind(compared.name, behind) }]
+    return behind === undefined || hasSafeLeader(state, compared) ? [] : [{ name: compared.name, detail: describeIncompleteReplica(compared.name, behind) }]
   })
 
 /** Partitions that another broker would lead without their records, and of which this one has every record. */
-const rescuedBy = (pool: Pool, broker: number): readonly Comparison[] =>
-  pool.uneven.filter((each) => !isSettled(pool, each) && each.behind.some(({ harmful }) => harmful) && each.whole.some((copy) => copy.broker === broker))
+const listRescuedBy = (state: StartOrderState, broker: number): readonly ReplicaComparison[] =>
+  state.uneven.filter((each) => !hasSafeLeader(state, each) && each.behind.some(({ harmful }) => harmful) && each.whole.some((copy) => copy.broker === broker))
 
-const becauseOf = (pool: Pool, broker: number): string => {
-  if (!pool.survey.partitions.known)
+const explainStart = (state: StartOrderState, broker: number): string => {
+  if (!state.survey.partitions.known)
     return 'kdr cannot read the last known ISRs, or whether unclean election is on, and does not start the broker before it can'
-  const lacked = lackedBy(pool, broker, true).map(({ detail }) => detail)
-  if (lacked.length > 0) return `no broker with every record can start before it: ${few(lacked, 3)}`
-  const rescued = rescuedBy(pool, broker)
-  if (rescued.length > 0) return `it has the records of ${few(rescued.map(({ name }) => name))} that another broker would lead without`
-  const settled = new Set(pool.uneven.filter((each) => each.behind.some(({ harmful }) => harmful) && isSettled(pool, each)).map(({ name }) => name))
-  const unlocked = unlockedBy(pool, broker).filter(({ name }) => !settled.has(name))
+  const lacked = listMissingRecords(state, broker, true).map(({ detail }) => detail)
+  if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
+  const rescued = listRescuedBy(state, broker)
+  if (rescued.length > 0) return `it has the records of ${joinTruncated(rescued.map(({ name }) => name))} that another broker would lead without`
+  const settled = new Set(state.uneven.filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each)).map(({ name }) => name))
+  const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !settled.has(name))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
-  const names = (some: readonly Leaderless[]): string => few(some.map(({ name }) => name))
+  const names = (some: readonly WaitingPartition[]): string => joinTruncated(some.map(({ name }) => name))
   const crashed = unlocked.filter((each) => each.crashed)
   const clean = unlocked.filter((each) => !each.crashed)
-  const only = clean.filter(({ record }) => record.length === 1)
-  const words = [
+  const only = clean.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
+  const text = [
     ...(only.length > 0 ? [`it is the only broker in the last known ISR of ${names(only)}`] : []),
     ...(only.length === 0 && clean.length > 0 ? [`it can lead ${names(clean)} without an unclean election`] : []),
     ...(crashed.length > 0 ? [`it was the last leader of ${names(crashed)} before all replicas crashed, and may lack unflushed records`] : []),
   ]
-  return `${unlocked.length} partitions wait for this broker: ${words.join('; ')}`
+  return `${unlocked.length} partitions wait for this broker: ${text.join('; ')}`
 }
 
 /** A broker on an empty disk may only follow partitions that another broker of the last known ISR leads (G2). Its guard asks about partitions with a single replica. */
-const endangered = ({ survey, live }: Pool, broker: number): readonly string[] =>
-  rowsOf(survey)
+const listEndangered = ({ survey, live }: StartOrderState, broker: number): readonly string[] =>
+  listPartitions(survey)
     .filter((row) => {
-      if (!row.replicas.includes(broker) || (row.replicas.length === 1 && provenGone(survey, broker, []))) return false
-      const record = mayLead(row)
-      return record === null || (record.includes(broker) && (row.leader < 0 || !record.some((id) => id !== broker && live.has(id))))
+      if (!row.replicas.includes(broker) || (row.replicas.length === 1 && isDataProvenLost(survey, broker, []))) return false
+      const lastKnownIsr = listElectableReplicas(row)
+      return lastKnownIsr === null || (lastKnownIsr.includes(broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== broker && live.has(id))))
     })
-    .map(partitionName)
+    .map(formatPartition)
 
 /** Why the broker must not start now; null: it may. */
-const holdBack = (survey: Survey, broker: number): string | null => {
+const findStartBlocker = (survey: Survey, broker: number): string | null => {
   const { kind, restart, because, instead } = classifyFailure(survey, broker)
   return restart === 'no' ? `${kind}: ${because}${instead === null ? '' : `; ${instead}`}` : null
 }
@@ -119,65 +142,80 @@ const holdBack = (survey: Survey, broker: number): string | null => {
  * broker for which the most partitions without a leader wait; of equal ones the lower id. Brokers on empty disks come last, and only once
  * others lead the partitions for which they are in the last known ISR: `held` leaves them for later.
  */
-export const startOrder = (survey: Survey, dead: readonly number[], blank: 'held' | 'too', compared: readonly Comparison[] = []): StartOrder => {
+export const planStartOrder = (
+  survey: Survey,
+  dead: readonly number[],
+  blank: 'held' | 'too',
+  compared: readonly ReplicaComparison[] = [],
+): BrokerStartOrder => {
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
-  const leaderless = rowsOf(survey)
+  const leaderless = listPartitions(survey)
     .filter(({ leader }) => leader < 0)
-    .map((row): Leaderless => {
-      const record = mayLead(row) ?? []
-      return { name: partitionName(row), replicas: row.replicas, record, crashed: lastLeaderOf(row) !== null, clean: cleanOnly(survey, row) }
+    .map((row): WaitingPartition => {
+      const lastKnownIsr = listElectableReplicas(row) ?? []
+      return {
+        name: formatPartition(row),
+        replicas: row.replicas,
+        lastKnownIsr,
+        crashed: findCrashedLastLeader(row) !== null,
+        clean: isUncleanOff(survey, row),
+      }
     })
-  const pool: Pool = {
+  const state: StartOrderState = {
     survey,
     leaderless,
-    live: new Set(ids.filter((id) => !dead.includes(id) && brokerStatus(survey, id).status === 'up')),
+    live: new Set(ids.filter((id) => !dead.includes(id) && getBrokerStatus(survey, id).status === 'up')),
     uneven: compared.filter(({ behind }) => behind.length > 0),
   }
-  const order: ToStart[] = []
-  const held: ToStart[] = []
+  const order: PlannedBrokerStart[] = []
+  const held: PlannedBrokerStart[] = []
   const left = new Set<number>()
   for (const broker of dead) {
-    const because = holdBack(survey, broker)
+    const because = findStartBlocker(survey, broker)
     if (because === null) left.add(broker)
     else held.push({ broker, because })
   }
-  const whole = [...left].filter((broker) => intact(memberOfBroker(survey, broker)))
+  const whole = [...left].filter((broker) => hasIntactDisks(findBrokerNode(survey, broker)))
   const atRisk: string[] = []
-  for (const { broker, because, lacked } of takeInTurn(pool, whole)) {
+  for (const { broker, because, lacked } of pickBestBrokers(state, whole)) {
     if (lacked.length > 0 && blank === 'held') {
       held.push({ broker, because })
       continue
     }
     order.push({ broker, because })
     atRisk.push(...lacked)
-    pool.live.add(broker)
+    state.live.add(broker)
   }
   for (const broker of [...left].filter((id) => !whole.includes(id)).sort((a, b) => a - b)) {
-    const names = endangered(pool, broker)
+    const names = listEndangered(state, broker)
     const disk = 'its disk may have lost the data'
     if (blank === 'held') held.push({ broker, because: `${disk}: it starts last, when the others lead` })
     else if (names.length === 0) order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
-    else held.push({ broker, because: `${disk}, and it is the only one left of the last known ISR of ${few(names)}: it would lead with an empty log (G2)` })
+    else
+      held.push({
+        broker,
+        because: `${disk}, and it is the only one left of the last known ISR of ${joinTruncated(names)}: it would lead with an empty log (G2)`,
+      })
   }
   return { order, held, atRisk }
 }
 
-/** Yields the best broker for the live ones of the pool at that moment. */
-function* takeInTurn(pool: Pool, brokers: readonly number[]): Generator<ToStart & { readonly lacked: readonly string[] }> {
+/** Yields the best broker to start next, given the brokers that are live at that moment. */
+function* pickBestBrokers(state: StartOrderState, brokers: readonly number[]): Generator<PlannedBrokerStart & { readonly lacked: readonly string[] }> {
   const left = new Set(brokers)
   while (left.size > 0) {
     const ranked = [...left].map((broker) => ({
       broker,
-      lacked: lackedBy(pool, broker, true).map(({ name }) => name),
-      stale: staleFor(pool, broker).length,
-      shorter: lackedBy(pool, broker, false).length,
-      unlocked: unlockedBy(pool, broker).length + rescuedBy(pool, broker).length,
+      lacked: listMissingRecords(state, broker, true).map(({ name }) => name),
+      stale: listStaleOn(state, broker).length,
+      shorter: listMissingRecords(state, broker, false).length,
+      unlocked: listUnlockedBy(state, broker).length + listRescuedBy(state, broker).length,
     }))
     const [next] = ranked.sort(
       (a, b) => a.lacked.length - b.lacked.length || a.stale - b.stale || a.shorter - b.shorter || b.unlocked - a.unlocked || a.broker - b.broker,
     )
     if (next === undefined) return
     left.delete(next.broker)
-    yield { broker: next.broker, because: becauseOf(pool, next.broker), lacked: next.lacked }
+    yield { broker: next.broker, because: explainStart(state, next.broker), lacked: next.lacked }
   }
 }

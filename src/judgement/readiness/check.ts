@@ -1,20 +1,18 @@
 // The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as PASS. `null`
 // leaves the check out where it does not apply.
-
-import type { Diagnosis } from '../../model/diagnosis.ts'
-import { claim, type Evidence, type GoodNews } from '../../model/evidence.ts'
+import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
-import type { Precautions } from '../../model/precautions.ts'
-import type { Survey } from '../../model/survey.ts'
-import type { Configs, ServerFacts } from '../../ports/kafka.ts'
+import type { NodePrecautions } from '../../model/node.ts'
+import type { Diagnosis, Survey } from '../../model/survey.ts'
+import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { hours, type Instant, type Millis } from '../../units.ts'
 
 /** The worst first. */
-export const SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
-export type Severity = (typeof SEVERITIES)[number]
+export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
+export type ReadinessSeverity = (typeof READINESS_SEVERITIES)[number]
 
-export interface Limits {
+export interface ReadinessLimits {
   /** The largest age of the last good backup. */
   readonly backup: Millis
   /** The largest age of the last verification of a backup. */
@@ -32,7 +30,14 @@ export interface Limits {
 const days = (count: number): Millis => hours(24 * count)
 
 /** A day longer than the schedule: a weekly verification takes its time. `backup` is the RPO of a complete loss. */
-export const LIMITS: Limits = { backup: hours(1), verified: days(8), drill: days(32), certificate: days(30), replicas: 3, diskUsed: 0.8 }
+export const DEFAULT_READINESS_LIMITS: ReadinessLimits = {
+  backup: hours(1),
+  verified: days(8),
+  drill: days(32),
+  certificate: days(30),
+  replicas: 3,
+  diskUsed: 0.8,
+}
 
 export interface BackupFacts {
   /** The newest complete backup of this cluster, and when it began; null: none. */
@@ -49,28 +54,28 @@ export interface DrillFacts {
   readonly last: Instant | null
 }
 
-export interface Facts {
+export interface ReadinessFacts {
   readonly survey: Survey
   readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next'>
   readonly commands: PlatformCommands
   /** A kdr command for this cluster. */
-  readonly kdr: (...words: readonly string[]) => string
-  /** null: the platform takes none. */
-  readonly precautions: Known<readonly Precautions[]> | null
+  readonly kdr: (...args: readonly string[]) => string
+  /** null: the platform has no such settings. */
+  readonly precautions: Known<readonly NodePrecautions[]> | null
   /** Settings of each broker in effect, by its id. */
-  readonly settings: ReadonlyMap<string, Known<Configs>>
+  readonly settings: ReadonlyMap<string, Known<ConfigValues>>
   /** By broker id; null: not asked. */
-  readonly servers: Known<ReadonlyMap<number, Known<ServerFacts>>> | null
+  readonly servers: Known<ReadonlyMap<number, Known<BrokerServerInfo>>> | null
   /** When kdr's own client certificate expires; null: it has none. */
   readonly loginUntil: Instant | null
   readonly backups: Known<BackupFacts>
   readonly drills: readonly DrillFacts[]
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string
-  readonly limits: Limits
+  readonly limits: ReadinessLimits
 }
 
-export type Answer =
+export type ReadinessAnswer =
   | { readonly result: GoodNews<'PASS'>; readonly evidence: string }
   | {
       readonly result: 'FAIL' | 'UNKNOWN'
@@ -78,24 +83,24 @@ export type Answer =
       readonly fix: string
       /** Each can be copied as it is. */
       readonly commands: readonly string[]
-      /** Where it is not that of the check. */
-      readonly severity?: Severity
+      /** Set if it differs from the severity of the check. */
+      readonly severity?: ReadinessSeverity
     }
   | null
 
-export interface Check {
+export interface ReadinessCheck {
   /** Stable, in kebab-case. */
   readonly id: string
   readonly title: string
-  readonly severity: Severity
-  readonly ask: (facts: Facts) => Answer
+  readonly severity: ReadinessSeverity
+  readonly evaluate: (facts: ReadinessFacts) => ReadinessAnswer
 }
 
 /** `otherwise`: the answer if nothing was examined. By default the check does not apply. */
-export const pass = (examined: Evidence | null, evidence: string, otherwise: Answer = null): Answer =>
-  examined === null ? otherwise : { result: claim('PASS', examined), evidence }
+export const passReadiness = (examined: Evidence | null, evidence: string, otherwise: ReadinessAnswer = null): ReadinessAnswer =>
+  examined === null ? otherwise : { result: claimGoodNews('PASS', examined), evidence }
 
-export const fail = (evidence: string, fix: string, commands: readonly string[] = [], severity?: Severity): Answer => ({
+export const failReadiness = (evidence: string, fix: string, commands: readonly string[] = [], severity?: ReadinessSeverity): ReadinessAnswer => ({
   result: 'FAIL',
   evidence,
   fix,
@@ -104,7 +109,7 @@ export const fail = (evidence: string, fix: string, commands: readonly string[] 
 })
 
 /** `fix`: how to make it visible. */
-export const unseen = (why: string, fix: string, severity?: Severity): Answer => ({
+export const unknownReadiness = (why: string, fix: string, severity?: ReadinessSeverity): ReadinessAnswer => ({
   result: 'UNKNOWN',
   evidence: why,
   fix,
@@ -112,4 +117,4 @@ export const unseen = (why: string, fix: string, severity?: Severity): Answer =>
   ...(severity === undefined ? {} : { severity }),
 })
 
-export const SEE_DOCTOR = 'kdr doctor says what kdr needs to see it'
+export const SEE_DOCTOR_HINT = 'kdr doctor says what kdr needs to see it'

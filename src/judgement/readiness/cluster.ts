@@ -1,21 +1,200 @@
-// The cluster itself: its health now, room on its disks, what new topics get, certificates and versions.
-
-import { examined } from '../../model/evidence.ts'
+// Readiness of Kafka itself: health, free disk space, the settings of existing and new topics, certificates and versions.
+import { toEvidence } from '../../model/evidence.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
+import { getEffectiveMinIsr, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
-import { few } from '../diagnosis/evidence.ts'
-import { servingBrokers } from '../quorum/quorum-memory.ts'
-import { type Answer, type Check, type Facts, fail, pass, SEE_DOCTOR, unseen } from './check.ts'
-import { wantedReplicas } from './topics.ts'
+import { joinTruncated, joinTruncatedBy } from '../findings.ts'
+import { listServingBrokers } from '../quorum/identity.ts'
+import { failReadiness, passReadiness, type ReadinessAnswer, type ReadinessCheck, type ReadinessFacts, SEE_DOCTOR_HINT, unknownReadiness } from './check.ts'
 
-const health = ({ diagnosis: { verdict, because, next }, survey, kdr }: Facts): Answer => {
-  if (verdict === 'healthy') return pass(examined(servingBrokers(survey).length, 'broker'), because, unseen('no broker serves', SEE_DOCTOR))
-  if (verdict === 'unknown') return unseen(because, SEE_DOCTOR)
-  const words = `not healthy now (${verdict}): ${because}`
-  return fail(words, next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do', [kdr('diagnose')], verdict === 'at-risk' ? 'high' : 'critical')
+// Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean elections.
+
+/** kdr's own topics come and go with its probes. */
+const PROBE_TOPIC_PREFIX = '__kdr_'
+/** Topics in which the services beside Kafka keep their state, as their images and charts name them. */
+const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
+/** With more, a command is too long to read or paste. */
+const MAX_ITEMS_PER_COMMAND = 50
+
+const isInternal = ({ name, internal }: TopicInfo): boolean => internal || SERVICE_TOPIC_PATTERN.test(name)
+
+const withPartitionTable = (facts: ReadinessFacts, check: (table: PartitionTable) => ReadinessAnswer): ReadinessAnswer => {
+  const { partitions } = facts.survey
+  return partitions.known ? check(partitions.value) : unknownReadiness(partitions.why, SEE_DOCTOR_HINT)
 }
 
-const disks = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Facts): Answer => {
-  if (!brokers.known) return unseen(brokers.why, SEE_DOCTOR)
+const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] => table.topics.filter(({ name }) => !name.startsWith(PROBE_TOPIC_PREFIX))
+
+/** A cluster of two brokers cannot have three replicas. */
+const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
+  Math.max(2, Math.min(limits.replicas, survey.brokers.known ? survey.brokers.value.length : 0))
+
+/** The replicas that a partition should have: its own, then brokers of other racks, those with the fewest replicas first. */
+const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable, required: number): ((row: PartitionRow) => readonly number[]) => {
+  const brokers = survey.brokers.known ? survey.brokers.value : []
+  const racks = new Map(brokers.map(({ id, rack }) => [id, rack]))
+  const load = new Map(brokers.map(({ id }) => [id, 0]))
+  for (const { replicas } of table.rows()) for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1)
+  return ({ replicas }) => {
+    const all = [...replicas]
+    while (all.length < required) {
+      const taken = new Set(all.flatMap((id) => racks.get(id) ?? []))
+      const rackPenalty = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
+      const [next] = [...racks.keys()]
+        .filter((id) => !all.includes(id))
+        .sort((a, b) => rackPenalty(a) - rackPenalty(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)
+      if (next === undefined) break
+      all.push(next)
+      load.set(next, (load.get(next) ?? 0) + 1)
+    }
+    return all
+  }
+}
+
+const checkReplicationFactor = (facts: ReadinessFacts, table: PartitionTable, which: (topic: TopicInfo) => boolean): ReadinessAnswer => {
+  const required = getRequiredReplicas(facts)
+  const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (which(topic) ? [topic.name] : [])))
+  const short = Array.from(table.rows()).filter(({ topic, replicas }) => topics.has(topic) && replicas.length < required)
+  const named = (rows: readonly PartitionRow[]) => [...new Set(rows.map(({ topic }) => topic))]
+  if (short.length === 0) return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
+  const single = short.filter(({ replicas }) => replicas.length < 2)
+  const formatTopics = (rows: readonly PartitionRow[]) => joinTruncatedBy(named(rows), String)
+  const evidence =
+    single.length > 0
+      ? `${plural(single.length, 'partition')} with a single replica, of ${formatTopics(single)}: if that disk is lost, the records are lost`
+      : `${plural(short.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(short)}: during a restart, only one is left`
+  const servers = facts.survey.brokers.known ? facts.survey.brokers.value.length : 0
+  if (servers < 2) return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
+  const assign = createReplicaAssigner(facts, table, required)
+  const partitions = short.slice(0, MAX_ITEMS_PER_COMMAND).map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
+  const command = facts.commands.kafka('kafka-reassign-partitions', ['--execute', '--reassignment-json-file', '/dev/stdin'], { version: 1, partitions })
+  const rest = short.length > MAX_ITEMS_PER_COMMAND ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions` : ''
+  return failReadiness(evidence, `give each partition ${required} replicas${rest}`, [command], single.length > 0 ? 'critical' : 'medium')
+}
+
+/** `own`: the topic has this problem; unknown if it cannot be told; null: the check is not about this topic. */
+const checkTopicSetting = (
+  facts: ReadinessFacts,
+  {
+    own,
+    evidence,
+    good,
+    key,
+    value,
+  }: { own: (topic: TopicInfo, table: PartitionTable) => Known<boolean> | null; evidence: string; good: string; key: string; value: string },
+): ReadinessAnswer =>
+  withPartitionTable(facts, (table) => {
+    const asked = listNonProbeTopics(table).flatMap((topic) => {
+      const bad = own(topic, table)
+      return bad === null ? [] : [{ name: topic.name, bad }]
+    })
+    const bad = asked.flatMap(({ name, bad: is }) => (is.known && is.value ? [name] : []))
+    const alter = (topic: string) =>
+      facts.commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', `${key}=${value}`])
+    const rest = bad.length > MAX_ITEMS_PER_COMMAND ? `, and of ${bad.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
+    if (bad.length > 0)
+      return failReadiness(
+        `${joinTruncatedBy(bad, String)}: ${evidence}`,
+        `set ${key}=${value} of each topic${rest}`,
+        bad.slice(0, MAX_ITEMS_PER_COMMAND).map(alter),
+      )
+    const unreadable = asked.find(({ bad: is }) => !is.known)
+    if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`, SEE_DOCTOR_HINT)
+    return passReadiness(toEvidence(asked.length, 'topic'), `${plural(asked.length, 'topic')}${good}`)
+  })
+
+const getFirstPartition = (table: PartitionTable, { name }: TopicInfo): PartitionRow | undefined => table.rowsOf(name).next().value ?? undefined
+
+/** Only topics with three replicas or more can both survive the loss of a broker and confirm each record by two. */
+const buildMinIsrTest = (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
+  const row = getFirstPartition(table, topic)
+  if (row === undefined || row.replicas.length < 3) return null
+  return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
+}
+
+const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): ReadinessAnswer => {
+  const services = listNonProbeTopics(table).filter(({ name }) => SERVICE_TOPIC_PATTERN.test(name))
+  const losing = services.filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact')).map(({ name }) => name)
+  if (losing.length === 0) return null
+  const alter = (topic: string) =>
+    facts.commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', 'cleanup.policy=compact'])
+  return failReadiness(
+    `${joinTruncatedBy(losing, String)} not compacted: Kafka deletes schemas or connector settings after the retention time`,
+    'set cleanup.policy=compact',
+    losing.map(alter),
+    'critical',
+  )
+}
+
+export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
+  {
+    id: 'replication-factor',
+    title: 'Replicas of topics',
+    severity: 'critical',
+    evaluate: (facts) => withPartitionTable(facts, (table) => checkReplicationFactor(facts, table, (topic) => !isInternal(topic))),
+  },
+  {
+    id: 'internal-topics',
+    title: 'Internal topics',
+    severity: 'critical',
+    evaluate: (facts) => withPartitionTable(facts, (table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal)),
+  },
+  {
+    id: 'min-isr',
+    title: 'Copies of acknowledged records',
+    severity: 'high',
+    evaluate: (facts) =>
+      checkTopicSetting(facts, {
+        own: buildMinIsrTest((minIsr) => minIsr < 2),
+        evidence: 'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
+        good: ' with three replicas or more: acknowledged records are on two brokers or more',
+        key: 'min.insync.replicas',
+        value: '2',
+      }),
+  },
+  {
+    id: 'min-isr-blocks',
+    title: 'Writes while a broker is down',
+    severity: 'high',
+    evaluate: (facts) =>
+      checkTopicSetting(facts, {
+        own: buildMinIsrTest((minIsr, replicas) => minIsr >= replicas),
+        evidence: 'it needs every replica, so that writes stop when one broker restarts',
+        good: ' with three replicas or more: writes go on while one broker is down',
+        key: 'min.insync.replicas',
+        value: '2',
+      }),
+  },
+  {
+    id: 'unclean-election',
+    title: 'Unclean leader election',
+    severity: 'critical',
+    evaluate: (facts) =>
+      checkTopicSetting(facts, {
+        own: ({ uncleanElection }) => uncleanElection,
+        evidence: 'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
+        good: ': off for each',
+        key: 'unclean.leader.election.enable',
+        value: 'false',
+      }),
+  },
+]
+
+const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey, kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (verdict === 'healthy')
+    return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), because, unknownReadiness('no broker serves', SEE_DOCTOR_HINT))
+  if (verdict === 'unknown') return unknownReadiness(because, SEE_DOCTOR_HINT)
+  const text = `not healthy now (${verdict}): ${because}`
+  return failReadiness(
+    text,
+    next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do',
+    [kdr('diagnose')],
+    verdict === 'at-risk' ? 'high' : 'critical',
+  )
+}
+
+const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (!brokers.known) return unknownReadiness(brokers.why, SEE_DOCTOR_HINT)
   const seen = brokers.value.flatMap(({ id, logDirs }) => (logDirs.known ? logDirs.value.map((dir) => ({ id, ...dir })) : []))
   const sized = seen.flatMap(({ id, path, usableBytes, totalBytes }) =>
     usableBytes === null || totalBytes === null || totalBytes === 0 ? [] : [{ id, path, used: 1 - usableBytes / totalBytes }],
@@ -23,76 +202,79 @@ const disks = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Facts): Answe
   const full = sized.filter(({ used }) => used >= diskUsed).sort((a, b) => b.used - a.used)
   const percent = (share: number) => `${Math.round(share * 100)} %`
   if (full.length > 0)
-    return fail(
-      `${few(
+    return failReadiness(
+      `${joinTruncated(
         full.map(({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`),
         3,
       )}: a broker with a full disk stops`,
       'kdr recover disk-full makes room; or add disks, or shorten the retention of large topics',
       [kdr('recover', 'disk-full', '--dry-run')],
     )
-  const [blind] = brokers.value.filter(({ logDirs }) => !logDirs.known)
-  if (blind?.logDirs.known === false) return unseen(`the disks of broker ${blind.id}: ${blind.logDirs.why}`, SEE_DOCTOR)
+  const [unreadable] = brokers.value.filter(({ logDirs }) => !logDirs.known)
+  if (unreadable?.logDirs.known === false) return unknownReadiness(`the disks of broker ${unreadable.id}: ${unreadable.logDirs.why}`, SEE_DOCTOR_HINT)
   // Kafka before 3.3 does not report sizes (KIP-827).
   if (sized.length === 0)
-    return unseen('the brokers do not report the size of their disks (Kafka 3.3 and later do)', 'watch the disks with the node exporter', 'low')
-  return pass(examined(sized.length, 'log directory'), `${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`)
+    return unknownReadiness('the brokers do not report the size of their disks (Kafka 3.3 and later do)', 'watch the disks with the node exporter', 'low')
+  return passReadiness(toEvidence(sized.length, 'log directory'), `${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`)
 }
 
-/** What a topic gets that names nothing itself, and what Kafka's own topics are created with. */
-const DEFAULTS = ['default.replication.factor', 'offsets.topic.replication.factor', 'transaction.state.log.replication.factor'] as const
-export const BROKER_SETTINGS: readonly string[] = [...DEFAULTS, 'min.insync.replicas']
+/** The replication factors of a topic that sets none, and of Kafka's internal topics. */
+const REPLICATION_DEFAULT_KEYS = ['default.replication.factor', 'offsets.topic.replication.factor', 'transaction.state.log.replication.factor'] as const
+export const READINESS_BROKER_CONFIGS: readonly string[] = [...REPLICATION_DEFAULT_KEYS, 'min.insync.replicas']
 
-const defaults = (facts: Facts): Answer => {
+const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
   const { settings, survey } = facts
   const asked = [...settings].flatMap(([id, values]) => (values.known ? [{ id, values: values.value }] : []))
-  const [blind] = [...settings].flatMap(([id, values]) => (values.known ? [] : [{ id, why: values.why }]))
-  const wanted = wantedReplicas(facts)
-  // Only a new topic takes these: those that exist have a check of their own.
-  const there = new Set(survey.partitions.known ? survey.partitions.value.topics.map(({ name }) => name) : [])
-  const matters = DEFAULTS.filter(
-    (key) => !(key.startsWith('offsets.') && there.has('__consumer_offsets')) && !(key.startsWith('transaction.') && there.has('__transaction_state')),
+  const [unreadable] = [...settings].flatMap(([id, values]) => (values.known ? [] : [{ id, why: values.why }]))
+  const required = getRequiredReplicas(facts)
+  // Only new topics use these. Existing topics have a check of their own.
+  const existing = new Set(survey.partitions.known ? survey.partitions.value.topics.map(({ name }) => name) : [])
+  const relevant = REPLICATION_DEFAULT_KEYS.filter(
+    (key) => !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) && !(key.startsWith('transaction.') && existing.has('__transaction_state')),
   )
-  const low = matters.filter((key) => asked.some(({ values }) => Number(values.get(key) ?? wanted) < wanted))
+  const low = relevant.filter((key) => asked.some(({ values }) => Number(values.get(key) ?? required) < required))
   if (low.length > 0)
-    return fail(
-      `${few(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < wanted)}`))}: new topics begin with too few replicas`,
-      `set ${low.map((key) => `${key}=${wanted}`).join(', ')} of every broker, and restart them one by one`,
+    return failReadiness(
+      `${joinTruncated(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < required)}`))}: new topics begin with too few replicas`,
+      `set ${low.map((key) => `${key}=${required}`).join(', ')} of every broker, and restart them one by one`,
     )
-  if (blind !== undefined) return unseen(`the settings of broker ${blind.id}: ${blind.why}`, SEE_DOCTOR)
-  const hidden = matters.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
-  if (hidden.length > 0) return unseen(`the brokers do not report ${few(hidden)}`, 'look at their settings by hand', 'low')
-  return pass(examined(asked.length, 'broker'), `new topics get ${wanted} replicas or more`)
+  if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`, SEE_DOCTOR_HINT)
+  const hidden = relevant.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
+  if (hidden.length > 0) return unknownReadiness(`the brokers do not report ${joinTruncated(hidden)}`, 'look at their settings by hand', 'low')
+  return passReadiness(toEvidence(asked.length, 'broker'), `new topics get ${required} replicas or more`)
 }
 
-interface Expiring {
+interface CertificateExpiry {
   readonly name: string
   readonly until: Instant
 }
 
 /** Why kdr could not ask some brokers. An expired certificate is one such reason. */
-const unasked = (servers: Facts['servers']): readonly string[] => {
+const listServerErrors = (servers: ReadinessFacts['servers']): readonly string[] => {
   if (servers === null) return []
   return servers.known ? [...servers.value].flatMap(([id, facts]) => (facts.known ? [] : [`broker ${id}: ${facts.why}`])) : [servers.why]
 }
 
-const certificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }: Facts): Answer => {
-  const seen: Expiring[] = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
+const checkCertificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+  const seen: CertificateExpiry[] = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
       if (facts.known && facts.value.certificateUntil !== null) seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
-  const blind = unasked(servers)
-  const expired = blind.find((why) => why.includes('certificate has expired'))
-  if (expired !== undefined) return fail(expired, 'renew it, and restart the broker', [], 'critical')
+  const unreadable = listServerErrors(servers)
+  const expired = unreadable.find((why) => why.includes('certificate has expired'))
+  if (expired !== undefined) return failReadiness(expired, 'renew it, and restart the broker', [], 'critical')
   if (seen.length === 0) return null
   const soon = seen.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
   const [first] = soon
-  if (first === undefined && blind.length > 0) return unseen(`the certificate of ${few(blind, 1)}`, SEE_DOCTOR)
+  if (first === undefined && unreadable.length > 0) return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT)
   if (first === undefined)
-    return pass(examined(seen.length, 'certificate'), `valid until ${formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)} or later`)
+    return passReadiness(
+      toEvidence(seen.length, 'certificate'),
+      `valid until ${formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)} or later`,
+    )
   const gone = first.until <= now
   const others = soon.length > 1 ? `, and ${plural(soon.length - 1, 'more', 'more')}` : ''
-  return fail(
+  return failReadiness(
     `${first.name}${others} ${gone ? 'expired' : 'expires'} on ${formatInstant(first.until).slice(0, 10)}: then nothing connects, kdr neither`,
     'renew it, and restart the broker',
     [],
@@ -100,8 +282,8 @@ const certificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }:
   )
 }
 
-/** When the releases came out that `ServerFacts` can name. The Apache project repairs the last three, about a year. */
-const RELEASED: Readonly<Record<string, string>> = {
+/** The release month of each version that `BrokerServerInfo` can name. The Apache project maintains the last three, for about a year. */
+const RELEASE_MONTHS: Readonly<Record<string, string>> = {
   '2.8': '2021-04',
   '3.0': '2021-09',
   '3.4': '2023-02',
@@ -112,30 +294,30 @@ const RELEASED: Readonly<Record<string, string>> = {
   '4.0': '2025-03',
   '4.1': '2025-09',
 }
-const SUPPORTED = hours(24 * 365)
+const SUPPORT_PERIOD_MS = hours(24 * 365)
 
-const versions = ({ servers, survey: { takenAt: now } }: Facts): Answer => {
+const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   if (servers === null) return null
-  if (!servers.known) return unseen(servers.why, SEE_DOCTOR, 'low')
+  if (!servers.known) return unknownReadiness(servers.why, SEE_DOCTOR_HINT, 'low')
   const seen = [...servers.value].flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : [])).sort((a, b) => a.id - b.id)
   const old = seen.flatMap(({ id, release }) => {
-    const since = RELEASED[release ?? ''] ?? ''
-    return release !== null && now - parseInstant(since) > SUPPORTED ? [{ id, release, since }] : []
+    const since = RELEASE_MONTHS[release ?? ''] ?? ''
+    return release !== null && now - parseInstant(since) > SUPPORT_PERIOD_MS ? [{ id, release, since }] : []
   })
   const [oldest] = [...old].sort((a, b) => (a.since < b.since ? -1 : 1))
-  const blind = unasked(servers)
-  if (oldest === undefined && blind.length > 0) return unseen(`the version of ${few(blind, 1)}`, SEE_DOCTOR, 'low')
-  if (oldest === undefined) return pass(examined(seen.length, 'broker'), 'released within the last year')
-  return fail(
-    `broker ${few(old.map(({ id }) => id))} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
+  const unreadable = listServerErrors(servers)
+  if (oldest === undefined && unreadable.length > 0) return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
+  if (oldest === undefined) return passReadiness(toEvidence(seen.length, 'broker'), 'released within the last year')
+  return failReadiness(
+    `broker ${joinTruncated(old.map(({ id }) => id))} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; your vendor may do so for longer',
   )
 }
 
-export const CLUSTER_CHECKS: readonly Check[] = [
-  { id: 'health', title: 'Health', severity: 'critical', ask: health },
-  { id: 'disks', title: 'Room on the disks', severity: 'high', ask: disks },
-  { id: 'new-topics', title: 'New topics', severity: 'medium', ask: defaults },
-  { id: 'certificates', title: 'TLS certificates', severity: 'high', ask: certificates },
-  { id: 'version', title: 'Supported version', severity: 'low', ask: versions },
+export const CLUSTER_READINESS_CHECKS: readonly ReadinessCheck[] = [
+  { id: 'health', title: 'Health', severity: 'critical', evaluate: checkCurrentHealth },
+  { id: 'disks', title: 'Room on the disks', severity: 'high', evaluate: checkDiskSpace },
+  { id: 'new-topics', title: 'New topics', severity: 'medium', evaluate: checkTopicDefaults },
+  { id: 'certificates', title: 'TLS certificates', severity: 'high', evaluate: checkCertificates },
+  { id: 'version', title: 'Supported version', severity: 'low', evaluate: checkVersions },
 ]

@@ -1,21 +1,112 @@
-// All readiness checks, and what they say together: what would hurt if disaster struck now, the worst first.
-import { type GoodNews, plain } from '../../model/evidence.ts'
-import { type Check, type Facts, SEVERITIES, type Severity } from './check.ts'
-import { CLUSTER_CHECKS } from './cluster.ts'
-import { PLACEMENT_CHECKS } from './placement.ts'
-import { PLATFORM_CHECKS } from './platform.ts'
-import { REHEARSED_CHECKS } from './rehearsed.ts'
-import { TOPIC_CHECKS } from './topics.ts'
+// All readiness checks and their overall result: what would hurt if disaster struck now, the worst first.
+import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
+import { formatInstant, type Instant, type Millis } from '../../units.ts'
+import {
+  failReadiness,
+  passReadiness,
+  READINESS_SEVERITIES,
+  type ReadinessAnswer,
+  type ReadinessCheck,
+  type ReadinessFacts,
+  type ReadinessSeverity,
+  unknownReadiness,
+} from './check.ts'
+import { CLUSTER_READINESS_CHECKS, TOPIC_CHECKS } from './cluster.ts'
+import { PLACEMENT_CHECKS, PLATFORM_READINESS_CHECKS } from './platform.ts'
 
-const CHECKS: readonly Check[] = [...CLUSTER_CHECKS, ...TOPIC_CHECKS, ...PLACEMENT_CHECKS, ...PLATFORM_CHECKS, ...REHEARSED_CHECKS]
-export const CHECK_IDS: readonly string[] = CHECKS.map(({ id }) => id)
+// What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
 
-export interface Judged {
+const DAY_MS: Millis = 86_400_000
+
+/** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
+const formatAge = (age: Millis): string => {
+  const [days, rest] = [Math.floor(age / DAY_MS), age % DAY_MS]
+  const [hours, minutes] = [Math.floor(rest / 3_600_000), Math.round((rest % 3_600_000) / 60_000)]
+  if (days > 0) return hours === 0 || days > 9 ? `${days} d` : `${days} d ${hours} h`
+  return [...(hours > 0 ? [`${hours} h`] : []), ...(hours === 0 || minutes > 0 ? [`${minutes} min`] : [])].join(' ')
+}
+
+const describeAge = (now: Instant, at: Instant): string => `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
+const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
+const INSTALL_ARGS = ['readiness', 'install']
+
+const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
+  const { last, ofOthers } = backups.value
+  const others = ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
+  if (last === null)
+    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [
+      kdr('backup', 'create'),
+      kdr(...INSTALL_ARGS),
+    ])
+  const text = `${last.name} is ${describeAge(now, last.at)}`
+  if (now - last.at <= limits.backup) return passReadiness(toEvidence(1, 'backup'), text)
+  return failReadiness(
+    `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`,
+    'back up more often',
+    [kdr('backup', 'create', '--incremental'), kdr(...INSTALL_ARGS)],
+    'high',
+  )
+}
+
+const checkLastVerification = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
+  // Without a store, the check of the backup says so.
+  if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
+  const { verified: found } = backups.value
+  const command = kdr('backup', 'verify', 'latest')
+  if (found === null)
+    return failReadiness('no backup of this cluster was ever verified: it may be unreadable', 'verify the last one, then do it every week', [
+      command,
+      kdr(...INSTALL_ARGS),
+    ])
+  const text = `the last verification, of ${found.name}, is ${describeAge(now, found.at)}`
+  if (found.outcome === 'corrupt')
+    return failReadiness(`${text} and found damage`, 'make a new full backup and verify it', [kdr('backup', 'create'), command], 'critical')
+  if (found.outcome === 'incomplete')
+    return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [kdr('backup', 'create'), command])
+  return now - found.at <= limits.verified
+    ? passReadiness(toEvidence(1, 'verification'), text)
+    : failReadiness(text, 'verify a backup every week', [command, kdr(...INSTALL_ARGS)])
+}
+
+const checkDrills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+  const never = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
+  const old = all.flatMap(({ scenario, last }) => (last !== null && now - last > limits.drill ? [{ scenario, last }] : []))
+  if (never.length + old.length === 0) return passReadiness(toEvidence(all.length, 'drill'), `each scenario within ${formatAge(limits.drill)}`)
+  if (drillsUnseen !== undefined)
+    return unknownReadiness(`kdr cannot see the drills of other machines: ${drillsUnseen}`, 'let kdr read the backup store: drills leave their results there')
+  const text = [
+    ...(never.length === 0 ? [] : [`no drill is known of ${never.join(', ')}`]),
+    ...(old.length === 0 ? [] : [`too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`]),
+  ]
+  return failReadiness(
+    text.join('; '),
+    'drill each scenario every month: a drill breaks only a disposable cluster',
+    [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => `kdr drill ${scenario}`),
+  )
+}
+
+const BACKUP_AND_DRILL_CHECKS: readonly ReadinessCheck[] = [
+  { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
+  { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
+  { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
+]
+
+const READINESS_CHECKS: readonly ReadinessCheck[] = [
+  ...CLUSTER_READINESS_CHECKS,
+  ...TOPIC_CHECKS,
+  ...PLACEMENT_CHECKS,
+  ...PLATFORM_READINESS_CHECKS,
+  ...BACKUP_AND_DRILL_CHECKS,
+]
+export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id }) => id)
+
+export interface ReadinessResult {
   readonly id: string
   readonly title: string
   readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN'
   /** What it would cost, or what is not known. */
-  readonly severity: Severity
+  readonly severity: ReadinessSeverity
   readonly evidence: string
   /** null where nothing has to change. */
   readonly fix: string | null
@@ -24,26 +115,26 @@ export interface Judged {
   readonly accepted: boolean
 }
 
-const RANK = { FAIL: 0, UNKNOWN: 1, PASS: 2 } as const
+const RESULT_RANK = { FAIL: 0, UNKNOWN: 1, PASS: 2 } as const
 
-const order = (a: Judged, b: Judged): number =>
+const compareResults = (a: ReadinessResult, b: ReadinessResult): number =>
   Number(a.accepted) - Number(b.accepted) ||
   Number(a.result === 'PASS') - Number(b.result === 'PASS') ||
-  SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity) ||
-  RANK[plain(a.result)] - RANK[plain(b.result)]
+  READINESS_SEVERITIES.indexOf(a.severity) - READINESS_SEVERITIES.indexOf(b.severity) ||
+  RESULT_RANK[toPlainWord(a.result)] - RESULT_RANK[toPlainWord(b.result)]
 
 /** By severity, and what passed at the end. Checks that do not apply are left out. */
-export const judgeReadiness = (facts: Facts, accepted: readonly string[]): readonly Judged[] =>
-  CHECKS.flatMap(({ id, title, severity, ask }): Judged[] => {
-    const answer = ask(facts)
+export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[]): readonly ReadinessResult[] =>
+  READINESS_CHECKS.flatMap(({ id, title, severity, evaluate }): ReadinessResult[] => {
+    const answer = evaluate(facts)
     if (answer === null) return []
     if (!('fix' in answer)) return [{ id, title, severity, ...answer, fix: null, commands: [], accepted: false }]
     return [{ id, title, ...answer, severity: answer.severity ?? severity, accepted: accepted.includes(id) }]
-  }).sort(order)
+  }).sort(compareResults)
 
-/** Whether anything above `low` was found, or else could not be told. */
-export const outcomeOf = (judged: readonly Judged[]): 'ready' | 'findings' | 'unknown' => {
-  const important = judged.filter(({ severity, accepted }) => severity !== 'low' && !accepted)
+/** Whether a check above `low` has failed, or else is unknown. */
+export const summarizeReadiness = (results: readonly ReadinessResult[]): 'ready' | 'findings' | 'unknown' => {
+  const important = results.filter(({ severity, accepted }) => severity !== 'low' && !accepted)
   if (important.some(({ result }) => result === 'FAIL')) return 'findings'
   return important.some(({ result }) => result === 'UNKNOWN') ? 'unknown' : 'ready'
 }

@@ -1,118 +1,120 @@
 // Breaks a Docker lab on purpose: which containers each fault hits.
-import type { Container } from '../../adapters/docker/containers.ts'
-import { FAULTS_OF, type Fault, type Faults, impossible } from '../../ports/faults.ts'
-import { ALIVE, type Candidate, choose, notHere, toAll } from '../choice.ts'
-import { canMount } from '../own-disk.ts'
-import { listedBrokers } from '../probe.ts'
-import { isrApart, loseIsr } from '../sequences.ts'
+import type { DockerContainer } from '../../adapters/docker/containers.ts'
+import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector, impossibleFaultError } from '../../ports/faults.ts'
+import { canMountTmpfs } from '../disk-faults.ts'
+import { injectIsrApart, injectLoseIsr } from '../fault-sequences.ts'
+import { ALIVE_NODE_STATES, applyToTargets, chooseFaultTargets, type FaultCandidate, unsupportedFaultError } from '../fault-targets.ts'
+import { probeBrokerIds } from '../probe.ts'
 import {
-  type Act,
-  allOf,
-  brokersOf,
-  disconnect,
-  type Ground,
-  hang,
-  kill,
-  loseEverything,
-  loseSchemas,
-  oom,
-  PROCESSES,
-  pause,
-  remove,
-  schemasLeaderless,
-  some,
-  someOf,
-  stop,
-  stopRegistries,
-  wipe,
-  wipeQuorum,
-} from './break-containers.ts'
-import { engineOf } from './down.ts'
-import { fillDiskOf } from './fill-disk.ts'
+  type ContainerFaultAction,
+  chooseBrokerContainers,
+  type DockerFaultContext,
+  destroyDockerCluster,
+  disconnectContainer,
+  fillContainerDisk,
+  freezeContainer,
+  killAndWipeContainer,
+  killContainer,
+  listBrokerContainers,
+  loseDockerSchemas,
+  makeDockerSchemasLeaderless,
+  oomKillContainer,
+  pauseContainer,
+  pickRunningContainer,
+  removeContainerAndVolumes,
+  requireContainersWithRole,
+  SIGNALABLE_STATES,
+  stopDockerRegistries,
+  stopLabContainer,
+  wipeContainerVolumes,
+  wipeDockerQuorum,
+} from './fault-actions.ts'
 import { readDockerLab } from './lab-file.ts'
-import { wipeVolumes } from './wipe.ts'
+import { openLabEngine } from './project.ts'
 
-type Injection = (ground: Ground, broker: number | undefined) => Promise<readonly Container[]>
+type DockerFaultInjector = (context: DockerFaultContext, broker: number | undefined) => Promise<readonly DockerContainer[]>
 
-const ONE: readonly Candidate<unknown>['state'][] = ['running']
+const ONLY_RUNNING: readonly FaultCandidate<unknown>['state'][] = ['running']
 
-const one =
-  (act: Act, from: readonly Candidate<unknown>['state'][]): Injection =>
-  (ground, broker) =>
-    toAll(some(ground, { broker, from }), (container) => act(ground, container))
+const toBrokerInjector =
+  (act: ContainerFaultAction, from: readonly FaultCandidate<unknown>['state'][]): DockerFaultInjector =>
+  (context, broker) =>
+    applyToTargets(chooseBrokerContainers(context, { broker, from }), (container) => act(context, container))
 
-const fillDisk: Injection = async (ground, wanted) => {
-  const brokers = await brokersOf(ground)
-  const { lab, engine, signal } = ground
-  return toAll(Promise.resolve(choose(lab.name, brokers, { broker: wanted, from: ONE })), (container) => {
+const injectFillDisk: DockerFaultInjector = async (context, requestedId) => {
+  const brokers = await listBrokerContainers(context)
+  const { lab, engine, signal } = context
+  return applyToTargets(Promise.resolve(chooseFaultTargets(lab.name, brokers, { broker: requestedId, from: ONLY_RUNNING })), (container) => {
     const id = brokers.find(({ target }) => target === container)?.id ?? 0
-    return fillDiskOf(engine, container, lab.bootstrap[id - 1] ?? '', signal)
+    return fillContainerDisk(engine, container, lab.bootstrap[id - 1] ?? '', signal)
   })
 }
 
-const inTurn =
-  (sequence: typeof loseIsr): Injection =>
-  async (ground, broker) => {
-    const brokers = new Map((await brokersOf(ground)).filter(({ state }) => state === 'running').map(({ id, target }) => [id, target]))
-    const of = (id: number): Container => {
+const toSequenceInjector =
+  (sequence: typeof injectLoseIsr): DockerFaultInjector =>
+  async (context, broker) => {
+    const brokers = new Map((await listBrokerContainers(context)).filter(({ state }) => state === 'running').map(({ id, target }) => [id, target]))
+    const getContainer = (id: number): DockerContainer => {
       const found = brokers.get(id)
-      if (found === undefined) throw impossible(`broker ${id} of ${ground.lab.name} does not run`, 'nothing-to-break')
+      if (found === undefined) throw impossibleFaultError(`broker ${id} of ${context.lab.name} does not run`, 'nothing-to-break')
       return found
     }
-    const { engine, signal } = ground
-    const verbs = {
-      kill: (id: number) => kill(ground, of(id)),
+    const { engine, signal } = context
+    const actions = {
+      kill: (id: number) => killContainer(context, getContainer(id)),
       wipe: async (id: number) => {
-        await kill(ground, of(id))
-        await wipeVolumes(engine, of(id), signal)
+        await killContainer(context, getContainer(id))
+        await wipeContainerVolumes(engine, getContainer(id), signal)
       },
-      start: (id: number) => engine.call(`start ${of(id).name}`, signal, (abortSignal) => engine.docker.getContainer(of(id).id).start({ abortSignal })),
-      listed: (id: number) => listedBrokers(ground.lab.bootstrap[id - 1] ?? ''),
+      start: (id: number) =>
+        engine.call(`start ${getContainer(id).name}`, signal, (abortSignal) => engine.docker.getContainer(getContainer(id).id).start({ abortSignal })),
+      listed: (id: number) => probeBrokerIds(context.lab.bootstrap[id - 1] ?? ''),
     }
-    return (await sequence(verbs, [...brokers.keys()], broker, signal)).map(of)
+    return (await sequence(actions, [...brokers.keys()], broker, signal)).map(getContainer)
   }
 
-const INJECTIONS: Readonly<Partial<Record<Fault, Injection>>> = {
-  'kill-broker': one(kill, PROCESSES),
-  'hang-broker': one(hang, ONE),
-  'wipe-broker': one(wipe, [...PROCESSES, 'stopped']),
-  'stop-broker': one(stop, ONE),
-  'kill-two': (ground, broker) => toAll(some(ground, { count: 2, broker, from: PROCESSES }), (container) => kill(ground, container)),
-  'lose-isr': inTurn(loseIsr),
-  'isr-apart': inTurn(isrApart),
-  'stop-zookeeper': (ground) => toAll(allOf(ground, 'zookeeper'), (container) => kill(ground, container)),
-  'stop-controllers': (ground) => toAll(allOf(ground, 'controller'), (container) => kill(ground, container)),
-  'kill-zookeeper': (ground) => toAll(someOf(ground, 'zookeeper'), (container) => kill(ground, container)),
-  'kill-controller': (ground) => toAll(someOf(ground, 'controller'), (container) => kill(ground, container)),
-  'wipe-controller': (ground) => toAll(someOf(ground, 'controller'), (container) => wipe(ground, container)),
-  'wipe-zookeeper-majority': (ground) => wipeQuorum(ground, 'zookeeper', 1),
-  'wipe-controller-majority': (ground) => wipeQuorum(ground, 'controller', 1),
-  'lose-zookeeper': (ground) => wipeQuorum(ground, 'zookeeper', 0),
-  'lose-everything': loseEverything,
-  'stop-registry': stopRegistries,
-  'kill-registry': (ground) => toAll(someOf(ground, 'schema-registry'), (container) => kill(ground, container)),
-  'lose-schemas': loseSchemas,
-  'schemas-leaderless': schemasLeaderless,
-  'pause-broker': one(pause, ONE),
-  'disconnect-broker': one(disconnect, ONE),
-  'remove-broker': one(remove, [...ALIVE, 'stopped']),
-  'oom-broker': one(oom, ONE),
-  'fill-disk': fillDisk,
+const INJECTORS: Readonly<Partial<Record<Fault, DockerFaultInjector>>> = {
+  'kill-broker': toBrokerInjector(killContainer, SIGNALABLE_STATES),
+  'hang-broker': toBrokerInjector(freezeContainer, ONLY_RUNNING),
+  'wipe-broker': toBrokerInjector(killAndWipeContainer, [...SIGNALABLE_STATES, 'stopped']),
+  'stop-broker': toBrokerInjector(stopLabContainer, ONLY_RUNNING),
+  'kill-two': (context, broker) =>
+    applyToTargets(chooseBrokerContainers(context, { count: 2, broker, from: SIGNALABLE_STATES }), (container) => killContainer(context, container)),
+  'lose-isr': toSequenceInjector(injectLoseIsr),
+  'isr-apart': toSequenceInjector(injectIsrApart),
+  'stop-zookeeper': (context) => applyToTargets(requireContainersWithRole(context, 'zookeeper'), (container) => killContainer(context, container)),
+  'stop-controllers': (context) => applyToTargets(requireContainersWithRole(context, 'controller'), (container) => killContainer(context, container)),
+  'kill-zookeeper': (context) => applyToTargets(pickRunningContainer(context, 'zookeeper'), (container) => killContainer(context, container)),
+  'kill-controller': (context) => applyToTargets(pickRunningContainer(context, 'controller'), (container) => killContainer(context, container)),
+  'wipe-controller': (context) => applyToTargets(pickRunningContainer(context, 'controller'), (container) => killAndWipeContainer(context, container)),
+  'wipe-zookeeper-majority': (context) => wipeDockerQuorum(context, 'zookeeper', 1),
+  'wipe-controller-majority': (context) => wipeDockerQuorum(context, 'controller', 1),
+  'lose-zookeeper': (context) => wipeDockerQuorum(context, 'zookeeper', 0),
+  'lose-everything': destroyDockerCluster,
+  'stop-registry': stopDockerRegistries,
+  'kill-registry': (context) => applyToTargets(pickRunningContainer(context, 'schema-registry'), (container) => killContainer(context, container)),
+  'lose-schemas': loseDockerSchemas,
+  'schemas-leaderless': makeDockerSchemasLeaderless,
+  'pause-broker': toBrokerInjector(pauseContainer, ONLY_RUNNING),
+  'disconnect-broker': toBrokerInjector(disconnectContainer, ONLY_RUNNING),
+  'remove-broker': toBrokerInjector(removeContainerAndVolumes, [...ALIVE_NODE_STATES, 'stopped']),
+  'oom-broker': toBrokerInjector(oomKillContainer, ONLY_RUNNING),
+  'fill-disk': injectFillDisk,
 }
 
-const KNOWN = FAULTS_OF.docker.filter((fault) => fault !== 'fill-disk' || canMount())
+const SUPPORTED_FAULTS = FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs())
 
-/** Throws what `openFaults` throws, and what the engine refuses. */
-export const openDockerFaults = (stateFile: string): Faults => ({
-  known: KNOWN,
+/** Throws what `openLabFaults` throws, and what the engine refuses. */
+export const openDockerFaults = (stateFile: string): FaultInjector => ({
+  supported: SUPPORTED_FAULTS,
   inject: async (fault, { broker }, signal) => {
     signal.throwIfAborted()
-    const injection = KNOWN.includes(fault) ? INJECTIONS[fault] : undefined
-    if (injection === undefined) throw notHere(fault, 'containers', KNOWN)
+    const inject = SUPPORTED_FAULTS.includes(fault) ? INJECTORS[fault] : undefined
+    if (inject === undefined) throw unsupportedFaultError(fault, 'containers', SUPPORTED_FAULTS)
     const lab = readDockerLab(stateFile)
-    const engine = engineOf(lab)
+    const engine = openLabEngine(lab)
     try {
-      return (await injection({ lab, stateFile, engine, signal }, broker)).map(({ name }) => name)
+      return (await inject({ lab, stateFile, engine, signal }, broker)).map(({ name }) => name)
     } finally {
       engine.close()
     }

@@ -1,91 +1,167 @@
-// Which images a Docker lab runs: those that the environment names, else Confluent's if the engine has them, else one
-// that kdr builds from this machine's own Java, shell tools and Maven's jars (deploy/lab-image), so that it need not
-// pull any. The image for registry and application contains this machine's Node and kdr itself (deploy/registry-image).
-import { execFile } from 'node:child_process'
+// Chooses the images of a Docker lab: those that the environment names, else Confluent's if the engine has them, else
+// one that kdr builds from this machine's Java, shell tools and Maven's jars (deploy/lab-image), so that it need not
+// pull any. The image for registry and application holds this machine's Node and kdr itself (deploy/registry-image).
+import { execFile, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { readdirSync, readFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Engine } from '../../adapters/docker/engine.ts'
+import { type DockerEngine, getEngineStatus } from '../../adapters/docker/engine.ts'
 import { KdrError } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
-import { INSTALLED } from '../installed.ts'
-import { type Fetching, jarsOf } from '../jars.ts'
-import { needJava } from '../java.ts'
-import type { Release } from '../versions.ts'
-import { buildImage, isBuilt, labelsOf } from './image-build.ts'
+import { INSTALL_PATHS } from '../installed.ts'
+import { ensureKafkaJars, type LabTask, requireJava } from '../kafka-runtime.ts'
+import type { KafkaRelease } from '../versions.ts'
 
-const KAFKA = join(INSTALLED.deploy, 'lab-image')
+// Builds an image from the folder that a recipe fills: packs it, imports it, and labels it with the recipe's checksum.
+
+const RECIPE_LABEL = 'kdr.recipe'
+
+/** null when the engine has no such image. */
+const readImageLabels = async ({ docker, call }: DockerEngine, image: string, signal: AbortSignal): Promise<Readonly<Record<string, string>> | null> => {
+  try {
+    const { Config } = await call(`look at image ${image}`, signal, (abortSignal) => docker.getImage(image).inspect({ abortSignal } as object))
+    return Config?.Labels ?? {}
+  } catch (error) {
+    if (getEngineStatus(error) === 404) return null
+    throw error
+  }
+}
+
+const runBuildScript = async (program: string, args: readonly string[], what: string, signal: AbortSignal): Promise<void> => {
+  const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], signal })
+  let stderr = ''
+  child.stderr.on('data', (chunk: Buffer) => {
+    stderr = `${stderr}${chunk}`.slice(-400)
+  })
+  const ended = await new Promise<number | string | null>((resolve) => {
+    child.once('error', (error) => resolve(error.message))
+    child.once('close', resolve)
+  })
+  signal.throwIfAborted()
+  if (ended !== 0) throw new KdrError(`${what} failed: ${stderr.trim() || ended}`, { code: 'image-not-built' })
+}
+
+const importRootFolder = async ({ docker, call }: DockerEngine, root: string, image: string, recipe: string, signal: AbortSignal): Promise<void> => {
+  const [repo, tag] = image.split(':')
+  const changes = [
+    'ENV LANG=C.UTF-8 PATH=/usr/bin',
+    'USER 1000:1000',
+    'WORKDIR /home/appuser',
+    'ENTRYPOINT ["/usr/bin/run"]',
+    `LABEL ${RECIPE_LABEL}=${recipe}`,
+  ]
+  const tar = spawn('tar', ['-C', root, '--owner=0', '--group=0', '--numeric-owner', '-c', '.'], { stdio: ['ignore', 'pipe', 'ignore'], signal })
+  const ended = new Promise<number | null>((resolve) => {
+    tar.once('error', () => resolve(null))
+    tar.once('close', resolve)
+  })
+  const response = await call(`import ${image}`, signal, (abortSignal) => docker.importImage(tar.stdout, { repo, tag, changes, abortSignal } as object))
+  await new Promise<void>((resolve, reject) => response.resume().once('end', resolve).once('error', reject))
+  if ((await ended) !== 0) throw new KdrError(`cannot pack the files of ${image}`, { code: 'image-not-built' })
+}
+
+interface ImageRecipe {
+  readonly image: string
+  /** Its program `rootfs` fills the folder. */
+  readonly folder: string
+  /** Changes with every file of the recipe. */
+  readonly stamp: string
+}
+
+/** Whether the engine has the image, from this very recipe. */
+const isImageCurrent = async (engine: DockerEngine, { image, stamp }: ImageRecipe, signal: AbortSignal): Promise<boolean> =>
+  (await readImageLabels(engine, image, signal))?.[RECIPE_LABEL] === stamp
+
+/** `from` describes the image's sources, for the progress line. Throws `image-not-built`. */
+const buildImage = async (
+  engine: DockerEngine,
+  { image, folder, stamp }: ImageRecipe,
+  { from, args }: { readonly from: string; readonly args: (root: string) => readonly string[] },
+  { progress, signal }: LabTask,
+): Promise<void> => {
+  const root = mkdtempSync(join(tmpdir(), 'kdr-image-'))
+  try {
+    progress(`building ${image} from ${from} (once)`)
+    await runBuildScript(join(folder, 'rootfs'), args(root), `building ${image}`, signal)
+    await importRootFolder(engine, root, image, stamp, signal)
+  } finally {
+    rmSync(root, { recursive: true, force: true })
+  }
+}
+
+const KAFKA_RECIPE_FOLDER = join(INSTALL_PATHS.deploy, 'lab-image')
 /** For the lab's own programs, a Schema Registry and an application. */
-const PROGRAMS = join(INSTALLED.deploy, 'registry-image')
+const PROGRAMS_RECIPE_FOLDER = join(INSTALL_PATHS.deploy, 'registry-image')
 
 /** The Confluent Platform version with the same Kafka, as in the compose files. */
-const CONFLUENT: Readonly<Record<LabVersion, string>> = { '3.5': '7.5.3', '3.9': '7.9.0', '4': '8.1.0' }
+const CONFLUENT_VERSIONS: Readonly<Record<LabVersion, string>> = { '3.5': '7.5.3', '3.9': '7.9.0', '4': '8.1.0' }
 
-export interface ImageRequest extends Fetching {
+interface LabImageRequest extends LabTask {
   readonly kafka: LabVersion
-  readonly release: Release
+  readonly release: KafkaRelease
   readonly cache: string
   readonly kafkaHome: string | null
   readonly with: readonly LabService[]
 }
 
 /** Changes with every file of the recipe, so that kdr rebuilds an image of an earlier kdr. */
-const stampOf = (release: Release): string => {
+const computeRecipeChecksum = (release: KafkaRelease): string => {
   const hash = createHash('sha256').update(release.version)
-  for (const name of readdirSync(KAFKA).sort()) hash.update(name).update(readFileSync(join(KAFKA, name)))
+  for (const name of readdirSync(KAFKA_RECIPE_FOLDER).sort()) hash.update(name).update(readFileSync(join(KAFKA_RECIPE_FOLDER, name)))
   return hash.digest('hex').slice(0, 16)
 }
 
-const missing = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
+const imageMissingError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
 
-const kafkaImage = async (engine: Engine, request: ImageRequest): Promise<string> => {
+const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
-  const recipe = { image: `kdr-lab/kafka:${release.version}`, folder: KAFKA, stamp: stampOf(release) }
-  if (await isBuilt(engine, recipe, signal)) return recipe.image
-  const hint = `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT[request.kafka]}; or name one in KDR_KAFKA_IMAGE`
-  if (process.platform !== 'linux') throw missing(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
-  await needJava()
-  const jars = await jarsOf(release, request.cache, request.kafkaHome, request)
+  const recipe = { image: `kdr-lab/kafka:${release.version}`, folder: KAFKA_RECIPE_FOLDER, stamp: computeRecipeChecksum(release) }
+  if (await isImageCurrent(engine, recipe, signal)) return recipe.image
+  const hint = `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}; or name one in KDR_KAFKA_IMAGE`
+  if (process.platform !== 'linux') throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
+  await requireJava()
+  const jars = await ensureKafkaJars(release, request.cache, request.kafkaHome, request)
   await buildImage(engine, recipe, { from: "this machine's Java and tools", args: (root) => [release.version, jars, root] }, request)
   return recipe.image
 }
 
-const programsImage = async (engine: Engine, request: ImageRequest): Promise<string> => {
+const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { signal } = request
   // The recipe's own script computes a checksum of all files that it uses.
-  const { stdout } = await promisify(execFile)(process.execPath, [join(PROGRAMS, 'packages.mjs'), INSTALLED.root, 'stamp'], { signal })
-  const recipe = { image: 'kdr-lab/schema-registry:1', folder: PROGRAMS, stamp: stdout.trim() }
-  if (await isBuilt(engine, recipe, signal)) return recipe.image
-  await buildImage(engine, recipe, { from: "this machine's Node and kdr", args: (root) => [INSTALLED.root, root, process.execPath] }, request)
+  const { stdout } = await promisify(execFile)(process.execPath, [join(PROGRAMS_RECIPE_FOLDER, 'packages.mjs'), INSTALL_PATHS.root, 'stamp'], { signal })
+  const recipe = { image: 'kdr-lab/schema-registry:1', folder: PROGRAMS_RECIPE_FOLDER, stamp: stdout.trim() }
+  if (await isImageCurrent(engine, recipe, signal)) return recipe.image
+  await buildImage(engine, recipe, { from: "this machine's Node and kdr", args: (root) => [INSTALL_PATHS.root, root, process.execPath] }, request)
   return recipe.image
 }
 
-/** Images by the names of the compose files' variables. Throws `image-missing`, `image-not-built`, and what `jarsOf` throws. */
-export const imagesFor = async (engine: Engine, request: ImageRequest): Promise<Readonly<Record<string, string>>> => {
+/** Images by the names of the compose files' variables. Throws `image-missing`, `image-not-built`, and what `ensureKafkaJars` throws. */
+export const resolveLabImages = async (engine: DockerEngine, request: LabImageRequest): Promise<Readonly<Record<string, string>>> => {
   const { release, signal } = request
-  const has = async (image: string) => (await labelsOf(engine, image, signal)) !== null
-  const ofConfluent = (name: string) => `confluentinc/cp-${name}:${CONFLUENT[request.kafka]}`
+  const has = async (image: string) => (await readImageLabels(engine, image, signal)) !== null
+  const confluentImage = (name: string) => `confluentinc/cp-${name}:${CONFLUENT_VERSIONS[request.kafka]}`
   /** Built at most once, and only when needed. */
-  let made: Promise<string> | null = null
-  const own = (): Promise<string> => {
-    made ??= kafkaImage(engine, request)
-    return made
+  let building: Promise<string> | null = null
+  const buildKafkaOnce = (): Promise<string> => {
+    building ??= ensureKafkaImage(engine, request)
+    return building
   }
-  const pick = async (variable: string, name: string, other: () => Promise<string>): Promise<readonly [string, string]> => {
-    const said = process.env[variable]
-    if (said) return [variable, said]
-    return [variable, (await has(ofConfluent(name))) ? ofConfluent(name) : await other()]
+  const chooseImage = async (variable: string, name: string, fallback: () => Promise<string>): Promise<readonly [string, string]> => {
+    const override = process.env[variable]
+    if (override) return [variable, override]
+    return [variable, (await has(confluentImage(name))) ? confluentImage(name) : await fallback()]
   }
   const ownProgram = (what: string, hint: string): Promise<string> => {
-    if (process.platform !== 'linux') throw missing(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
-    return programsImage(engine, request)
+    if (process.platform !== 'linux') throw imageMissingError(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
+    return ensureProgramsImage(engine, request)
   }
-  const ownRegistry = () => ownProgram('Schema Registry', `docker pull ${ofConfluent('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`)
-  const picked = [await pick('KDR_KAFKA_IMAGE', 'kafka', own)]
-  if (release.mode === 'zookeeper') picked.push(await pick('KDR_ZOOKEEPER_IMAGE', 'zookeeper', own))
-  if (request.with.includes('kafka-connect')) picked.push(await pick('KDR_CONNECT_IMAGE', 'kafka-connect', own))
-  if (request.with.includes('schema-registry')) picked.push(await pick('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', ownRegistry))
+  const ownRegistry = () => ownProgram('Schema Registry', `docker pull ${confluentImage('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`)
+  const picked = [await chooseImage('KDR_KAFKA_IMAGE', 'kafka', buildKafkaOnce)]
+  if (release.mode === 'zookeeper') picked.push(await chooseImage('KDR_ZOOKEEPER_IMAGE', 'zookeeper', buildKafkaOnce))
+  if (request.with.includes('kafka-connect')) picked.push(await chooseImage('KDR_CONNECT_IMAGE', 'kafka-connect', buildKafkaOnce))
+  if (request.with.includes('schema-registry')) picked.push(await chooseImage('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', ownRegistry))
   if (request.with.includes('application')) {
     const variable = 'KDR_APPLICATION_IMAGE'
     picked.push([variable, process.env[variable] || (await ownProgram('the application', `Start the lab without it, or name an image in ${variable}`))])

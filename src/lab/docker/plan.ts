@@ -1,11 +1,11 @@
 // What a Docker lab consists of: the shipped compose file, and an override that makes it small enough
 // for two cores and detects a lost broker within seconds. Pure.
-import { APPLICATION_TOPIC, LAB_SERVICES, type LabService } from '../../model/lab.ts'
-import { IDS } from '../properties.ts'
-import type { Release } from '../versions.ts'
-import { APPLICATION } from './lab-file.ts'
+import { LAB_APPLICATION_TOPIC, LAB_SERVICES, type LabService } from '../../model/lab.ts'
+import { LAB_NODE_NUMBERS } from '../properties.ts'
+import type { KafkaRelease } from '../versions.ts'
+import { DOCKER_APP_SERVICE } from './lab-file.ts'
 
-export interface DockerPlan {
+export interface DockerLabPlan {
   /** Name of the compose file that kdr ships. */
   readonly shipped: string
   /** In the order of their start. */
@@ -24,9 +24,9 @@ export interface DockerPlan {
   readonly application: string | null
 }
 
-export interface DockerPlanInput {
+export interface DockerLabInput {
   readonly name: string
-  readonly release: Release
+  readonly release: KafkaRelease
   readonly clusterId: string
   readonly images: Readonly<Record<string, string>>
   readonly base: number
@@ -38,38 +38,39 @@ export interface DockerPlanInput {
 }
 
 /** kdr's default name for a lab: its containers have the runbook's names, without a prefix. */
-const DEFAULT_NAME = 'lab'
+const DEFAULT_LAB_NAME = 'lab'
 
-const ports = (base: number) => ({
+const getPublishedPorts = (base: number) => ({
   broker: (id: number) => base + id,
   zookeeper: (id: number) => base + 10 + id,
   'schema-registry': base + 21,
   'schema-registry-2': base + 23,
   'kafka-connect': base + 22,
-  [APPLICATION]: base + 24,
+  [DOCKER_APP_SERVICE]: base + 24,
 })
 
 /** Two registries, so that one forwards writes to the other. */
-const SERVICES = {
+const COMPOSE_SERVICES = {
   'schema-registry': ['schema-registry', 'schema-registry-2'],
   'kafka-connect': ['kafka-connect'],
-  application: [APPLICATION],
+  application: [DOCKER_APP_SERVICE],
 } as const satisfies Readonly<Record<LabService, readonly string[]>>
 
 /** Registries first, because the others read their schemas there. */
-const servicesOf = (services: readonly LabService[]) => LAB_SERVICES.filter((each) => services.includes(each)).flatMap((each) => SERVICES[each])
+const listComposeServices = (services: readonly LabService[]) =>
+  LAB_SERVICES.filter((each) => services.includes(each)).flatMap((each) => COMPOSE_SERVICES[each])
 
 /** Ports that a lab publishes on the engine's host, as offsets from its base. */
-export const dockerPortOffsets = (release: Release, services: readonly LabService[]): readonly number[] => {
-  const of = ports(0)
+export const listDockerPortOffsets = (release: KafkaRelease, services: readonly LabService[]): readonly number[] => {
+  const offsets = getPublishedPorts(0)
   return [
-    ...IDS.flatMap((id) => (release.mode === 'zookeeper' ? [of.broker(id), of.zookeeper(id)] : [of.broker(id)])),
-    ...servicesOf(services).map((service) => of[service]),
+    ...LAB_NODE_NUMBERS.flatMap((id) => (release.mode === 'zookeeper' ? [offsets.broker(id), offsets.zookeeper(id)] : [offsets.broker(id)])),
+    ...listComposeServices(services).map((service) => offsets[service]),
   ]
 }
 
 /** As in a lab of processes: sessions of 6 s, small internal topics, and no automatic leader elections. */
-const SMALL = {
+const SMALL_BROKER_ENV = {
   KAFKA_AUTO_LEADER_REBALANCE_ENABLE: 'false',
   KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS: 5,
   KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS: 5,
@@ -79,39 +80,39 @@ const SMALL = {
   KAFKA_LOG_CLEANER_DEDUPE_BUFFER_SIZE: 4_194_304,
 }
 /** The controllers' session timeout decides (KIP-500); a broker uses its own value for its heartbeats. */
-const KRAFT_SESSION = { KAFKA_BROKER_SESSION_TIMEOUT_MS: 6000, KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: 1000 }
+const KRAFT_SESSION_ENV = { KAFKA_BROKER_SESSION_TIMEOUT_MS: 6000, KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: 1000 }
 
-const brokerOver = (release: Release) => ({
+const buildBrokerOverride = (release: KafkaRelease) => ({
   environment: {
-    ...SMALL,
-    ...(release.mode === 'zookeeper' ? { KAFKA_ZOOKEEPER_SESSION_TIMEOUT_MS: 6000 } : KRAFT_SESSION),
+    ...SMALL_BROKER_ENV,
+    ...(release.mode === 'zookeeper' ? { KAFKA_ZOOKEEPER_SESSION_TIMEOUT_MS: 6000 } : KRAFT_SESSION_ENV),
     KAFKA_HEAP_OPTS: '-Xms64M -Xmx320M',
   },
   mem_limit: '1g',
 })
-const controllerOver = () => ({ environment: { ...KRAFT_SESSION, KAFKA_HEAP_OPTS: '-Xms48M -Xmx128M' }, mem_limit: '512m' })
+const buildControllerOverride = () => ({ environment: { ...KRAFT_SESSION_ENV, KAFKA_HEAP_OPTS: '-Xms48M -Xmx128M' }, mem_limit: '512m' })
 /** A stopped node has no name in DNS. A resolver that asks outside servers for it takes 10 s and delays elections each time. */
-const NO_LONG_LOOKUPS = ['timeout:1', 'attempts:1']
-const zookeeperOver = () => ({
+const FAST_DNS_OPTIONS = ['timeout:1', 'attempts:1']
+const buildZooKeeperOverride = () => ({
   environment: { ZOOKEEPER_TICK_TIME: 1000, KAFKA_HEAP_OPTS: '-Xms32M -Xmx128M' },
   mem_limit: '512m',
-  dns_opt: NO_LONG_LOOKUPS,
+  dns_opt: FAST_DNS_OPTIONS,
 })
 
 /** Confluent's image takes the same variables, except the one for min ISR. */
-const REGISTRY = { environment: { SCHEMA_REGISTRY_KAFKASTORE_TIMEOUT_MS: 5000, SCHEMA_REGISTRY_HEAP_OPTS: '-Xms64M -Xmx256M' }, mem_limit: '512m' }
+const REGISTRY_OVERRIDE = { environment: { SCHEMA_REGISTRY_KAFKASTORE_TIMEOUT_MS: 5000, SCHEMA_REGISTRY_HEAP_OPTS: '-Xms64M -Xmx256M' }, mem_limit: '512m' }
 
 /** A second registry like the one in the compose file, which has only one. */
-const secondRegistry = ({ base, bind, images }: DockerPlanInput, prefix: string) => ({
+const buildSecondRegistry = ({ base, bind, images }: DockerLabInput, prefix: string) => ({
   image: images['KDR_SCHEMA_REGISTRY_IMAGE'],
   container_name: `${prefix}schema-registry-2`,
   hostname: 'schema-registry-2',
   networks: ['kafka-network'],
   restart: 'unless-stopped',
-  ports: [`${bind}:${ports(base)['schema-registry-2']}:8081`],
-  ...REGISTRY,
+  ports: [`${bind}:${getPublishedPorts(base)['schema-registry-2']}:8081`],
+  ...REGISTRY_OVERRIDE,
   environment: {
-    ...REGISTRY.environment,
+    ...REGISTRY_OVERRIDE.environment,
     SCHEMA_REGISTRY_HOST_NAME: 'schema-registry-2',
     SCHEMA_REGISTRY_LISTENERS: 'http://0.0.0.0:8081',
     SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS: 'kafka-1:29092,kafka-2:29092,kafka-3:29092',
@@ -119,44 +120,44 @@ const secondRegistry = ({ base, bind, images }: DockerPlanInput, prefix: string)
   },
 })
 
-const applicationOver = ({ base, bind, images }: DockerPlanInput, prefix: string) => ({
+const buildApplicationService = ({ base, bind, images }: DockerLabInput, prefix: string) => ({
   image: images['KDR_APPLICATION_IMAGE'],
   command: ['application'],
-  container_name: `${prefix}${APPLICATION}`,
-  hostname: APPLICATION,
+  container_name: `${prefix}${DOCKER_APP_SERVICE}`,
+  hostname: DOCKER_APP_SERVICE,
   networks: ['kafka-network'],
   restart: 'unless-stopped',
-  ports: [`${bind}:${ports(base)[APPLICATION]}:8080`],
+  ports: [`${bind}:${getPublishedPorts(base)[DOCKER_APP_SERVICE]}:8080`],
   mem_limit: '256m',
   environment: {
     APPLICATION_LISTENERS: 'http://0.0.0.0:8080',
     APPLICATION_BOOTSTRAP_SERVERS: 'kafka-1:29092,kafka-2:29092,kafka-3:29092',
-    APPLICATION_TOPIC,
-    APPLICATION_GROUP_ID: APPLICATION,
+    APPLICATION_TOPIC: LAB_APPLICATION_TOPIC,
+    APPLICATION_GROUP_ID: DOCKER_APP_SERVICE,
     APPLICATION_REPLICATION_FACTOR: 3,
   },
 })
 
-export const planDocker = (input: DockerPlanInput): DockerPlan => {
+export const planDockerLab = (input: DockerLabInput): DockerLabPlan => {
   const { name, release, base, host } = input
-  const at = ports(base)
+  const ports = getPublishedPorts(base)
   const zookeeper = release.mode === 'zookeeper'
-  const prefix = name === DEFAULT_NAME ? '' : `${name}-`
-  const services = servicesOf(input.with)
-  const [registries, application] = [services.includes('schema-registry-2'), services.includes(APPLICATION)]
+  const prefix = name === DEFAULT_LAB_NAME ? '' : `${name}-`
+  const services = listComposeServices(input.with)
+  const [registries, application] = [services.includes('schema-registry-2'), services.includes(DOCKER_APP_SERVICE)]
   const quorum = zookeeper ? 'zookeeper' : 'controller'
-  const each = <Value>(what: (id: number) => readonly [string, Value]) => Object.fromEntries(IDS.map(what))
+  const each = <Value>(what: (id: number) => readonly [string, Value]) => Object.fromEntries(LAB_NODE_NUMBERS.map(what))
   return {
     shipped: zookeeper ? 'docker-compose.yml' : 'docker-compose-kraft.yml',
-    quorum: IDS.map((id) => `${quorum}-${id}`),
-    brokers: IDS.map((id) => `kafka-${id}`),
+    quorum: LAB_NODE_NUMBERS.map((id) => `${quorum}-${id}`),
+    brokers: LAB_NODE_NUMBERS.map((id) => `kafka-${id}`),
     services,
     variables: {
       ...input.images,
-      ...each((id) => [`KAFKA_${id}_PORT`, String(at.broker(id))]),
-      ...each((id) => [`ZOOKEEPER_${id}_PORT`, String(at.zookeeper(id))]),
-      SCHEMA_REGISTRY_PORT: String(at['schema-registry']),
-      CONNECT_PORT: String(at['kafka-connect']),
+      ...each((id) => [`KAFKA_${id}_PORT`, String(ports.broker(id))]),
+      ...each((id) => [`ZOOKEEPER_${id}_PORT`, String(ports.zookeeper(id))]),
+      SCHEMA_REGISTRY_PORT: String(ports['schema-registry']),
+      CONNECT_PORT: String(ports['kafka-connect']),
       KAFKA_HOST: host,
       KAFKA_BIND: input.bind,
       KDR_PREFIX: prefix,
@@ -164,15 +165,15 @@ export const planDocker = (input: DockerPlanInput): DockerPlan => {
     },
     override: {
       services: {
-        ...each((id) => [`${quorum}-${id}`, zookeeper ? zookeeperOver() : controllerOver()]),
-        ...each((id) => [`kafka-${id}`, brokerOver(release)]),
-        ...(registries ? { 'schema-registry': REGISTRY, 'schema-registry-2': secondRegistry(input, prefix) } : {}),
-        ...(application ? { [APPLICATION]: applicationOver(input, prefix) } : {}),
+        ...each((id) => [`${quorum}-${id}`, zookeeper ? buildZooKeeperOverride() : buildControllerOverride()]),
+        ...each((id) => [`kafka-${id}`, buildBrokerOverride(release)]),
+        ...(registries ? { 'schema-registry': REGISTRY_OVERRIDE, 'schema-registry-2': buildSecondRegistry(input, prefix) } : {}),
+        ...(application ? { [DOCKER_APP_SERVICE]: buildApplicationService(input, prefix) } : {}),
       },
     },
-    bootstrap: IDS.map((id) => `${host}:${at.broker(id)}`),
-    zookeeper: zookeeper ? IDS.map((id) => `${host}:${at.zookeeper(id)}`) : [],
-    registries: registries ? [`${host}:${at['schema-registry']}`, `${host}:${at['schema-registry-2']}`] : [],
-    application: application ? `${host}:${at[APPLICATION]}` : null,
+    bootstrap: LAB_NODE_NUMBERS.map((id) => `${host}:${ports.broker(id)}`),
+    zookeeper: zookeeper ? LAB_NODE_NUMBERS.map((id) => `${host}:${ports.zookeeper(id)}`) : [],
+    registries: registries ? [`${host}:${ports['schema-registry']}`, `${host}:${ports['schema-registry-2']}`] : [],
+    application: application ? `${host}:${ports[DOCKER_APP_SERVICE]}` : null,
   }
 }

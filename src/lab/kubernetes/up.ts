@@ -1,25 +1,115 @@
-// A Kafka cluster for one drill: deploy/ in a namespace of its own, on a Kubernetes cluster that its
-// owner has marked disposable. After any failure or interruption, kdr removes the namespace.
+// Deploys a Kafka cluster for one drill: the manifests of deploy/, made small enough for two cores, in a namespace of
+// its own. The owner of the Kubernetes cluster must have marked it disposable. After any failure or interruption, kdr
+// removes the namespace.
 import { randomBytes } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubernetesObject } from '@kubernetes/client-node'
-import { type KubeClient, openClient } from '../../adapters/kubernetes/client.ts'
-import { createObject, type Manifest } from '../../adapters/kubernetes/objects.ts'
-import { withLastApplied } from '../../adapters/kubernetes/rebuild/apply.ts'
-import { failureOf } from '../../adapters/kubernetes/write/pod-failure.ts'
-import { KdrError, wordsOf } from '../../errors.ts'
+import type { KubernetesObject, V1Container, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
+import { type KubeClient, openKubeClient } from '../../adapters/kubernetes/client.ts'
+import { addLastApplied, createKubeObject, type KubeManifest } from '../../adapters/kubernetes/objects.ts'
+import { findPodStartFailure } from '../../adapters/kubernetes/read/pods.ts'
+import { parseKubectlYaml } from '../../adapters/kubernetes/rebuild/manifests.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import type { Fetching } from '../jars.ts'
-import { APPLICATION, manifestsFor } from './manifests.ts'
+import { INSTALL_PATHS } from '../installed.ts'
+import type { LabTask } from '../kafka-runtime.ts'
+import { KAFKA_RELEASES } from '../versions.ts'
+import { DISPOSABLE_LABEL, requireDisposableCluster } from './disposable.ts'
 
-const MARK = 'kdr.dev/disposable'
+/** Name of the program that uses Kafka, and of its service. */
+const KUBE_APP_NAME = 'app1'
+
+interface LabManifestRequest {
+  readonly kafka: LabVersion
+  readonly namespace: string
+  /** These replace the images of deploy/: each for the server in its name, an image with another name for all of Kafka. */
+  readonly images: readonly string[]
+  readonly services: readonly LabService[]
+}
+
+type ManifestMap = Readonly<Record<string, unknown>>
+type LabWorkloadManifest = V1StatefulSet | V1Deployment
+
+const isManifestMap = (value: unknown): value is ManifestMap => typeof value === 'object' && value !== null && !Array.isArray(value)
+const isNamed = (value: unknown): value is ManifestMap & { readonly name: string } => isManifestMap(value) && typeof value['name'] === 'string'
+
+/** Merges like `kubectl patch`: lists of named items by name; everything else is replaced. */
+const mergePatch = (base: unknown, patch: unknown): unknown => {
+  if (Array.isArray(base) && Array.isArray(patch) && [...base, ...patch].every(isNamed)) {
+    const changed = base.map((each) => mergePatch(each, patch.find(({ name }) => name === each.name) ?? {}))
+    return [...changed, ...patch.filter(({ name }) => base.every((each) => each.name !== name))]
+  }
+  if (!isManifestMap(base) || !isManifestMap(patch)) return patch
+  return { ...base, ...Object.fromEntries(Object.entries(patch).map(([key, value]) => [key, key in base ? mergePatch(base[key], value) : value])) }
+}
+
+const readShippedManifests = (file: string): readonly KubernetesObject[] =>
+  parseKubectlYaml(readFileSync(join(INSTALL_PATHS.deploy, file))) as readonly KubernetesObject[]
+
+const applyPatches = (objects: readonly KubernetesObject[], patches: readonly KubernetesObject[]): readonly KubernetesObject[] =>
+  objects.map((object) => {
+    const patch = patches.find(({ kind, metadata }) => kind === object.kind && metadata?.name === object.metadata?.name)
+    return patch === undefined ? object : (mergePatch(object, patch) as KubernetesObject)
+  })
+
+const getImageName = (image: string): string => (image.split('/').at(-1) ?? '').split(/[:@]/)[0] ?? ''
+
+const SERVER_IMAGE_PATTERN = /(?:kafka|zookeeper|schema-registry|application)$/
+
+/**
+ * An image called kafka also contains ZooKeeper, except Confluent's, which contain one server each. An
+ * image with another name contains all of Kafka.
+ */
+const chooseImage = (container: V1Container, { images, kafka }: LabManifestRequest): string => {
+  if (container.name === 'application') return images.find((image) => getImageName(image).endsWith('application')) ?? container.image ?? ''
+  const server = container.name === 'controller' ? 'kafka' : container.name
+  const any =
+    server === 'schema-registry' ? undefined : images.find((image) => getImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getImageName(image)))
+  const given = images.find((image) => getImageName(image).endsWith(server)) ?? any
+  if (given !== undefined) return given
+  // deploy/ names the newest KRaft version.
+  const shipped = container.image ?? ''
+  return shipped.startsWith('apache/kafka:') ? `apache/kafka:${KAFKA_RELEASES[kafka].version}` : shipped
+}
+
+/** One Kubernetes node is enough for a drill: pods are spread only where possible. */
+const adaptWorkload = (workload: LabWorkloadManifest, request: LabManifestRequest): LabWorkloadManifest => {
+  const pod = workload.spec?.template.spec
+  if (pod === undefined || workload.spec === undefined) return workload
+  const terms = pod.affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? []
+  const preferred = terms.map((podAffinityTerm) => ({ weight: 100, podAffinityTerm }))
+  const spec = {
+    ...pod,
+    affinity: { podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: preferred } },
+    containers: pod.containers.map((container) => ({ ...container, image: chooseImage(container, request) })),
+  }
+  return { ...workload, spec: { ...workload.spec, template: { ...workload.spec.template, spec } } } as LabWorkloadManifest
+}
+
+/** All manifests except the namespace itself. */
+export const buildLabManifests = (request: LabManifestRequest): readonly KubernetesObject[] => {
+  const { kafka, namespace, services } = request
+  const zookeeper = KAFKA_RELEASES[kafka].mode === 'zookeeper'
+  const files = [
+    [zookeeper ? 'kafka-production-deployment.yaml' : 'kafka-production-deployment-kraft.yaml', zookeeper ? 'zookeeper.yaml' : 'kraft.yaml'],
+    ...(services.includes('schema-registry') ? [['schema-registry.yaml', 'schema-registry.yaml']] : []),
+  ]
+  const objects = files.flatMap(([file = '', patch = '']) => applyPatches(readShippedManifests(file), readShippedManifests(join('small', patch))))
+  const application = services.includes('application') ? readShippedManifests(join('small', 'application.yaml')) : []
+  return [...objects, ...application]
+    .filter(({ kind }) => kind !== 'Namespace')
+    .map((object) => ({ ...object, metadata: { ...object.metadata, namespace } }))
+    .map((object) => (object.kind === 'StatefulSet' || object.kind === 'Deployment' ? adaptWorkload(object as LabWorkloadManifest, request) : object))
+}
+
 /** A busy machine takes half of this, because a StatefulSet creates one pod after the other. */
-const READY: Millis = minutes(10)
-const GONE: Millis = minutes(3)
-const POLL: Millis = seconds(1)
+const READY_TIMEOUT_MS: Millis = minutes(10)
+const DELETE_TIMEOUT_MS: Millis = minutes(3)
+const POLL_INTERVAL_MS: Millis = seconds(1)
 
-export interface NamespaceOptions extends Fetching {
+export interface NamespaceLabOptions extends LabTask {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly kafka: LabVersion
   readonly images: readonly string[]
@@ -35,86 +125,71 @@ export interface NamespaceLab {
   down(): Promise<void>
 }
 
-/** Needs the label on the namespace `default`; an unreadable label counts as missing. Throws `not-disposable`, exit refused. */
-const mustBeDisposable = async ({ core, call, context }: KubeClient, signal: AbortSignal): Promise<void> => {
-  const refusal = (why: string, cause?: unknown) =>
-    new KdrError(`context ${context} is not marked disposable: ${why}`, {
-      code: 'not-disposable',
-      exit: 'refused',
-      hint: `only if everything in that cluster may be lost: kubectl --context ${context} label namespace default ${MARK}=true`,
-      cause,
-    })
-  const ask = { verb: 'get', resource: 'namespaces', name: 'default' }
-  const found = await call(signal, ask, (options) => core.readNamespace({ name: 'default' }, options)).catch((thrown: unknown) => {
-    signal.throwIfAborted()
-    throw refusal(wordsOf(thrown), thrown)
-  })
-  if (found.metadata?.labels?.[MARK] !== 'true') throw refusal(`its namespace default has no label ${MARK}=true`)
-}
-
 /** Creates the object as `kubectl apply` would, because people deploy with that. */
-const create = (client: KubeClient, object: KubernetesObject, signal: AbortSignal): Promise<unknown> =>
-  createObject(client, withLastApplied(object as Manifest, object as Manifest), signal)
+const applyObject = (client: KubeClient, object: KubernetesObject, signal: AbortSignal): Promise<unknown> =>
+  createKubeObject(client, addLastApplied(object as KubeManifest, object as KubeManifest), signal)
 
-const OTHER_IMAGE = 'name an image that this cluster has or can pull: --image <image>'
+const OTHER_IMAGE_HINT = 'name an image that this cluster has or can pull: --image <image>'
 
-/** `told`: workloads that were already reported as ready. */
-const untilReady = async (client: KubeClient, told: Set<string>, { progress, signal }: Fetching): Promise<void> => {
+/** `reported`: workloads that were already reported as ready. */
+const waitForWorkloads = async (client: KubeClient, reported: Set<string>, { progress, signal }: LabTask): Promise<void> => {
   const { apps, core, call, namespace } = client
-  for (const end = performance.now() + READY; ; await sleep(POLL, undefined, { signal })) {
-    const sets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) => apps.listNamespacedStatefulSet({ namespace }, options))
+  for (const deadline = performance.now() + READY_TIMEOUT_MS; ; await sleep(POLL_INTERVAL_MS, undefined, { signal })) {
+    const statefulSets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
+      apps.listNamespacedStatefulSet({ namespace }, options),
+    )
     const deployments = await call(signal, { verb: 'list', resource: 'deployments.apps' }, (options) => apps.listNamespacedDeployment({ namespace }, options))
-    const open = [...sets.items, ...deployments.items].filter(({ metadata, spec, status }) => {
+    const pending = [...statefulSets.items, ...deployments.items].filter(({ metadata, spec, status }) => {
       const ready = (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
       const name = metadata?.name ?? ''
-      if (ready && !told.has(name)) progress(`${name} is ready`)
-      if (ready) told.add(name)
+      if (ready && !reported.has(name)) progress(`${name} is ready`)
+      if (ready) reported.add(name)
       return !ready
     })
-    if (open.length === 0) return
+    if (pending.length === 0) return
     const pods = await call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
     for (const pod of pods.items) {
-      const failure = await failureOf(client, pod, signal)
-      if (failure?.code === 'image-missing') throw new KdrError(failure.message, { code: failure.code, hint: OTHER_IMAGE })
+      const failure = await findPodStartFailure(client, pod, signal)
+      if (failure?.code === 'image-missing') throw new KdrError(failure.message, { code: failure.code, hint: OTHER_IMAGE_HINT })
       if (failure !== null) throw failure
     }
-    if (performance.now() < end) continue
-    const names = open.map(({ metadata }) => metadata?.name).join(', ')
+    if (performance.now() < deadline) continue
+    const names = pending.map(({ metadata }) => metadata?.name).join(', ')
     const hint = `kubectl --context ${client.context} -n ${namespace} describe pods shows why; --keep keeps the namespace for that`
-    throw new KdrError(`${names} not ready ${formatDuration(READY)} after the start`, { code: 'start-failed', hint })
+    throw new KdrError(`${names} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, { code: 'start-failed', hint })
   }
 }
 
-const remove = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
-  const signal = AbortSignal.timeout(GONE)
-  const ask = { verb: 'delete', resource: 'namespaces', name: namespace }
+const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
+  const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
+  const request = { verb: 'delete', resource: 'namespaces', name: namespace }
   try {
     for (;;) {
-      await call(signal, ask, (options) => core.deleteNamespace({ name: namespace }, options))
-      await sleep(POLL, undefined, { signal })
+      await call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options))
+      await sleep(POLL_INTERVAL_MS, undefined, { signal })
     }
-  } catch (thrown) {
-    if (thrown instanceof KdrError && thrown.code === 'not-found') return
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'not-found') return
     const hint = `kubectl --context ${context} delete namespace ${namespace}`
-    throw new KdrError(`cannot remove namespace ${namespace}: ${wordsOf(thrown)}`, { code: 'lab-not-removed', hint, cause: thrown })
+    throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(error)}`, { code: 'lab-not-removed', hint, cause: error })
   }
 }
 
-const isApplication = ({ kind, metadata }: KubernetesObject): boolean => kind === 'Deployment' && metadata?.name === APPLICATION
+const isApplication = ({ kind, metadata }: KubernetesObject): boolean => kind === 'Deployment' && metadata?.name === KUBE_APP_NAME
 
 /** kdr builds this image and publishes it nowhere. Without it, the drill continues without the application. */
-const startApplication = async (client: KubeClient, application: KubernetesObject, told: Set<string>, options: NamespaceOptions): Promise<boolean> => {
+const startApplication = async (client: KubeClient, application: KubernetesObject, reported: Set<string>, options: NamespaceLabOptions): Promise<boolean> => {
   const { apps, call, namespace } = client
   const { progress, signal } = options
   try {
-    await create(client, application, signal)
-    await untilReady(client, told, options)
+    await applyObject(client, application, signal)
+    await waitForWorkloads(client, reported, options)
     return true
-  } catch (thrown) {
-    if (!(thrown instanceof KdrError && thrown.code === 'image-missing')) throw thrown
-    progress(`this drill runs without an application: ${thrown.message}`)
-    const ask = { verb: 'delete', resource: 'deployments.apps', name: APPLICATION }
-    await call(signal, ask, (options) => apps.deleteNamespacedDeployment({ name: APPLICATION, namespace }, options))
+  } catch (error) {
+    if (!(error instanceof KdrError && error.code === 'image-missing')) throw error
+    progress(`this drill runs without an application: ${error.message}`)
+    const request = { verb: 'delete', resource: 'deployments.apps', name: KUBE_APP_NAME }
+    await call(signal, request, (options) => apps.deleteNamespacedDeployment({ name: KUBE_APP_NAME, namespace }, options))
     return false
   }
 }
@@ -123,42 +198,42 @@ const startApplication = async (client: KubeClient, application: KubernetesObjec
  * Resolves when every pod is ready. Throws `not-disposable` (exit refused) before it creates anything;
  * `image-missing`, `start-failed`, and what the API server refuses.
  */
-export const namespaceUp = async (options: NamespaceOptions): Promise<NamespaceLab> => {
+export const startNamespaceLab = async (options: NamespaceLabOptions): Promise<NamespaceLab> => {
   const { env, progress, signal } = options
   const namespace = `kdr-drill-${randomBytes(3).toString('hex')}`
-  const client = openClient({ kubeconfig: null, context: null, env, namespace })
+  const client = openKubeClient({ kubeconfig: null, context: null, env, namespace })
   const { context } = client
   const down = async (): Promise<void> => {
     try {
-      await remove(client, namespace)
+      await deleteLabNamespace(client, namespace)
     } finally {
       client.close()
     }
   }
   try {
-    await mustBeDisposable(client, signal)
-  } catch (thrown) {
+    await requireDisposableCluster(client, signal)
+  } catch (error) {
     client.close()
-    throw thrown
+    throw error
   }
   try {
     progress(`deploying Kafka ${options.kafka} into namespace ${namespace} of context ${context}`)
-    const labels = { [MARK]: 'true', 'pod-security.kubernetes.io/enforce': 'privileged' }
-    await create(client, { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels } }, signal)
-    const told = new Set<string>()
-    const objects = manifestsFor({ ...options, namespace })
+    const labels = { [DISPOSABLE_LABEL]: 'true', 'pod-security.kubernetes.io/enforce': 'privileged' }
+    await applyObject(client, { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels } }, signal)
+    const reported = new Set<string>()
+    const objects = buildLabManifests({ ...options, namespace })
     // Services that need Kafka would restart again and again until it serves, so they come later.
-    const beside = objects.filter(({ kind }) => kind === 'Deployment')
-    const services = beside.filter((object) => !isApplication(object))
-    for (const part of [objects.filter((object) => !beside.includes(object)), services]) {
-      for (const object of part) await create(client, object, signal)
-      await untilReady(client, told, options)
+    const deployments = objects.filter(({ kind }) => kind === 'Deployment')
+    const services = deployments.filter((object) => !isApplication(object))
+    for (const part of [objects.filter((object) => !deployments.includes(object)), services]) {
+      for (const object of part) await applyObject(client, object, signal)
+      await waitForWorkloads(client, reported, options)
     }
-    const application = beside.find(isApplication)
-    const runs = application !== undefined && (await startApplication(client, application, told, options))
+    const application = deployments.find(isApplication)
+    const runs = application !== undefined && (await startApplication(client, application, reported, options))
     return { namespace, context, objects: runs ? objects : objects.filter((object) => object !== application), down }
-  } catch (thrown) {
-    await down().catch((second: unknown) => progress(wordsOf(second)))
-    throw thrown
+  } catch (error) {
+    await down().catch((cleanupError: unknown) => progress(errorMessage(cleanupError)))
+    throw error
   }
 }

@@ -1,11 +1,63 @@
-// A record batch (magic 2) as Kafka stores and sends it: the header is read in place, the records stay as they are. Copying whole batches makes
-// a backup fast and exact to the byte.
+// A record batch (magic 2) as Kafka stores and sends it, and its checksum. The header is read in place, the records
+// stay as they are. Copying whole batches makes a backup fast and exact to the byte.
+import { createRequire } from 'node:module'
 import { KdrError } from '../../errors.ts'
-import { LATEST } from '../../units.ts'
-import { crc32c } from './crc.ts'
+import { MAX_INSTANT } from '../../units.ts'
+
+// CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than everything else that
+// kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on first use.
+
+type CrcFunction = (bytes: Uint8Array, before?: number) => number
+
+/** Castagnoli's polynomial, with the lowest power in the highest bit. */
+const CRC32C_POLYNOMIAL = 0x82f63b78
+const POLYNOMIAL_ONE = 0x80000000
+
+let nativeCrc: { readonly crc32: CrcFunction; readonly crc32c: CrcFunction } | undefined
+
+const loadNativeCrc = (): { readonly crc32: CrcFunction; readonly crc32c: CrcFunction } => {
+  nativeCrc ??= createRequire(import.meta.url)('@node-rs/crc32') as { crc32: CrcFunction; crc32c: CrcFunction }
+  return nativeCrc
+}
+
+export const crc32c = (bytes: Uint8Array): number => loadNativeCrc().crc32c(bytes)
+
+/** The checksum of bytes that follow others whose checksum is `before`. */
+export const crc32 = (bytes: Uint8Array, before = 0): number => loadNativeCrc().crc32(bytes, before)
+
+/** a · b modulo the polynomial. */
+const multiplyPolynomials = (a: number, b: number): number => {
+  let product = 0
+  let factor = b
+  for (let rest = a | 0; rest !== 0; rest <<= 1) {
+    if (rest < 0) product ^= factor
+    factor = (factor & 1) === 0 ? factor >>> 1 : (factor >>> 1) ^ CRC32C_POLYNOMIAL
+  }
+  return product >>> 0
+}
+
+/** x to the power of 8, 16, 32, …: the effect of one, two, four, … bytes on the checksum of the bytes before them. */
+const shiftPowers: number[] = [POLYNOMIAL_ONE >>> 8]
+
+const getShiftPower = (index: number): number => {
+  for (let last = shiftPowers.at(-1) as number; shiftPowers.length <= index; shiftPowers.push(last)) last = multiplyPolynomials(last, last)
+  return shiftPowers[index] as number
+}
+
+/**
+ * The change of a checksum when a part of the data changes: needs both versions of that part and the number of unchanged bytes after it.
+ * Checksums are linear, so those bytes need not be read.
+ */
+export const computeCrcDelta = (before: Uint8Array, after: Uint8Array, following: number): number => {
+  let change = crc32c(before) ^ crc32c(after)
+  for (let index = 0, rest = following; rest > 0; index += 1, rest >>>= 1) {
+    if ((rest & 1) === 1) change = multiplyPolynomials(getShiftPower(index), change)
+  }
+  return change >>> 0
+}
 
 /** Positions of the header fields (org.apache.kafka.common.record.DefaultRecordBatch). */
-export const AT = {
+export const BATCH_FIELD_OFFSET = {
   baseOffset: 0,
   length: 8,
   leaderEpoch: 12,
@@ -23,11 +75,11 @@ export const AT = {
 } as const
 
 /** Bits of the attributes. */
-export const BIT = { codec: 0x07, logAppendTime: 0x08, transactional: 0x10, control: 0x20, deleteHorizon: 0x40 } as const
+export const BATCH_ATTRIBUTE = { codec: 0x07, logAppendTime: 0x08, transactional: 0x10, control: 0x20, deleteHorizon: 0x40 } as const
 
-export const MAGIC = 2
+export const BATCH_MAGIC = 2
 /** Base offset and length. The length counts the bytes after them. */
-const PREFIX = 12
+const LOG_OVERHEAD_BYTES = 12
 
 export interface BatchView {
   readonly bytes: Buffer
@@ -47,29 +99,29 @@ export interface BatchView {
   readonly count: number
 }
 
-export const corruptBatch = (what: string, offset: bigint, cause?: unknown): KdrError =>
+export const corruptBatchError = (what: string, offset: bigint, cause?: unknown): KdrError =>
   new KdrError(`the record batch at offset ${offset} is damaged: ${what}`, { code: 'corrupt-batch', cause })
 
-/** Costs less than to make a bigint first, which a backup would do for every batch. */
-const timeAt = (bytes: Buffer, at: number): number => bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
+/** Cheaper than reading a bigint first, which a backup would do for every batch. */
+const readTimestamp = (bytes: Buffer, at: number): number => bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
 
-const viewOf = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchView => {
-  const attributes = bytes.readInt16BE(AT.attributes)
+const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchView => {
+  const attributes = bytes.readInt16BE(BATCH_FIELD_OFFSET.attributes)
   return {
     bytes,
     baseOffset,
-    lastOffset: baseOffset + BigInt(bytes.readInt32BE(AT.lastOffsetDelta)),
-    leaderEpoch: bytes.readInt32BE(AT.leaderEpoch),
-    magic: MAGIC,
+    lastOffset: baseOffset + BigInt(bytes.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta)),
+    leaderEpoch: bytes.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch),
+    magic: BATCH_MAGIC,
     attributes,
-    codec: attributes & BIT.codec,
-    control: (attributes & BIT.control) !== 0,
-    transactional: (attributes & BIT.transactional) !== 0,
-    logAppendTime: (attributes & BIT.logAppendTime) !== 0,
-    firstTimestamp: timeAt(bytes, AT.firstTimestamp),
-    maxTimestamp: timeAt(bytes, AT.maxTimestamp),
+    codec: attributes & BATCH_ATTRIBUTE.codec,
+    control: (attributes & BATCH_ATTRIBUTE.control) !== 0,
+    transactional: (attributes & BATCH_ATTRIBUTE.transactional) !== 0,
+    logAppendTime: (attributes & BATCH_ATTRIBUTE.logAppendTime) !== 0,
+    firstTimestamp: readTimestamp(bytes, BATCH_FIELD_OFFSET.firstTimestamp),
+    maxTimestamp: readTimestamp(bytes, BATCH_FIELD_OFFSET.maxTimestamp),
     producerId,
-    count: bytes.readInt32BE(AT.count),
+    count: bytes.readInt32BE(BATCH_FIELD_OFFSET.count),
   }
 }
 
@@ -77,43 +129,44 @@ const viewOf = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchVie
 export function* walkBatches(bytes: Buffer): Generator<BatchView> {
   // A Buffer computes each bigint from two halves, which takes several times as long.
   const longs = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-  for (let at = 0; at + AT.crc <= bytes.length; ) {
+  for (let at = 0; at + BATCH_FIELD_OFFSET.crc <= bytes.length; ) {
     const offset = longs.getBigInt64(at)
-    const length = bytes.readInt32BE(at + AT.length)
-    const magic = bytes.readInt8(at + AT.magic)
+    const length = bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length)
+    const magic = bytes.readInt8(at + BATCH_FIELD_OFFSET.magic)
     if (magic === 0 || magic === 1)
       throw new KdrError(`offset ${offset} is stored in the message format of Kafka 0.10 or older`, { code: 'old-message-format' })
-    if (magic !== MAGIC) throw corruptBatch(`the magic byte is ${magic}`, offset)
-    const end = at + PREFIX + length
-    if (end < at + AT.records) throw corruptBatch('the length is impossible', offset)
+    if (magic !== BATCH_MAGIC) throw corruptBatchError(`the magic byte is ${magic}`, offset)
+    const end = at + LOG_OVERHEAD_BYTES + length
+    if (end < at + BATCH_FIELD_OFFSET.records) throw corruptBatchError('the length is impossible', offset)
     if (end > bytes.length) return
-    const batch = viewOf(bytes.subarray(at, end), offset, longs.getBigInt64(at + AT.producerId))
-    if (batch.count < 0 || batch.lastOffset < batch.baseOffset) throw corruptBatch('the number of records is impossible', offset)
+    const batch = toBatchView(bytes.subarray(at, end), offset, longs.getBigInt64(at + BATCH_FIELD_OFFSET.producerId))
+    if (batch.count < 0 || batch.lastOffset < batch.baseOffset) throw corruptBatchError('the number of records is impossible', offset)
     yield batch
     at = end
   }
 }
 
 /** The length of all whole batches, from their length fields. An impossible length includes all the rest, so that the reader of the batches reports it. */
-export const wholeLength = (bytes: Buffer): number => {
+export const measureCompleteBatches = (bytes: Buffer): number => {
   let at = 0
-  while (at + PREFIX <= bytes.length) {
-    const length = bytes.readInt32BE(at + AT.length)
+  while (at + LOG_OVERHEAD_BYTES <= bytes.length) {
+    const length = bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length)
     if (length < 0) return bytes.length
-    if (at + PREFIX + length > bytes.length) break
-    at += PREFIX + length
+    if (at + LOG_OVERHEAD_BYTES + length > bytes.length) break
+    at += LOG_OVERHEAD_BYTES + length
   }
   return at
 }
 
 /** Whether the checksum of a whole batch matches its bytes. It does not cover base offset, length, leader epoch and magic. */
-export const checksumHolds = (bytes: Buffer): boolean => bytes.length >= AT.records && crc32c(bytes.subarray(AT.attributes)) === bytes.readUInt32BE(AT.crc)
+export const hasValidBatchCrc = (bytes: Buffer): boolean =>
+  bytes.length >= BATCH_FIELD_OFFSET.records && crc32c(bytes.subarray(BATCH_FIELD_OFFSET.attributes)) === bytes.readUInt32BE(BATCH_FIELD_OFFSET.crc)
 
 /** The times of a batch from its header: that of the first record, and the latest. Negative means none. Times after the last valid date count as that date. */
-export const timesOf = ({ logAppendTime, firstTimestamp, maxTimestamp }: BatchView): { readonly min: number; readonly max: number } => ({
-  min: Math.min(LATEST, logAppendTime ? maxTimestamp : firstTimestamp),
-  max: Math.min(LATEST, maxTimestamp),
+export const getBatchTimeRange = ({ logAppendTime, firstTimestamp, maxTimestamp }: BatchView): { readonly min: number; readonly max: number } => ({
+  min: Math.min(MAX_INSTANT, logAppendTime ? maxTimestamp : firstTimestamp),
+  max: Math.min(MAX_INSTANT, maxTimestamp),
 })
 
 /** The batch has offsets without a record. Kafka accepts no such batch from a producer, so kdr writes it with new offsets. */
-export const hasHoles = (batch: BatchView): boolean => BigInt(batch.count) !== batch.lastOffset - batch.baseOffset + 1n
+export const hasOffsetGaps = (batch: BatchView): boolean => BigInt(batch.count) !== batch.lastOffset - batch.baseOffset + 1n

@@ -1,35 +1,179 @@
-// Reads and writes the records of a batch one by one: for batches that cannot be stored again as they are (gaps, log append time, too large or
-// too small), for showing backups, and for comparing. Nothing is lost: null differs from empty, and headers keep their order and duplicates.
-import { AT, type BatchView, BIT, corruptBatch, MAGIC } from './batch.ts'
-import { compress, decompress } from './codecs.ts'
-import { crc32c } from './crc.ts'
-import { bytesLength, type Long, longOf, numberLength, RecordReader, RecordWriter } from './varints.ts'
+// Reads and writes the records of a batch one by one: for batches that cannot be stored again as they are (gaps, log
+// append time, too large or too small), for showing backups, and for comparing. Nothing is lost: null differs from
+// empty, and headers keep their order and duplicates.
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, corruptBatchError, crc32c } from './batch.ts'
+import { compressRecords, decompressRecords } from './compression.ts'
 
-interface StoredHeader {
+// Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The format is that of
+// org.apache.kafka.common.utils.ByteUtils.
+
+export const INT32_LIMIT = 0x80000000
+/** Seven bytes of a varint are 49 bits, which a number holds exactly. */
+const EXACT_VARINT_BYTES = 7
+const MAX_VARINT_BYTES = 10
+
+/** A 64-bit number of Kafka. It is a bigint only if a number would not be exact, so equal values are `===`. */
+type Long = number | bigint
+
+/** The lowest 64 bits, with overflow as in Java. */
+const toLong = (value: bigint): Long => {
+  const wrapped = BigInt.asIntN(64, value)
+  const short = Number(wrapped)
+  return Number.isSafeInteger(short) ? short : wrapped
+}
+
+/** Throws RangeError after the end of the data. */
+class RecordReader {
+  readonly #bytes: Buffer
+  at = 0
+
+  constructor(bytes: Buffer) {
+    this.#bytes = bytes
+  }
+
+  get left(): number {
+    return this.#bytes.length - this.at
+  }
+
+  skip(count: number): void {
+    if (count > this.left) throw new RangeError(`${count} bytes expected, but only ${this.left} are left`)
+    this.at += count
+  }
+
+  /** A varint. */
+  number(): number {
+    return Number(this.long())
+  }
+
+  /** A varint or a varlong. */
+  long(): Long {
+    const bytes = this.#bytes
+    const from = this.at
+    let value = 0
+    let scale = 1
+    for (let count = 0; count < EXACT_VARINT_BYTES; count += 1) {
+      const byte = bytes[this.at]
+      if (byte === undefined) throw new RangeError('a number is incomplete')
+      this.at += 1
+      value += (byte & 0x7f) * scale
+      if (byte < 0x80) return value % 2 === 0 ? value / 2 : -(value + 1) / 2
+      scale *= 0x80
+    }
+    this.at = from
+    return this.#long()
+  }
+
+  #long(): Long {
+    let value = 0n
+    for (let count = 0; count < MAX_VARINT_BYTES; count += 1) {
+      const byte = this.#bytes[this.at]
+      if (byte === undefined) throw new RangeError('a number is incomplete')
+      this.at += 1
+      value |= BigInt(byte & 0x7f) << BigInt(7 * count)
+      if (byte < 0x80) return toLong((value >> 1n) ^ -(value & 1n))
+    }
+    throw new RangeError('a number has more than 10 bytes')
+  }
+
+  /** Length and bytes, as a view. A length of -1 means null. */
+  bytes(): Buffer | null {
+    const length = this.number()
+    if (length === -1) return null
+    if (length < 0) throw new RangeError(`invalid length ${length}`)
+    const from = this.at
+    this.skip(length)
+    return this.#bytes.subarray(from, this.at)
+  }
+}
+
+const isInt32 = (value: Long): value is number => value >= -INT32_LIMIT && value < INT32_LIMIT
+const zigzag32 = (value: number): number => ((value << 1) ^ (value >> 31)) >>> 0
+const zigzag64 = (value: Long): bigint => BigInt.asUintN(64, (BigInt(value) << 1n) ^ (BigInt(value) >> 63n))
+
+export const sizeOfVarint = (value: Long): number => {
+  let length = 1
+  if (isInt32(value)) for (let rest = zigzag32(value); rest >= 0x80; rest >>>= 7) length += 1
+  else for (let rest = zigzag64(value); rest >= 0x80n; rest >>= 7n) length += 1
+  return length
+}
+
+const sizeOfVarBytes = (bytes: Buffer | null): number => (bytes === null ? 1 : sizeOfVarint(bytes.length) + bytes.length)
+
+export class RecordWriter {
+  #bytes: Buffer
+  length = 0
+
+  constructor(capacity = 64 * 1024) {
+    this.#bytes = Buffer.allocUnsafe(capacity)
+  }
+
+  #room(count: number): void {
+    if (this.length + count <= this.#bytes.length) return
+    const larger = Buffer.allocUnsafe(Math.max(this.#bytes.length * 2, this.length + count))
+    this.#bytes.copy(larger, 0, 0, this.length)
+    this.#bytes = larger
+  }
+
+  zero(): this {
+    this.#room(1)
+    this.#bytes[this.length++] = 0
+    return this
+  }
+
+  number(value: Long): this {
+    this.#room(MAX_VARINT_BYTES)
+    if (isInt32(value)) {
+      let rest = zigzag32(value)
+      for (; rest >= 0x80; rest >>>= 7) this.#bytes[this.length++] = (rest & 0x7f) | 0x80
+      this.#bytes[this.length++] = rest
+      return this
+    }
+    let rest = zigzag64(value)
+    for (; rest >= 0x80n; rest >>= 7n) this.#bytes[this.length++] = Number(rest & 0x7fn) | 0x80
+    this.#bytes[this.length++] = Number(rest)
+    return this
+  }
+
+  bytes(value: Buffer | null): this {
+    if (value === null) return this.number(-1)
+    this.number(value.length)
+    this.#room(value.length)
+    value.copy(this.#bytes, this.length)
+    this.length += value.length
+    return this
+  }
+
+  /** Valid until the next write. */
+  finish(): Buffer {
+    return this.#bytes.subarray(0, this.length)
+  }
+}
+
+interface DecodedHeader {
   readonly key: Buffer
   readonly value: Buffer | null
 }
 
-export interface StoredRecord {
+export interface DecodedRecord {
   readonly offset: bigint
   /** Milliseconds, with any 64-bit value, because Kafka accepts every timestamp of a producer. */
   readonly timestamp: Long
   readonly key: Buffer | null
   readonly value: Buffer | null
-  readonly headers: readonly StoredHeader[]
+  readonly headers: readonly DecodedHeader[]
 }
 
-const NONE: readonly StoredHeader[] = []
+const NO_HEADERS: readonly DecodedHeader[] = []
 
 /** The limit for records and headers of one batch: each takes a few bytes, but a hundred times as much in memory. A batch of 1 MiB has at most a tenth of this. */
-const MOST = 1 << 20
+const MAX_RECORDS_AND_HEADERS = 1 << 20
 
-const readHeaders = (reader: RecordReader): readonly StoredHeader[] => {
+const readHeaders = (reader: RecordReader): readonly DecodedHeader[] => {
   const count = reader.number()
-  if (count === 0) return NONE
+  if (count === 0) return NO_HEADERS
   if (count < 0) throw new RangeError('a negative number of headers')
-  if (count > MOST) throw new RangeError(`a record has ${count} headers, but kdr reads at most ${MOST}`)
-  const headers: StoredHeader[] = []
+  if (count > MAX_RECORDS_AND_HEADERS) throw new RangeError(`a record has ${count} headers, but kdr reads at most ${MAX_RECORDS_AND_HEADERS}`)
+  const headers: DecodedHeader[] = []
   for (let at = 0; at < count; at += 1) {
     const key = reader.bytes()
     if (key === null) throw new RangeError('a header without a key')
@@ -39,18 +183,20 @@ const readHeaders = (reader: RecordReader): readonly StoredHeader[] => {
 }
 
 /** `first` approximates the value at `at`. If it is not exact, the value at `at` counts. */
-const timeOf = (batch: BatchView, at: number, first: number, delta: Long): Long => {
+const computeTimestamp = (batch: BatchView, at: number, first: number, delta: Long): Long => {
   if (typeof delta === 'number' && Number.isSafeInteger(first) && Number.isSafeInteger(first + delta)) return first + delta
-  return longOf(batch.bytes.readBigInt64BE(at) + BigInt(delta))
+  return toLong(batch.bytes.readBigInt64BE(at) + BigInt(delta))
 }
 
-const readRecord = (reader: RecordReader, batch: BatchView): StoredRecord => {
+const readRecord = (reader: RecordReader, batch: BatchView): DecodedRecord => {
   const length = reader.number()
   const end = reader.at + length
   reader.skip(1) // attributes, unused
   const delta = reader.long()
   const offset = batch.baseOffset + BigInt(reader.number())
-  const timestamp = batch.logAppendTime ? timeOf(batch, AT.maxTimestamp, batch.maxTimestamp, 0) : timeOf(batch, AT.firstTimestamp, batch.firstTimestamp, delta)
+  const timestamp = batch.logAppendTime
+    ? computeTimestamp(batch, BATCH_FIELD_OFFSET.maxTimestamp, batch.maxTimestamp, 0)
+    : computeTimestamp(batch, BATCH_FIELD_OFFSET.firstTimestamp, batch.firstTimestamp, delta)
   const key = reader.bytes()
   const value = reader.bytes()
   const headers = readHeaders(reader)
@@ -59,38 +205,38 @@ const readRecord = (reader: RecordReader, batch: BatchView): StoredRecord => {
 }
 
 /** All records. Keys and values of an uncompressed batch are views of it. Errors: `corrupt-batch`, `codec-unknown`. */
-export const decodeRecords = (batch: BatchView): StoredRecord[] => {
-  const reader = new RecordReader(decompress(batch.codec, batch.bytes.subarray(AT.records)))
-  const records: StoredRecord[] = []
+export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
+  const reader = new RecordReader(decompressRecords(batch.codec, batch.bytes.subarray(BATCH_FIELD_OFFSET.records)))
+  const records: DecodedRecord[] = []
   try {
-    for (let at = 0, held = 0; at < batch.count; at += 1) {
+    for (let at = 0, decodedCount = 0; at < batch.count; at += 1) {
       const record = readRecord(reader, batch)
-      held += 1 + record.headers.length
-      if (held > MOST) throw new RangeError(`the batch has more than ${MOST} records and headers`)
+      decodedCount += 1 + record.headers.length
+      if (decodedCount > MAX_RECORDS_AND_HEADERS) throw new RangeError(`the batch has more than ${MAX_RECORDS_AND_HEADERS} records and headers`)
       records.push(record)
     }
   } catch (error) {
-    if (error instanceof RangeError) throw corruptBatch(error.message, batch.baseOffset, error)
+    if (error instanceof RangeError) throw corruptBatchError(error.message, batch.baseOffset, error)
     throw error
   }
-  if (reader.left > 0) throw corruptBatch(`${reader.left} bytes follow the last record`, batch.baseOffset)
+  if (reader.left > 0) throw corruptBatchError(`${reader.left} bytes follow the last record`, batch.baseOffset)
   return records
 }
 
 /** Without the length field before it. */
-const bodyLength = (record: StoredRecord, timestampDelta: Long, offsetDelta: number): number => {
-  let length = 1 + numberLength(timestampDelta) + numberLength(offsetDelta) + bytesLength(record.key) + bytesLength(record.value)
-  length += numberLength(record.headers.length)
-  for (const header of record.headers) length += bytesLength(header.key) + bytesLength(header.value)
+const sizeOfRecordBody = (record: DecodedRecord, timestampDelta: Long, offsetDelta: number): number => {
+  let length = 1 + sizeOfVarint(timestampDelta) + sizeOfVarint(offsetDelta) + sizeOfVarBytes(record.key) + sizeOfVarBytes(record.value)
+  length += sizeOfVarint(record.headers.length)
+  for (const header of record.headers) length += sizeOfVarBytes(header.key) + sizeOfVarBytes(header.value)
   return length
 }
 
-const writeRecord = (writer: RecordWriter, record: StoredRecord, length: number, timestampDelta: Long, offsetDelta: number): void => {
+const writeRecord = (writer: RecordWriter, record: DecodedRecord, length: number, timestampDelta: Long, offsetDelta: number): void => {
   writer.number(length).zero().number(timestampDelta).number(offsetDelta).bytes(record.key).bytes(record.value).number(record.headers.length)
   for (const header of record.headers) writer.bytes(header.key).bytes(header.value)
 }
 
-interface Frame {
+interface BatchContent {
   readonly codec: number
   readonly count: number
   readonly firstTimestamp: Long
@@ -99,30 +245,30 @@ interface Frame {
 }
 
 /** A batch without a producer id, with consecutive offsets and a correct checksum. */
-export const frameBatch = ({ codec, count, firstTimestamp, maxTimestamp, payload }: Frame): Buffer => {
-  const packed = compress(codec, payload)
+export const buildRecordBatch = ({ codec, count, firstTimestamp, maxTimestamp, payload }: BatchContent): Buffer => {
+  const packed = compressRecords(codec, payload)
   // Data that compression would enlarge is stored uncompressed.
   const plain = packed.length >= payload.length
   const body = plain ? payload : packed
-  const batch = Buffer.allocUnsafe(AT.records + body.length)
-  batch.writeBigInt64BE(0n, AT.baseOffset)
-  batch.writeInt32BE(batch.length - AT.leaderEpoch, AT.length)
-  batch.writeInt32BE(-1, AT.leaderEpoch)
-  batch.writeInt8(MAGIC, AT.magic)
-  batch.writeInt16BE(plain ? 0 : codec & BIT.codec, AT.attributes)
-  batch.writeInt32BE(count - 1, AT.lastOffsetDelta)
-  batch.writeBigInt64BE(BigInt(firstTimestamp), AT.firstTimestamp)
-  batch.writeBigInt64BE(BigInt(maxTimestamp), AT.maxTimestamp)
-  batch.writeBigInt64BE(-1n, AT.producerId)
-  batch.writeInt16BE(-1, AT.producerEpoch)
-  batch.writeInt32BE(-1, AT.baseSequence)
-  batch.writeInt32BE(count, AT.count)
-  body.copy(batch, AT.records)
-  batch.writeUInt32BE(crc32c(batch.subarray(AT.attributes)), AT.crc)
+  const batch = Buffer.allocUnsafe(BATCH_FIELD_OFFSET.records + body.length)
+  batch.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.baseOffset)
+  batch.writeInt32BE(batch.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
+  batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.leaderEpoch)
+  batch.writeInt8(BATCH_MAGIC, BATCH_FIELD_OFFSET.magic)
+  batch.writeInt16BE(plain ? 0 : codec & BATCH_ATTRIBUTE.codec, BATCH_FIELD_OFFSET.attributes)
+  batch.writeInt32BE(count - 1, BATCH_FIELD_OFFSET.lastOffsetDelta)
+  batch.writeBigInt64BE(BigInt(firstTimestamp), BATCH_FIELD_OFFSET.firstTimestamp)
+  batch.writeBigInt64BE(BigInt(maxTimestamp), BATCH_FIELD_OFFSET.maxTimestamp)
+  batch.writeBigInt64BE(-1n, BATCH_FIELD_OFFSET.producerId)
+  batch.writeInt16BE(-1, BATCH_FIELD_OFFSET.producerEpoch)
+  batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.baseSequence)
+  batch.writeInt32BE(count, BATCH_FIELD_OFFSET.count)
+  body.copy(batch, BATCH_FIELD_OFFSET.records)
+  batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
   return batch
 }
 
-export interface EncodedBatch {
+interface EncodedBatch {
   readonly batch: Buffer
   readonly count: number
   /** The given offsets of the first and the last record. Inside the batch there are no gaps. */
@@ -130,35 +276,35 @@ export interface EncodedBatch {
   readonly lastOffset: bigint
 }
 
-const difference = (a: Long, b: Long): Long => {
+const subtractLongs = (a: Long, b: Long): Long => {
   const near = typeof a === 'number' && typeof b === 'number' ? a - b : Number.NaN
-  return Number.isSafeInteger(near) ? near : longOf(BigInt(a) - BigInt(b))
+  return Number.isSafeInteger(near) ? near : toLong(BigInt(a) - BigInt(b))
 }
 
 /** As many records from `from` on as fit, at least one. */
-const encodeOne = (records: readonly StoredRecord[], from: number, options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch => {
-  const first = records[from] as StoredRecord
+const encodeNextBatch = (records: readonly DecodedRecord[], from: number, options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch => {
+  const first = records[from] as DecodedRecord
   const writer = new RecordWriter()
   let maxTimestamp = first.timestamp
   let to = from
   for (; to < records.length; to += 1) {
-    const record = records[to] as StoredRecord
-    const timestampDelta = difference(record.timestamp, first.timestamp)
-    const length = bodyLength(record, timestampDelta, to - from)
-    if (to > from && AT.records + writer.length + numberLength(length) + length > options.maxBytes) break
+    const record = records[to] as DecodedRecord
+    const timestampDelta = subtractLongs(record.timestamp, first.timestamp)
+    const length = sizeOfRecordBody(record, timestampDelta, to - from)
+    if (to > from && BATCH_FIELD_OFFSET.records + writer.length + sizeOfVarint(length) + length > options.maxBytes) break
     writeRecord(writer, record, length, timestampDelta, to - from)
     if (record.timestamp > maxTimestamp) maxTimestamp = record.timestamp
   }
   const count = to - from
-  const batch = frameBatch({ codec: options.codec, count, firstTimestamp: first.timestamp, maxTimestamp, payload: writer.finish() })
-  return { batch, count, baseOffset: first.offset, lastOffset: (records[to - 1] as StoredRecord).offset }
+  const batch = buildRecordBatch({ codec: options.codec, count, firstTimestamp: first.timestamp, maxTimestamp, payload: writer.finish() })
+  return { batch, count, baseOffset: first.offset, lastOffset: (records[to - 1] as DecodedRecord).offset }
 }
 
 /** Batches with create time, none larger than `maxBytes` unless a single record is. Errors: `codec-unknown`, `codec-unavailable` (zstd before Node 22.15). */
-export const encodeBatches = (records: readonly StoredRecord[], options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch[] => {
+export const encodeBatches = (records: readonly DecodedRecord[], options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch[] => {
   const batches: EncodedBatch[] = []
   for (let at = 0; at < records.length; ) {
-    const encoded = encodeOne(records, at, options)
+    const encoded = encodeNextBatch(records, at, options)
     batches.push(encoded)
     at += encoded.count
   }

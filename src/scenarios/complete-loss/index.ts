@@ -1,10 +1,40 @@
-// Runbook page 3: every node is lost, with its disks.
-import { everythingLost } from '../../survey/project-broken.ts'
+// Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
+import { type DiagnosisRule, listNodesWithRole, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
+import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { everyDiskLost } from './diagnosis.ts'
 
-export const completeLoss: Scenario = {
+/** Every broker volume is proven lost or empty. One intact volume or one serving broker disproves it. */
+const allDisksLostRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'complete-loss',
+  everything: true,
+  doNot: ['do not mix old broker disks with a new metadata quorum', 'do not create topics again before the backup is chosen and checked'],
+  evaluate: ({ survey, status }) => {
+    const nodes = listNodesWithRole(survey, 'broker')
+    if (nodes === null || !survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.known ? '' : survey.members.why}`)
+    const serving = [...status].filter(([, seen]) => seen.status === 'up').map(([id]) => id)
+    if (serving.length > 0) return ruleExcluded('complete-loss', `${serving.length} brokers serve (${joinTruncated(serving)})`, survey.members.by)
+    const volumes = nodes.flatMap((node) => node.volumes.map((volume) => ({ ...volume, member: node.name })))
+    const intact = volumes.filter((volume) => volume.state.known && volume.state.value === 'intact')
+    if (intact.length > 0)
+      return ruleExcluded('complete-loss', `${joinTruncated(intact.map((volume) => volume.member))} has its data`, intact[0]?.state.by ?? '')
+    const uninspected = nodes.filter(hasUninspectedDisks).map(({ name }) => name)
+    if (uninspected.length > 0)
+      return ruleExcluded(
+        'complete-loss',
+        `the volume claims of ${joinTruncated(uninspected)} are Bound; a recovery looks at their data before it starts a broker`,
+        survey.members.by,
+      )
+    const isLost = (node: ClusterNode) => node.volumes.length > 0 && node.volumes.every((volume) => volume.state.known)
+    if (nodes.length === 0 || !nodes.every(isLost)) return ruleUnknown('whether the volumes of the brokers still have their data')
+    return ruleMatches('complete-loss', 'the volumes of all brokers are lost or empty', survey.members.by, [...status.keys()])
+  },
+}
+
+export const completeLossScenario: Scenario = {
   id: 'complete-loss',
   title: 'Complete cluster loss',
   verdict: 'complete-loss',
@@ -16,12 +46,12 @@ export const completeLoss: Scenario = {
     toTime: 'restore only records up to this time, as 2026-11-23T03:15:00Z',
     deployment: 'file or folder to build the cluster from (repeatable; default: deployment in the configuration)',
   },
-  diagnosis: [everyDiskLost],
-  example: (now) => everythingLost(now),
+  diagnosis: [allDisksLostRule],
+  example: (now) => projectEverythingLost(now),
   need: () => 'everything',
   rebuilds: true,
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment'],
   about: ({ rebuild }) => ({ applications: rebuild?.applications.map(({ name }) => name) ?? [], deployment: rebuild?.deployment ?? [] }),
   drill: { faults: { 'lose-everything': { prepares: 'backups' } }, usual: 'lose-everything', services: ['application'] },
-  steps: async (sources) => (await import('./steps.ts')).stepsFrom(sources),
+  steps: async (sources) => (await import('./steps.ts')).buildCompleteLossSteps(sources),
 }

@@ -1,87 +1,87 @@
 // Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every volume,
 // verifies the backup before it creates anything, and starts the applications only when the cluster has its data again.
-
-import { AS_IT_WAS, type RestoreOptions } from '../../backup/restore/options.ts'
-import { type Part, phase } from '../../engine/step.ts'
-import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
-import { quorumChecks } from '../../judgement/quorum/quorum.ts'
+import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
+import { phase, type RunbookPart } from '../../engine/step.ts'
+import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
+import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
-import { checkTarget } from '../../steps/backups/check-target.ts'
-import { chooseBackup } from '../../steps/backups/choose-backup.ts'
-import { compareRecords } from '../../steps/backups/compare-records.ts'
-import { commitGroups, mapGroups } from '../../steps/backups/groups.ts'
-import { loadData } from '../../steps/backups/load.ts'
-import { checkPermissions } from '../../steps/backups/permissions.ts'
-import { preserveOffsets } from '../../steps/backups/preserve.ts'
-import { openedOnce } from '../../steps/backups/restoring.ts'
-import { restoreAcls, restoreQuotas } from '../../steps/backups/rights.ts'
-import { enterLoadMode, restoreConfigs } from '../../steps/backups/settings.ts'
-import { createTopics, deleteTopics } from '../../steps/backups/topics.ts'
-import { reportRestore, verifyRestore } from '../../steps/backups/verify-restore.ts'
-import { canaryRoundTrip } from '../../steps/checks/canary.ts'
-import { uncountable } from '../../steps/checks/loss-meter.ts'
+import {
+  type ApplicationProblems,
+  checkApplicationHealth,
+  listExpectedApplications,
+  requireApplicationsBack,
+  sendTestEvent,
+} from '../../steps/checks/applications.ts'
+import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { createUnknownLossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
-import { acceptLoss, checkCoverage } from '../../steps/rebuild/accept-loss.ts'
-import { restoreBrokerSettings, settingsLeft } from '../../steps/rebuild/broker-settings.ts'
-import { checkLoss } from '../../steps/rebuild/check-loss.ts'
-import { applyDeployment, awaitBuiltBrokers, awaitElection, noteBrokers } from '../../steps/rebuild/deploy.ts'
-import { restoredBefore } from '../../steps/rebuild/restored-before.ts'
-import { restoreUsers, usersLeft } from '../../steps/rebuild/users.ts'
-import { probeRegistry } from '../../steps/registry/probe.ts'
-import { askApplications, demandApplications, everyApplication, type Troubles } from '../../steps/services/check-applications.ts'
-import { anyStarted, findApplications, hasRole, holdApplications } from '../../steps/services/hold.ts'
-import { sendEvent } from '../../steps/services/send-event.ts'
-import { startApplications } from '../../steps/services/start-applications.ts'
-import { expireOld } from '../../steps/topics/expiry.ts'
-import { repairOffsets } from '../../steps/topics/repair-offsets.ts'
-import type { Options } from '../options.ts'
-import type { Sources } from '../scenario.ts'
+import { describeStartedApplication, discoverApplications, hasApplicationRole, startApplications, stopApplications } from '../../steps/rebuild/applications.ts'
+import { acceptLossSinceBackup, checkBackupCoverage, checkCompleteLoss, createPriorRestoreCheck } from '../../steps/rebuild/complete-loss.ts'
+import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
+import { listUnrestoredSettings, listUnrestoredUsers, restoreBrokerSettings, restoreScramUsers } from '../../steps/rebuild/users-and-configs.ts'
+import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
+import { cacheChainOpener } from '../../steps/restore/context.ts'
+import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
+import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
+import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
+import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
+import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 /** For a page that is printed without a backup. */
-const NO_BACKUP: RestoreOptions = { ...AS_IT_WAS, store: '', name: '', topics: [] }
+const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] }
 
 /** `archives` has the key of encrypted archives, `passwordOf` the passwords of SCRAM users: no journal may have them. */
-export const stepsFrom = ({ archives, passwordOf }: Sources): ((options: Options) => readonly Part[]) => {
+export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
   // A plan and its run read the archives only once.
-  const opening = openedOnce(archives)
-  return ({ gone, rebuild, thresholds, stability }: Options): readonly Part[] => {
+  const opening = cacheChainOpener(archives)
+  return ({ gone, rebuild, thresholds, stability }: RecoveryOptions): readonly RunbookPart[] => {
     const options = rebuild?.backup ?? NO_BACKUP
-    const given = { gone, goneNodes: rebuild?.goneNodes ?? [] }
+    const declared = { gone, goneNodes: rebuild?.goneNodes ?? [] }
     const order = rebuild?.applications ?? []
     const health = new Map(order.map((each) => [each.name, each.health]))
     const open = opening(options.name)
-    const lost = checkLoss(given, rebuild?.backup ?? null, restoredBefore(options, open, rebuild?.backupOf ?? null))
-    const chosen = chooseBackup(options, open)
-    const coverage = checkCoverage(options, open)
-    const found = findApplications(order.map(({ name }) => name))
-    const built = noteBrokers()
-    const from = { options, open, chosen, plan: checkTarget(options, open, { contentsOf: (now) => now.contents }) }
-    const groups = mapGroups(from)
-    const troubles: Troubles = new Map()
-    const registry = () => hasRole(found, 'schema-registry')
+    const lost = checkCompleteLoss(declared, rebuild?.backup ?? null, createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null))
+    const chosen = chooseBackupChain(options, open)
+    const coverage = checkBackupCoverage(options, open)
+    const applications = discoverApplications(order.map(({ name }) => name))
+    const built = recordNewBrokers()
+    const from = { options, open, chosen, plan: checkRestoreTarget(options, open, { getContents: (now) => now.contents }) }
+    const groups = translateGroupOffsets(from)
+    const troubles: ApplicationProblems = new Map()
+    const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
     const proof = {
       through: () => built.value().brokers,
       before: () => null,
       thresholds,
-      also: (now: Survey) => [...quorumChecks(now), ...(registry() ? checkRegistryHealth(now, []) : [])],
-      alsoLooks: ['registry', 'schemas'] as const,
-      loss: uncountable('records written after the backup cannot be counted', 'backup'),
+      extraChecks: (now: Survey) => [...checkQuorumHealth(now), ...(hasRegistry() ? checkRegistryHealth(now, []) : [])],
+      extraAspects: ['registry', 'schemas'] as const,
+      loss: createUnknownLossMeter('records written after the backup cannot be counted', 'backup'),
     }
     return [
-      phase('look', 'Look before touching anything', lost.step, chosen.step, coverage.step, acceptLoss({ lost, chosen, coverage, toTime: options.toTime })),
+      phase(
+        'look',
+        'Look before touching anything',
+        lost.step,
+        chosen.step,
+        coverage.step,
+        acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }),
+      ),
       phase(
         'infrastructure',
         'Rebuild the cluster',
-        found.step,
-        holdApplications(found, () => coverage.value().whole),
-        applyDeployment(rebuild?.deployment ?? [], given),
-        awaitElection(),
-        awaitBuiltBrokers(),
+        applications.step,
+        stopApplications(applications, () => coverage.value().whole),
+        applyDeployment(rebuild?.deployment ?? [], declared),
+        waitForNewQuorum(),
+        waitForNewBrokers(),
         built.step,
-        canaryRoundTrip({ ...proof, id: 'canary-when-built' }),
+        sendCanaryRecords({ ...proof, id: 'canary-when-built' }),
         from.plan.step,
-        checkPermissions(from),
-        restoreUsers(from, passwordOf),
+        checkRestorePermissions(from),
+        restoreScramUsers(from, passwordOf),
         restoreAcls(from),
         restoreQuotas(from),
         restoreBrokerSettings(from),
@@ -89,40 +89,40 @@ export const stepsFrom = ({ archives, passwordOf }: Sources): ((options: Options
       phase(
         'data',
         'Restore the data from the backup',
-        deleteTopics(from),
-        createTopics(from),
+        deleteReplacedTopics(from),
+        createRestoredTopics(from),
         enterLoadMode(from),
         preserveOffsets(from),
-        loadData(from),
-        compareRecords(from),
-        restoreConfigs(
+        loadRecords(from),
+        compareRestoredRecords(from),
+        restoreTopicConfigs(
           from,
           'Compaction, limits and retention apply again. A topic with records beyond its retention keeps them until you agree to their loss.',
         ),
         groups.step,
-        commitGroups(groups),
-        verifyRestore(from, (now) => anyStarted(now, found)),
-        reportRestore(from, groups, (saved, now) => [...usersLeft(saved, now), ...settingsLeft(saved, now)]),
-        expireOld(from),
+        commitGroupOffsets(groups),
+        verifyRestoredTopics(from, (now) => describeStartedApplication(now, applications)),
+        reportRestore(from, groups, (saved, now) => [...listUnrestoredUsers(saved, now), ...listUnrestoredSettings(saved, now)]),
+        expireOldRecords(from),
       ),
       phase(
         'services',
         'Start the services again',
-        repairOffsets(),
-        startApplications('schema-registry', found, health),
-        probeRegistry(() => (registry() ? null : 'there is no Schema Registry')),
-        startApplications('connect', found, health),
-        startApplications('application', found, health),
-        sendEvent(rebuild?.event ?? null, troubles),
+        repairGroupOffsets(),
+        startApplications('schema-registry', applications, health),
+        probeSchemaRegistry(() => (hasRegistry() ? null : 'there is no Schema Registry')),
+        startApplications('connect', applications, health),
+        startApplications('application', applications, health),
+        sendTestEvent(rebuild?.event ?? null, troubles),
       ),
       phase(
         'verify',
         'Verify',
-        canaryRoundTrip(proof),
+        sendCanaryRecords(proof),
         verifyRecovery(proof),
         checkStability({ ...proof, interval: stability }),
-        askApplications(() => everyApplication(found.value()), health, troubles),
-        demandApplications(found, troubles),
+        checkApplicationHealth(() => listExpectedApplications(applications.value()), health, troubles),
+        requireApplicationsBack(applications, troubles),
       ),
     ]
   }

@@ -1,30 +1,75 @@
-// The disk of one broker is full, or nearly: kdr makes room by what is safe, and starts the broker if it is down.
+// The disk of one broker is full, or nearly: kdr frees disk space in safe ways, and starts the broker if it is down.
+import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
+import { type DiagnosisRule, KEEP_SEGMENTS_WARNING, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
 import { known } from '../../model/known.ts'
-import { memberOfBroker } from '../../model/survey.ts'
-import { withMember } from '../../survey/project.ts'
-import { brokersLost } from '../../survey/project-broken.ts'
+import { findBrokerNode } from '../../model/survey.ts'
+import { projectNode } from '../../survey/projection.ts'
+import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { nearlyFull, oneFull } from './diagnosis.ts'
+import { oneBrokerDownRule } from '../single-broker/index.ts'
 
-export const diskFull: Scenario = {
+/** The verdict stays `single-broker`: scripts know that word. */
+const diskFullRule: DiagnosisRule = {
+  ...oneBrokerDownRule,
+  doNot: [...oneBrokerDownRule.doNot, KEEP_SEGMENTS_WARNING],
+  evaluate: (facts) => {
+    const answer = oneBrokerDownRule.evaluate(facts)
+    const [broker] = answer.brokers
+    // Another scenario or a manual repair comes first, as after a power cut.
+    const simple = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
+    if (!simple || broker === undefined) return RULE_NOT_APPLICABLE
+    const { room, because } = getDiskSpaceStatus(facts.survey, broker)
+    return room === 'enough' ? RULE_NOT_APPLICABLE : { ...answer, because: `${answer.because}. Its disk is full: ${because}` }
+  },
+}
+
+/** Every broker serves, but the next write may end one of them. */
+const diskNearlyFullRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: ['do not restart a broker whose disk is full before it has room: it could not start again', KEEP_SEGMENTS_WARNING],
+  evaluate: ({ survey, ids, status }) => {
+    // While a broker is down, its own rule names the cause.
+    if ([...status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
+    const full = ids.flatMap((id) => {
+      const because = describeFullDisk(survey, id)
+      return because === null ? [] : [{ id, words: `the disk of broker ${id} is nearly full: ${because}` }]
+    })
+    if (full.length === 0) return RULE_NOT_APPLICABLE
+    const text = joinTruncated(
+      full.map((each) => each.words),
+      3,
+    )
+    return ruleMatches(
+      'at-risk',
+      `every broker serves, but ${text}`,
+      survey.members.by,
+      full.map(({ id }) => id),
+    )
+  },
+}
+
+export const diskFullScenario: Scenario = {
   id: 'disk-full',
   title: 'Disk full on one broker',
   verdict: 'single-broker',
   symptoms: ['One Kafka broker is down, or serves without one of its log directories', 'Its log says: No space left on device', 'It exits at every start'],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { broker: 'the broker whose disk is full, if kdr cannot tell' },
-  diagnosis: [oneFull, nearlyFull],
+  diagnosis: [diskFullRule, diskNearlyFullRule],
   example: (now, broker) => {
-    const lost = brokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
+    const lost = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
     const id = broker ?? (now.brokers.known ? now.brokers.value[0]?.id : undefined)
-    const member = id === undefined ? undefined : memberOfBroker(now, id)
-    if (lost === null || member === undefined) return null
-    const volumes = member.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
-    return { survey: withMember(lost.survey, member.name, { volumes }), words: `as if the disk of broker ${id} were full` }
+    const node = id === undefined ? undefined : findBrokerNode(now, id)
+    if (lost === null || node === undefined) return null
+    const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
+    return { survey: projectNode(lost.survey, node.name, { volumes }), words: `as if the disk of broker ${id} were full` }
   },
   need: () => 'recover',
   aspects: ['throttles'],
   drill: { faults: { 'fill-disk': {} }, usual: 'fill-disk' },
-  steps: async () => (await import('./steps.ts')).steps,
+  steps: async () => (await import('./steps.ts')).buildDiskFullSteps,
 }

@@ -1,76 +1,79 @@
-// Room first, by what is safe; then the broker comes back and is verified as by single-broker. One that serves is restarted only if its
-// disk needs that.
-
-import { type Decision, type Part, phase, type Step } from '../../engine/step.ts'
-import { fullDisk } from '../../judgement/failures/room.ts'
-import { servingFull } from '../../judgement/plans/room.ts'
-import { captureEvidence } from '../../steps/brokers/evidence.ts'
-import { checkStatus, type FailedBroker } from '../../steps/brokers/failed-broker.ts'
-import { lookAtDisks } from '../../steps/brokers/look-at-disks.ts'
-import { awaitRejoin } from '../../steps/brokers/rejoined.ts'
-import { awaitExpiry, stopRemains } from '../../steps/brokers/restart.ts'
-import { startBroker } from '../../steps/brokers/start-broker.ts'
-import { noteBefore } from '../../steps/checks/found-before.ts'
-import { lossMeter } from '../../steps/checks/loss-meter.ts'
-import { checkRoom } from '../../steps/disks/check-room.ts'
-import { clearLeftovers } from '../../steps/disks/clear.ts'
-import { growVolume } from '../../steps/disks/grow.ts'
-import { measureDisk } from '../../steps/disks/measure.ts'
-import { moveAway } from '../../steps/disks/move-away.ts'
-import { stopToClear } from '../../steps/disks/stop.ts'
-import { electForBroker } from '../../steps/partitions/elect-whole.ts'
-import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { awaitIsr } from '../../steps/partitions/replicas.ts'
-import type { Options } from '../options.ts'
-import { verifyPhase } from '../verify-phase.ts'
+// kdr first frees disk space in safe ways. Then the broker starts and is verified as in single-broker. A serving broker is restarted only if its disk needs
+// that.
+import { type Decision, phase, type RunbookPart, type Step } from '../../engine/step.ts'
+import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
+import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
+import { captureBrokerEvidence } from '../../steps/brokers/evidence.ts'
+import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
+import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
+import { startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
+import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
+import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
+import { deleteBrokerLeftovers, stopBrokerForCleanup } from '../../steps/disks/delete-leftovers.ts'
+import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or-move.ts'
+import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
+import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
+import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
+import type { RecoveryOptions } from '../scenario.ts'
+import { buildVerifyPhase } from '../verify-phase.ts'
 
 /**
- * The same step, which ends as soon as the disk is full again: by other programs, or by the records that the broker copies. Waiting on does
- * not help then, and a resumed run makes room again.
+ * The same step, but it fails as soon as the disk is full again: from other programs, or from the records that the broker copies. Waiting does not help then,
+ * and a resumed run frees space again.
  */
-const whileRoom = (step: Step, from: Decision<FailedBroker>): Step => ({
+const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
   ...step,
   done: (now, target) => {
     const progress = step.done(now, target)
-    const full = progress.state === 'done' ? null : fullDisk(now, from.value().broker)
+    const full = progress.state === 'done' ? null : describeFullDisk(now, from.value().broker)
     if (full === null) return progress
-    return { ...progress, hopeless: `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again` }
+    return { ...progress, fatalReason: `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again` }
   },
 })
 
-export const steps = (options: Options): readonly Part[] => {
+export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
   const { thresholds, stability } = options
   const { diskUsed } = thresholds
-  const failed = checkStatus({ ...options, leaveHealthy: true, serving: (now) => servingFull(now, diskUsed) })
-  const disks = readReplicaDisks(() => [failed.value()])
+  const failed = identifyFailedBroker({ ...options, leaveHealthy: true, serving: (now) => listServingWithFullDisk(now, diskUsed) })
+  const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: lossMeter(disks),
+    loss: createLossMeter(disks),
     thresholds,
   }
-  const noted = noteBefore(proof)
-  const measured = measureDisk({ ...from, diskUsed })
+  const priorProblems = recordPriorProblems(proof)
+  const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
-  const clearing = clearLeftovers(from)
-  const room = checkRoom({ ...full, clearing })
-  const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: room.restarts() }) }
+  const clearing = deleteBrokerLeftovers(from)
+  const freeSpace = checkSpaceToStart({ ...full, clearing })
+  const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: freeSpace.needsRestart() }) }
   return [
-    phase('look', 'Look before touching anything', failed.step, noted.step, disks.record('record-replicas').step, captureEvidence(from).step, measured.step),
-    phase('room', 'Make room on the disk', stopToClear(full), clearing.step, growVolume(full), room.step),
+    phase(
+      'look',
+      'Look before touching anything',
+      failed.step,
+      priorProblems.step,
+      disks.record('record-replicas').step,
+      captureBrokerEvidence(from).step,
+      measured.step,
+    ),
+    phase('room', 'Make room on the disk', stopBrokerForCleanup(full), clearing.step, growBrokerVolume(full), freeSpace.step),
     phase(
       'restore',
       'Bring the broker back',
-      stopRemains({ from: restarted, disks }),
-      awaitExpiry(from),
-      lookAtDisks(from),
-      ...electForBroker(from),
-      whileRoom(startBroker(from), failed),
-      whileRoom(awaitRejoin(from), failed),
+      stopFailedBroker({ from: restarted, disks }),
+      waitForRegistrationExpiry(from),
+      inspectBrokerDisks(from),
+      ...compareReplicasAndElect(from),
+      failWhenDiskFull(startFailedBroker(from), failed),
+      failWhenDiskFull(waitForBrokerRejoin(from), failed),
     ),
-    phase('spread', 'Keep the disk from filling up again', ...moveAway({ ...from, diskUsed })),
-    phase('replicas', 'Bring its replicas back in sync', whileRoom(awaitIsr(from), failed)),
-    verifyPhase({ ...proof, noted }, () => failed.value().broker, stability),
+    phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
+    phase('replicas', 'Bring its replicas back in sync', failWhenDiskFull(waitForIsr(from), failed)),
+    buildVerifyPhase({ ...proof, priorProblems }, () => failed.value().broker, stability),
   ]
 }

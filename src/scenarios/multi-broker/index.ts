@@ -1,23 +1,65 @@
 // Runbook page 2: several brokers are down, and partitions have no leader.
-import { brokersLost } from '../../survey/project-broken.ts'
+import {
+  type DiagnosisFacts,
+  type DiagnosisRule,
+  describeNodelessBrokers,
+  describeUnknownBrokers,
+  diagnoseNodelessBrokers,
+  groupBrokersNotUp,
+  listBrokerEvidence,
+  listUnidentifiedDeadNodes,
+  ruleExcluded,
+  ruleUnknown,
+} from '../../judgement/diagnosis/rules.ts'
+import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
+import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { severalDown } from './diagnosis.ts'
 
-export const multiBroker: Scenario = {
+const describeBrokersDown = (down: readonly number[], { ids, nodeless }: DiagnosisFacts): string => {
+  const total = ids.length - nodeless.length
+  const lost = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
+  const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
+  return `${text}${down.length > 1 ? `: ${lost}` : ''}${nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''}`
+}
+
+/** More than one broker is down. Perhaps only a minority is left, and G1 would refuse to handle them one at a time. */
+const severalBrokersDownRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'multi-broker',
+  doNot: ['do not stop the surviving brokers: they may hold the last in-sync replicas', 'do not allow unclean leader election: a stale replica would win'],
+  evaluate: (facts) => {
+    const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+    const total = facts.ids.length
+    const unidentified = listUnidentifiedDeadNodes(facts, down)
+    if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
+      const text = `${[...down.map((id) => `broker ${id}`), ...unidentified].join(', ')} do not run, and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
+      return { holds: true, because: text, evidence: [evidenceFor('multi-broker', text, facts.survey.members.by)], brokers: down }
+    }
+    if (down.length === 0 && facts.nodeless.length >= 2) return diagnoseNodelessBrokers('multi-broker', facts)
+    if (down.length >= 1 && down.length + facts.nodeless.length >= 2) {
+      return { holds: true, because: describeBrokersDown(down, facts), evidence: listBrokerEvidence(facts, 'multi-broker', down), brokers: down }
+    }
+    if (down.length + unknown.length + unmatched.length >= 2 || (down.length === 0 && unknown.length + unmatched.length > 0))
+      return ruleUnknown(describeUnknownBrokers(facts))
+    return ruleExcluded('multi-broker', `${total - down.length} of ${total} brokers are up`, facts.survey.brokers.by)
+  },
+}
+
+export const multiBrokerScenario: Scenario = {
   id: 'multi-broker',
   title: 'Multiple broker failure',
   verdict: 'multi-broker',
   symptoms: ['Multiple Kafka brokers down', 'Cluster becomes unavailable', 'Topics inaccessible'],
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: { gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers' },
-  diagnosis: [severalDown],
-  example: (now) => brokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
+  diagnosis: [severalBrokersDownRule],
+  example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',
   drill: {
     faults: { 'kill-two': { undoneOn: 'kubernetes' }, 'isr-apart': {}, 'lose-isr': { loses: true }, 'scale-to-zero': {} },
     usual: 'kill-two',
     revived: 'scale-to-zero',
   },
-  steps: async () => (await import('./steps.ts')).steps,
+  steps: async () => (await import('./steps.ts')).buildMultiBrokerSteps,
 }

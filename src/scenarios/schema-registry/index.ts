@@ -1,18 +1,26 @@
 // Runbook page 5: the Schema Registry fails, or schemas are lost.
-import { registryLost } from '../../survey/project-broken.ts'
+import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
+import { diagnoseRegistry } from '../../judgement/schema-registry.ts'
+import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { registryFails } from './diagnosis.ts'
 
-export const schemaRegistry: Scenario = {
+const registryFailureRule: DiagnosisRule = {
+  layer: 'schema-registry',
+  verdict: 'schema-registry',
+  doNot: ['do not restart the registry before its topic is healthy: reads from its memory still work'],
+  evaluate: ({ survey }) => diagnoseRegistry(survey),
+}
+
+export const schemaRegistryScenario: Scenario = {
   id: 'schema-registry',
   title: 'Schema Registry failure',
   verdict: 'schema-registry',
   symptoms: ['Schema Registry unavailable', 'Avro serialization or deserialization failures', 'Applications unable to process events'],
   objectives: { rto: minutes(20), rpoRecords: 0 },
   flags: { schemas: 'the file that kdr schemas export wrote' },
-  diagnosis: [registryFails],
-  example: (now) => registryLost(now),
+  diagnosis: [registryFailureRule],
+  example: (now) => projectRegistryLost(now),
   need: () => 'roll',
   aspects: ['schemas'],
   drill: {
@@ -27,5 +35,5 @@ export const schemaRegistry: Scenario = {
     usual: 'stop-registry',
     services: ['schema-registry'],
   },
-  steps: async () => (await import('./steps.ts')).steps,
+  steps: async () => (await import('./steps.ts')).buildSchemaRegistrySteps,
 }

@@ -1,69 +1,63 @@
 // Runbook page 5: the Schema Registry fails. This list follows the registry's source code where the runbook does not: kdr checks
 // dependencies first, restarts only where that helps, and never registers schemas with new ids, because old records have old ids.
-
-import { type Part, phase } from '../../engine/step.ts'
-import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
+import { phase, type RunbookPart } from '../../engine/step.ts'
+import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
-import { canaryRoundTrip } from '../../steps/checks/canary.ts'
-import { noteBefore } from '../../steps/checks/found-before.ts'
-import { lossMeter } from '../../steps/checks/loss-meter.ts'
-import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
-import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { checkRegistry } from '../../steps/registry/case.ts'
-import { checkDependencies, checkUrls } from '../../steps/registry/dependencies.ts'
-import { captureRegistry } from '../../steps/registry/evidence.ts'
-import { importParts } from '../../steps/registry/import.ts'
-import { leaveImport } from '../../steps/registry/import-mode.ts'
-import { proveLoss, restoreLost } from '../../steps/registry/loss.ts'
-import { probeRegistry } from '../../steps/registry/probe.ts'
-import { replay } from '../../steps/registry/replay.ts'
-import { awaitRegistry, rollingRestart } from '../../steps/registry/restart.ts'
-import type { Options } from '../options.ts'
+import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
+import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { captureRegistryEvidence, checkSchemaLoss, chooseSchemaRestore, identifyRegistryFailure } from '../../steps/registry/assess.ts'
+import { importSchemaManifest, leaveImportMode } from '../../steps/registry/import.ts'
+import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { replaySchemaManifest } from '../../steps/registry/replay.ts'
+import { checkAdvertisedUrls, checkRegistryDependencies, rollRegistryInstances, waitForRegistry } from '../../steps/registry/restart.ts'
+import type { RecoveryOptions } from '../scenario.ts'
 
-export const steps = (options: Options): readonly Part[] => {
-  const from = checkRegistry(options)
-  const loss = proveLoss(from)
+export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+  const from = identifyRegistryFailure(options)
+  const loss = checkSchemaLoss(from)
   const { thresholds, stability } = options
-  const disks = readReplicaDisks(() => [])
+  const disks = createReplicaDisks(() => [])
   const proof = {
     through: () => [],
     before: from.before,
-    loss: lossMeter(disks),
+    loss: createLossMeter(disks),
     thresholds,
-    also: (now: Survey) => checkRegistryHealth(now, from.value().expected),
-    alsoLooks: ['registry', 'schemas'] as const,
+    extraChecks: (now: Survey) => checkRegistryHealth(now, from.value().expected),
+    extraAspects: ['registry', 'schemas'] as const,
   }
-  const noted = noteBefore(proof)
+  const priorProblems = recordPriorProblems(proof)
   return [
     phase(
       'look',
       'Look before touching anything',
       from.step,
-      noted.step,
+      priorProblems.step,
       disks.record('record-replicas').step,
-      captureRegistry(from).step,
-      checkDependencies(),
-      checkUrls(),
+      captureRegistryEvidence(from).step,
+      checkRegistryDependencies(),
+      checkAdvertisedUrls(),
       loss.step,
     ),
     phase(
       'restore',
       'Bring the registry back',
-      restoreLost(loss, {
-        none: [rollingRestart('restart-registry', from)],
-        replay: replay(from),
-        import: [rollingRestart('restart-for-import', from), awaitRegistry('await-for-import'), ...importParts(from)],
+      chooseSchemaRestore(loss, {
+        none: [rollRegistryInstances('restart-registry', from)],
+        replay: replaySchemaManifest(from),
+        import: [rollRegistryInstances('restart-for-import', from), waitForRegistry('await-for-import'), ...importSchemaManifest(from)],
       }),
-      awaitRegistry('await-registry'),
-      leaveImport(from, loss),
+      waitForRegistry('await-registry'),
+      leaveImportMode(from, loss),
     ),
     phase(
       'verify',
       'Verify',
-      probeRegistry(),
-      canaryRoundTrip(proof),
-      verifyRecovery({ ...proof, noted }),
-      checkStability({ ...proof, noted, interval: stability }),
+      probeSchemaRegistry(),
+      sendCanaryRecords(proof),
+      verifyRecovery({ ...proof, priorProblems }),
+      checkStability({ ...proof, priorProblems, interval: stability }),
     ),
   ]
 }

@@ -1,18 +1,60 @@
 // Runbook page 1: one broker is down, the others serve.
-import { brokersLost } from '../../survey/project-broken.ts'
-import { minutes } from '../../units.ts'
+import {
+  type DiagnosisRule,
+  describeUnknownBrokers,
+  diagnoseNodelessBrokers,
+  groupBrokersNotUp,
+  listBrokerEvidence,
+  ruleExcluded,
+  ruleUnknown,
+} from '../../judgement/diagnosis/rules.ts'
+import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
+import { findCrashedLastLeader, formatPartition, type PartitionRow } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { projectBrokersLost } from '../../survey/projection-disasters.ts'
+import { minutes, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { oneDown } from './diagnosis.ts'
 
-export const singleBroker: Scenario = {
+const listLeaderless = (survey: Survey): readonly PartitionRow[] | null =>
+  survey.partitions.known ? Array.from(survey.partitions.value.rows()).filter((row) => row.leader < 0) : null
+
+/** Exactly one broker is not up. It may still be registered, or hang, as the platform reports. */
+export const oneBrokerDownRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'single-broker',
+  doNot: [
+    'do not restart any other broker while this one is down',
+    'do not delete its volume or start it on an empty one: it may have the last in-sync replica',
+  ],
+  evaluate: (facts) => {
+    const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+    const [broker] = down
+    if (unknown.length + unmatched.length > 0) return ruleUnknown(describeUnknownBrokers(facts))
+    if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
+    if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)
+    if (down.length > 1) return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
+    const leaderless = listLeaderless(facts.survey)
+    const escalated = leaderless !== null && leaderless.length > 0
+    const names = escalated
+      ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader (${joinTruncated(leaderless.map(formatPartition))}): only this broker is in the last known ISR`
+      : ''
+    const because = `${facts.status.get(broker)?.because ?? `broker ${broker} is not up`}${names}`
+    const more = escalated ? [evidenceFor('single-broker', names.slice(2), facts.survey.partitions.by)] : []
+    const answer = { holds: true, because, evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more], brokers: [broker] }
+    // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares the disks first.
+    return leaderless?.some((row) => findCrashedLastLeader(row) !== null) === true ? { ...answer, scenario: 'multi-broker' } : answer
+  },
+}
+
+export const singleBrokerScenario: Scenario = {
   id: 'single-broker',
   title: 'Single broker failure',
   verdict: 'single-broker',
   symptoms: ['One Kafka broker is down', 'Under-replicated partitions alerts', 'Some topics may be unavailable'],
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: { broker: 'the broker to recover, if kdr cannot tell' },
-  diagnosis: [oneDown],
-  example: (now, broker) => brokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
+  diagnosis: [oneBrokerDownRule],
+  example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
   need: () => 'recover',
   drill: {
     faults: {
@@ -29,5 +71,5 @@ export const singleBroker: Scenario = {
     revived: 'stop-broker',
     paper: 'hang-broker',
   },
-  steps: async () => (await import('./steps.ts')).steps,
+  steps: async () => (await import('./steps.ts')).buildSingleBrokerSteps,
 }

@@ -1,56 +1,53 @@
 // Runbook page 1: one broker is down, the others serve. This list follows Kafka's rules where the runbook does not: classify the
 // failure before a restart, restart one broker at a time, wait for the old registration and the ISR, and prove the result with records.
+import { phase, type RunbookPart } from '../../engine/step.ts'
+import { captureBrokerEvidence, classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
+import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
+import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
+import { reconnectBroker, startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
+import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
+import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
+import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
+import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
+import type { RecoveryOptions } from '../scenario.ts'
+import { buildVerifyPhase } from '../verify-phase.ts'
 
-import { type Part, phase } from '../../engine/step.ts'
-import { captureEvidence, classifyStep } from '../../steps/brokers/evidence.ts'
-import { checkStatus } from '../../steps/brokers/failed-broker.ts'
-import { lookAtDisks } from '../../steps/brokers/look-at-disks.ts'
-import { reconnectBroker } from '../../steps/brokers/reconnect.ts'
-import { awaitRejoin } from '../../steps/brokers/rejoined.ts'
-import { awaitExpiry, stopRemains } from '../../steps/brokers/restart.ts'
-import { startBroker } from '../../steps/brokers/start-broker.ts'
-import { noteBefore } from '../../steps/checks/found-before.ts'
-import { lossMeter } from '../../steps/checks/loss-meter.ts'
-import { electForBroker } from '../../steps/partitions/elect-whole.ts'
-import { readReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { awaitIsr } from '../../steps/partitions/replicas.ts'
-import type { Options } from '../options.ts'
-import { verifyPhase } from '../verify-phase.ts'
-
-export const steps = (options: Options): readonly Part[] => {
-  const failed = checkStatus(options)
-  const disks = readReplicaDisks(() => [failed.value()])
+export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+  const failed = identifyFailedBroker(options)
+  const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
   const { thresholds, stability } = options
   const proof = {
     through: () => [failed.value().broker],
     before: failed.before,
-    loss: lossMeter(disks),
+    loss: createLossMeter(disks),
     thresholds,
   }
-  const noted = noteBefore(proof)
+  const priorProblems = recordPriorProblems(proof)
   return [
     phase(
       'look',
       'Look before touching anything',
       failed.step,
-      noted.step,
+      priorProblems.step,
       disks.record('record-replicas').step,
-      captureEvidence(from).step,
-      classifyStep(from),
+      captureBrokerEvidence(from).step,
+      classifyBrokerFailure(from),
     ),
     phase(
       'restore',
       'Bring the broker back',
       reconnectBroker(from),
-      stopRemains(from),
-      awaitExpiry(from),
-      lookAtDisks(from),
-      ...electForBroker(from),
-      startBroker(from),
-      awaitRejoin(from),
-      awaitIsr(from),
+      stopFailedBroker(from),
+      waitForRegistrationExpiry(from),
+      inspectBrokerDisks(from),
+      ...compareReplicasAndElect(from),
+      startFailedBroker(from),
+      waitForBrokerRejoin(from),
+      waitForIsr(from),
     ),
-    verifyPhase({ ...proof, noted }, () => failed.value().broker, stability),
+    buildVerifyPhase({ ...proof, priorProblems }, () => failed.value().broker, stability),
   ]
 }

@@ -1,63 +1,110 @@
-// The checks of the system: nodes, quorum, partitions, disks, and the services beside Kafka. The same functions judge every recovery.
+// Verifies the system: nodes, quorum, partitions, disks, and the services beside Kafka. The same checks judge every
+// recovery.
+import type { Decision } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { hasQuorum } from '../../judgement/brokers/status.ts'
+import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
+import { connectFailureRule } from '../../judgement/diagnosis/table.ts'
+import { computeOverallGrade, type GradedCheck, type HealthCheck, joinTruncated } from '../../judgement/findings.ts'
+import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
+import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { applySoftDeletes, checkRegistryHealth, getRegistryView } from '../../judgement/schema-registry.ts'
+import { known, unknown } from '../../model/known.ts'
+import { type SchemaKey, toSchemaKey } from '../../model/schema-registry.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import type { KafkaReader } from '../../ports/kafka.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { didCanaryPassBroker } from '../../steps/checks/canary.ts'
+import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
+import { loadSchemaManifest } from '../../steps/registry/assess.ts'
+import { minutes, seconds } from '../../units.ts'
+import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './report.ts'
 
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { factsOf, outcomeOf } from '../../judgement/diagnosis/rows.ts'
-import { connectFails } from '../../judgement/diagnosis/service-rows.ts'
-import type { Check } from '../../judgement/health/check.ts'
-import type { Graded } from '../../judgement/health/graded.ts'
-import { checkHealth } from '../../judgement/health/health.ts'
-import { checkNodes } from '../../judgement/health/nodes.ts'
-import { agedBy, registryOf } from '../../judgement/health/registry.ts'
-import { checkRegistryHealth } from '../../judgement/health/registry-health.ts'
-import { quorumOf } from '../../judgement/quorum/quorum.ts'
-import type { SchemaKey } from '../../model/schemas.ts'
-import type { Survey } from '../../model/survey.ts'
-import { canaryThrough } from '../../steps/checks/canary.ts'
-import type { Unable } from '../../steps/checks/reported.ts'
-import type { PartReport, VerifyOptions } from './options.ts'
+// A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost, so their answers count only with a proof:
+// a topic cannot be created without a quorum and a controller.
 
-interface Found {
-  readonly checks: readonly Graded[]
-  readonly notChecked: PartReport['notChecked']
+export type KafkaMetadataReader = Pick<KafkaReader, 'metadata' | 'quorum'>
+
+const PROVEN_QUORUM_SOURCE = 'Metadata, after kdr has created a topic'
+
+/** Returns the same survey if it needs no proof, or if the canary proves nothing. */
+const inferQuorumFromCanary = async (now: Survey, kafka: KafkaMetadataReader, signal: AbortSignal): Promise<Survey> => {
+  const { canary, coordination, brokers } = now
+  const isLost = coordination.known && coordination.value.quorum.known
+  const isProven = canary.known && canary.value.problem === null && canary.value.received > 0
+  if (hasQuorum(now) || isLost || !isProven) return now
+  // Controllers of KRaft answer for themselves.
+  if ((await kafka.quorum(null, signal)) !== null) return now
+  const view = await kafka.metadata(signal)
+  const ids = view.brokers.map(({ id }) => id)
+  return {
+    ...now,
+    coordination: known(
+      {
+        kind: 'zookeeper',
+        servers: [],
+        quorum: known(true, PROVEN_QUORUM_SOURCE),
+        clusterId: known(view.clusterId, PROVEN_QUORUM_SOURCE),
+        brokerIds: known(ids, PROVEN_QUORUM_SOURCE),
+        controller: known(view.controllerId < 0 ? null : view.controllerId, PROVEN_QUORUM_SOURCE),
+        migrating: unknown('no ZooKeeper server is configured', 'configuration'),
+      },
+      PROVEN_QUORUM_SOURCE,
+    ),
+    partitions: view.complete.known ? known(view.partitions, PROVEN_QUORUM_SOURCE) : unknown(view.complete.why, view.complete.by),
+    brokers: brokers.known
+      ? known(
+          brokers.value.map((broker) => ({ ...broker, registered: known(ids.includes(broker.id), PROVEN_QUORUM_SOURCE) })),
+          brokers.by,
+        )
+      : brokers,
+  }
 }
 
-/** The reason why a probe did not run says more than that it has no result. */
-const explained = (check: Check, why: string | undefined): Check =>
+export interface VerifyChecks {
+  readonly checks: readonly GradedCheck[]
+  readonly notChecked: VerifyPartReport['notChecked']
+}
+
+/** The reason why a probe did not run is more useful than "no result". */
+const withUnknownReason = (check: HealthCheck, why: string | undefined): HealthCheck =>
   check.result === 'UNKNOWN' && why !== undefined ? { ...check, detail: `not known: ${why}` } : check
 
 /** Without the permission to write, kdr has tested nothing: the brokers may be well. */
-const unlessRefused = (check: Check): Check =>
+const downgradeIfUnauthorized = (check: HealthCheck): HealthCheck =>
   check.result === 'FAIL' && /AUTHORIZATION_FAILED/.test(check.detail) ? { ...check, result: 'UNKNOWN', detail: `not known: ${check.detail}` } : check
 
-const STAYS = 'the topic of kdr stays, because these brokers do not delete topics'
-const withRest = ({ canary }: Survey, check: Check): Check =>
-  check.id === 'canary' && canary.known && canary.value.left === true ? { ...check, detail: `${check.detail}; ${STAYS}` } : check
+const TOPIC_KEPT_NOTE = 'the topic of kdr stays, because these brokers do not delete topics'
+const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =>
+  check.id === 'canary' && canary.known && canary.value.left === true ? { ...check, detail: `${check.detail}; ${TOPIC_KEPT_NOTE}` } : check
 
 /** Every broker must pass a record, also one that did not count as live when the canary was sent. */
-const throughAll = (now: Survey, check: Check): Check => {
-  const silent = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => !canaryThrough(now, id))
+const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
+  const silent = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => !didCanaryPassBroker(now, id))
   return check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0
     ? check
-    : { ...check, result: 'FAIL', detail: `no canary record came back through broker ${few(silent)}` }
+    : { ...check, result: 'FAIL', detail: `no canary record came back through broker ${joinTruncated(silent)}` }
 }
 
 /** A node of the quorum may run and take no part in it: the next failure then ends the quorum. */
-const withVoters = (now: Survey, check: Check): Check => {
-  const quorum = quorumOf(now)
+const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
+  const quorum = getQuorumStatus(now)
   if (check.id !== 'quorum' || check.result !== 'PASS' || !quorum.known) return check
   const idle = quorum.value.members.filter(({ state, serves }) => state === 'running' && serves === false).map(({ name }) => name)
-  return idle.length === 0 ? check : { ...check, result: 'FAIL', detail: `${few(idle)} runs, but takes no part in the quorum` }
+  return idle.length === 0 ? check : { ...check, result: 'FAIL', detail: `${joinTruncated(idle)} runs, but takes no part in the quorum` }
 }
 
 const NOT_CONFIGURED = 'not configured'
 
-const registry = (now: Survey, expected: readonly SchemaKey[], unable: Unable, platform: boolean): Found => {
+const checkRegistryService = (now: Survey, expected: readonly SchemaKey[], unable: ProbeFailures, platform: boolean): VerifyChecks => {
   const what = 'Schema Registry'
-  const view = registryOf(now)
+  const view = getRegistryView(now)
   if (now.registry.known && view === null)
     return { checks: [], notChecked: [{ what, why: platform ? 'the cluster has none' : `${NOT_CONFIGURED}: set schemaRegistry.urls` }] }
-  const wanted = view?.stored.known === true ? agedBy(expected, view.stored.value.keys) : expected
-  const checks = checkRegistryHealth(now, wanted).map((check) => (check.id === 'registry-proof' ? explained(check, unable.get('probe-registry')) : check))
+  const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
+  const checks = checkRegistryHealth(now, current).map((check) =>
+    check.id === 'registry-proof' ? withUnknownReason(check, unable.get('probe-registry')) : check,
+  )
   if (view?.standalone !== true) return { checks, notChecked: [] }
   return {
     checks: checks.filter(({ id }) => id !== 'registry-schemas' && id !== 'registry-dependencies'),
@@ -66,12 +113,12 @@ const registry = (now: Survey, expected: readonly SchemaKey[], unable: Unable, p
 }
 
 /** Every worker lists all connectors of its group. null: none could tell. */
-export const connectorsIn = ({ connect: seen }: Survey): readonly string[] | null => {
-  const told = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) => (connectors.known ? [connectors.value] : []))
-  return told.length === 0 ? null : [...new Set(told.flat().map(({ name }) => name))].sort()
+const listConnectorNames = ({ connect: seen }: Survey): readonly string[] | null => {
+  const reported = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) => (connectors.known ? [connectors.value] : []))
+  return reported.length === 0 ? null : [...new Set(reported.flat().map(({ name }) => name))].sort()
 }
 
-const connect = (now: Survey, platform: boolean, expected: readonly string[]): Found => {
+const checkConnectService = (now: Survey, platform: boolean, expected: readonly string[]): VerifyChecks => {
   const what = 'Kafka Connect'
   if (now.connect.known) {
     const workers = now.connect.value
@@ -80,23 +127,66 @@ const connect = (now: Survey, platform: boolean, expected: readonly string[]): F
     if (workers.length === 0 && !expected)
       return { checks: [], notChecked: [{ what, why: platform ? 'the cluster has none' : `${NOT_CONFIGURED}: set connect.urls` }] }
   }
-  const answer = connectFails.ask(factsOf(now, {}))
+  const answer = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
   const { holds, evidence } = answer
   const row = { id: 'connect', title: 'Every connector and every task runs', source: evidence[0]?.source ?? 'Connect' }
-  const there = connectorsIn(now)
-  const missing = there === null ? [] : expected.filter((name) => !there.includes(name))
-  if (holds === false && missing.length > 0) return { checks: [{ ...row, result: 'FAIL', detail: `the baseline also has ${few(missing)}` }], notChecked: [] }
-  return { checks: [{ ...row, ...outcomeOf(answer) }], notChecked: [] }
+  const present = listConnectorNames(now)
+  const missing = present === null ? [] : expected.filter((name) => !present.includes(name))
+  if (holds === false && missing.length > 0)
+    return { checks: [{ ...row, result: 'FAIL', detail: `the baseline also has ${joinTruncated(missing)}` }], notChecked: [] }
+  return { checks: [{ ...row, ...toCheckOutcome(answer) }], notChecked: [] }
 }
 
 /** `expected`: schemas that the registry must have. */
-export const checkSystem = (now: Survey, { thresholds, platform, baseline }: VerifyOptions, expected: readonly SchemaKey[], unable: Unable): Found => {
-  const nodes: Found = platform
-    ? { checks: checkNodes(now, thresholds.uptime), notChecked: [] }
+const checkSystem = (now: Survey, { thresholds, platform, baseline }: VerifyOptions, expected: readonly SchemaKey[], unable: ProbeFailures): VerifyChecks => {
+  const nodes: VerifyChecks = platform
+    ? { checks: checkNodeHealth(now, thresholds.uptime), notChecked: [] }
     : { checks: [], notChecked: [{ what: 'Nodes', why: 'kdr reaches only Kafka here: set platform in the configuration' }] }
-  const kafka = checkHealth(now, thresholds).map((check) =>
-    check.id.startsWith('canary') ? withRest(now, unlessRefused(throughAll(now, explained(check, unable.get('canary'))))) : withVoters(now, check),
+  const kafka = checkClusterHealth(now, thresholds).map((check) =>
+    check.id.startsWith('canary')
+      ? withLeftoverNote(now, downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, unable.get('canary')))))
+      : requireEveryVoter(now, check),
   )
-  const parts = [nodes, { checks: kafka, notChecked: [] }, registry(now, expected, unable, platform), connect(now, platform, baseline?.connectors ?? [])]
+  const parts = [
+    nodes,
+    { checks: kafka, notChecked: [] },
+    checkRegistryService(now, expected, unable, platform),
+    checkConnectService(now, platform, baseline?.connectors ?? []),
+  ]
   return { checks: parts.flatMap(({ checks }) => checks), notChecked: parts.flatMap(({ notChecked }) => notChecked) }
 }
+
+// Takes the survey that the system is judged by. Right after a probe, its topic is still being deleted, and a busy broker may answer late: so
+// only problems that last count.
+
+const MAX_ATTEMPTS = 3
+const RETRY_INTERVAL_MS = seconds(2)
+const QUORUM_PROOF_TIMEOUT_MS = seconds(20)
+
+/** The schemas of the operator's manifest, or those that an earlier verification has kept. */
+const loadExpectedSchemas = async (world: ReadWorld, { schemas, baseline }: VerifyOptions): Promise<readonly SchemaKey[]> => {
+  if (schemas === null) return baseline?.schemas ?? []
+  const manifest = await loadSchemaManifest(world, schemas)
+  if ('blocked' in manifest) throw new KdrError(manifest.blocked, { code: 'bad-manifest', exit: 'usage' })
+  return manifest.versions.map(toSchemaKey)
+}
+
+export const verifySystem = (options: VerifyOptions, kafka: KafkaMetadataReader, unable: ProbeFailures): Decision<VerifyPartReport> =>
+  buildVerifyStep('system', options, {
+    title: 'Check nodes, quorum, partitions, disks and services',
+    why: 'Every pod can be ready while partitions lack replicas, tasks have failed, or a disk is almost full.',
+    budget: { expected: seconds(10), deadline: minutes(5) },
+    judge: async (world) => {
+      const expected = await loadExpectedSchemas(world, options)
+      for (let attempt = 1; ; attempt += 1) {
+        const survey = await world.survey([...STANDARD_ASPECTS, 'schemas'])
+        const now = options.platform ? survey : await inferQuorumFromCanary(survey, kafka, world.clock.deadline(QUORUM_PROOF_TIMEOUT_MS)).catch(() => survey)
+        const found = checkSystem(now, options, expected, unable)
+        const stored = getRegistryView(now)?.stored
+        const grade = computeOverallGrade(found.checks)
+        if (attempt === MAX_ATTEMPTS || (grade !== 'FAIL' && grade !== 'UNKNOWN'))
+          return { now, ...found, inventory: { schemas: stored?.known === true ? stored.value.keys : null, connectors: listConnectorNames(now) } }
+        await world.clock.sleep(RETRY_INTERVAL_MS)
+      }
+    },
+  })

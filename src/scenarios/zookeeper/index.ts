@@ -1,10 +1,211 @@
-// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node.
-import { quorumLost } from '../../survey/project-broken.ts'
+// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, was recreated, or has lost
+// a node.
+import {
+  areAllDisksUninspected,
+  type DiagnosisFacts,
+  type DiagnosisRule,
+  listNodesWithRole,
+  NO_REDUNDANCY_WARNING,
+  RULE_NOT_APPLICABLE,
+  type RuleResult,
+  ruleExcluded,
+  ruleMatches,
+  ruleUnknown,
+} from '../../judgement/diagnosis/rules.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import {
+  findMetadataDoubt,
+  findMetadataLossProof,
+  findUnfollowedQuorum,
+  getMetadataLossAdvice,
+  listScaledAwayVoters,
+  listServingBrokers,
+  NO_BROKER_RESTART_WARNINGS,
+} from '../../judgement/quorum/identity.ts'
+import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { isVoterActive, type KraftView } from '../../model/quorum.ts'
+import type { Survey } from '../../model/survey.ts'
+import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-import { brokerDetached, metadataForgotten, metadataLost, nodeDown, quorumDown } from './diagnosis.ts'
 
-export const zookeeper: Scenario = {
+const getCurrentClusterId = (survey: Survey): Known<string | null> =>
+  survey.coordination.known && survey.coordination.value.kind === 'zookeeper' && survey.coordination.value.clusterId.known
+    ? survey.coordination.value.clusterId
+    : survey.clusterId
+
+const QUORUM_WARNINGS = [
+  'do not stop or restart brokers: they still serve from their caches, but cannot start without the quorum',
+  'do not start several empty nodes of the quorum: they elect each other, and the data is lost',
+  'do not trust the metadata that brokers report: it comes from a frozen cache',
+]
+
+/** The current cluster.id differs from the one on the brokers' disks or in the last snapshot: the metadata was lost and recreated (4c). */
+const clusterIdChangedRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: QUORUM_WARNINGS,
+  evaluate: ({ survey, context, status }) => {
+    const verdict = 'zookeeper'
+    if (survey.coordination.known && isKnownFalse(survey.coordination.value.quorum))
+      return ruleExcluded(verdict, 'no quorum serves another cluster.id', survey.coordination.by)
+    const current = getCurrentClusterId(survey)
+    const anyUp = [...status.values()].some((seen) => seen.status === 'up')
+    // No broker runs, and no pod mounts their disks. A recovery looks at the disks first and then compares them.
+    if (!anyUp && areAllDisksUninspected(listNodesWithRole(survey, 'broker') ?? []))
+      return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
+    const volumes = (listNodesWithRole(survey, 'broker') ?? []).flatMap((node) => node.volumes)
+    const stored = volumes.flatMap((volume) => (volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : []))
+    if (!current.known) {
+      // No broker is up to report the current cluster.id, so nothing contradicts the disks.
+      if (!anyUp && stored.length > 0 && areAllDown(status))
+        return ruleExcluded(verdict, 'no broker is up with another cluster.id than the disks', survey.members.by)
+      return ruleUnknown(`the current cluster.id: ${current.why}`)
+    }
+    const { value } = current
+    if (value === null) {
+      const [own] = stored
+      return own === undefined
+        ? ruleUnknown("the cluster.id on the brokers' disks: ZooKeeper has none")
+        : {
+            ...ruleMatches(verdict, `ZooKeeper has no cluster.id, but the brokers' disks belong to ${own.value}: the metadata is lost`, current.by),
+            final: true,
+          }
+    }
+    const expected = context.expectedClusterId ?? null
+    if (expected !== null && expected !== current.value)
+      return { ...ruleMatches(verdict, `cluster.id is ${current.value}, but it was ${expected}`, current.by), final: true }
+    if (stored.some((id) => id.value === current.value))
+      return ruleExcluded(verdict, `cluster.id ${current.value} is the one on the brokers' disks`, current.by)
+    if (anyUp && survey.clusterId.known) return ruleExcluded(verdict, `brokers serve with cluster.id ${current.value}, and the quorum has no other`, current.by)
+    const other = stored[0]
+    if (other !== undefined)
+      return { ...ruleMatches(verdict, `cluster.id is ${current.value}, but the brokers' disks belong to ${other.value}`, other.by), final: true }
+    return ruleUnknown("the cluster.id on the brokers' disks")
+  },
+}
+
+/** The quorum has a leader and the right cluster.id, but not the metadata: its nodes started on empty disks. */
+const metadataLostRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: NO_BROKER_RESTART_WARNINGS,
+  evaluate: ({ survey }) => {
+    const lossProof = findMetadataLossProof(survey)
+    if (lossProof !== null) return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
+    const unproven = findUnfollowedQuorum(survey)
+    return unproven === null ? RULE_NOT_APPLICABLE : ruleUnknown(`whether the controllers know this cluster: ${unproven}`)
+  },
+}
+
+/** `healthy` needs proof that the quorum knows every broker that serves. A broker that is cut off from the controllers still answers. */
+const brokerDetachedRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: [NO_REDUNDANCY_WARNING],
+  evaluate: ({ survey }) => {
+    const doubt = findMetadataDoubt(survey)
+    if (doubt !== null) return ruleUnknown(doubt)
+    const { length } = listServingBrokers(survey)
+    const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
+    const open = isEmpty ? { open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess' } : {}
+    return length === 0
+      ? RULE_NOT_APPLICABLE
+      : {
+          ...ruleExcluded('zookeeper', `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`, survey.coordination.by),
+          ...open,
+        }
+  },
+}
+
+const areAllDown = (status: DiagnosisFacts['status']): boolean =>
+  status.size > 0 && [...status.values()].every((seen) => seen.status === 'down' || seen.status === 'hung')
+
+const isRunning = (node: ClusterNode): boolean | null => (node.state.known ? node.state.value === 'running' : null)
+
+/** The metadata quorum (ZooKeeper or KRaft) is lost. The brokers' answers do not count: without a quorum they come from a frozen cache. */
+const quorumLostRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: QUORUM_WARNINGS,
+  evaluate: ({ survey, status, absent }) => {
+    if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
+    const view = survey.coordination.value
+    const what = view.kind === 'zookeeper' ? 'ZooKeeper quorum' : 'controller quorum'
+    if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${what}`, view.quorum.by)
+    if (view.quorum.known) {
+      const nodes = listNodesWithRole(survey, view.kind === 'zookeeper' ? 'zookeeper' : 'controller') ?? []
+      const intact = nodes.filter(({ volumes }) => volumes.some(({ state }) => state.known && state.value === 'intact')).map(({ name }) => name)
+      const blank =
+        nodes.length > 0 && nodes.every((node) => node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'))
+      const data = blank ? ', and all its data is gone' : intact.length > 0 ? `; the data of ${joinTruncated(intact)} is intact` : ''
+      return { ...ruleMatches('zookeeper', `the ${what} is lost${data}`, view.quorum.by), final: blank }
+    }
+    // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
+    const controllers = listNodesWithRole(survey, 'controller') ?? []
+    const running = controllers.filter((node) => isRunning(node) === true).length
+    if (view.kind === 'kraft' && (areAllDown(status) || (status.size === 0 && absent.length > 0)) && running > controllers.length / 2)
+      return ruleExcluded('zookeeper', `${running} of ${controllers.length} controllers run; no broker is up to report their quorum`, survey.members.by)
+    return ruleUnknown(`the ${what}: ${view.quorum.why}`)
+  },
+}
+
+/** There is a quorum, but one of its nodes is down: repair it before any other restart. */
+const quorumNodeDownRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: [NO_REDUNDANCY_WARNING],
+  evaluate: ({ survey }) => {
+    if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
+    const view = survey.coordination.value
+    if (isKnownFalse(view.quorum)) return RULE_NOT_APPLICABLE
+    if (view.kind === 'zookeeper') {
+      const left = listScaledAwayVoters(survey)
+      const servers = view.servers.filter(({ member: node }) => !left.has(node))
+      const unreadable = servers.filter((server) => !server.mode.known)
+      const down = servers.filter((server) => server.mode.known && server.mode.value === 'not-serving')
+      if (down.length > 0)
+        return ruleMatches('at-risk', `there is a quorum, but ${joinTruncated(down.map((server) => server.member))} does not serve`, survey.coordination.by)
+      if (unreadable.length > 0 || servers.length === 0)
+        return ruleUnknown(`whether ${joinTruncated(unreadable.map((server) => server.member)) || 'every ZooKeeper server'} serves`)
+      return ruleExcluded('at-risk', `all ${servers.length} ZooKeeper servers serve`, survey.coordination.by)
+    }
+    return diagnoseControllers(survey, view)
+  },
+}
+
+/** A combined node is also a broker: the rules for brokers report it, and its recovery is that of a broker. */
+const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
+  const all = listNodesWithRole(survey, 'controller')
+  if (all === null) return ruleUnknown('whether every controller runs')
+  const left = listScaledAwayVoters(survey)
+  const controllers = all.filter((node) => !node.roles.includes('broker') && !left.has(node.name))
+  const down = controllers.filter((node) => isRunning(node) === false)
+  if (down.length > 0)
+    return ruleMatches('at-risk', `there is a controller quorum, but ${joinTruncated(down.map((node) => node.name))} does not run`, survey.members.by)
+  const unreadable = controllers.filter((node) => isRunning(node) === null)
+  if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable.map((node) => node.name))} runs`)
+  if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
+  const combined = new Set(
+    all.flatMap(({ roles, id, state }) => (roles.includes('broker') && id.known && !(state.known && state.value === 'running') ? [id.value] : [])),
+  )
+  const voters = view.voters.value.filter(({ id }) => !combined.has(id)).map((voter) => ({ id: voter.id, lives: isVoterActive(view, voter) }))
+  const silent = voters.filter(({ lives }) => lives === false)
+  if (silent.length > 0)
+    return ruleMatches(
+      'at-risk',
+      `there is a controller quorum, but voter ${joinTruncated(silent.map(({ id }) => id))} does not fetch from the leader`,
+      view.voters.by,
+    )
+  const undecided = voters.filter(({ lives }) => lives === null)
+  if (undecided.length > 0) return ruleUnknown(`whether voter ${joinTruncated(undecided.map(({ id }) => id))} takes part: the leader was elected a moment ago`)
+  return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
+}
+
+export const zookeeperScenario: Scenario = {
   id: 'zookeeper',
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
   verdict: 'zookeeper',
@@ -15,8 +216,8 @@ export const zookeeper: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { snapshot: "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: folders or .tar.gz files, separated by commas" },
-  diagnosis: [metadataLost, metadataForgotten, quorumDown, nodeDown, brokerDetached],
-  example: (now) => quorumLost(now),
+  diagnosis: [clusterIdChangedRule, metadataLostRule, quorumLostRule, quorumNodeDownRule, brokerDetachedRule],
+  example: (now) => projectQuorumLost(now),
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
   drill: {
     faults: {
@@ -32,5 +233,5 @@ export const zookeeper: Scenario = {
     usual: 'stop-zookeeper',
     kraft: 'stop-controllers',
   },
-  steps: async () => (await import('./steps.ts')).steps,
+  steps: async () => (await import('./steps.ts')).buildZooKeeperSteps,
 }

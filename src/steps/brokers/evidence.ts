@@ -1,35 +1,38 @@
-// Saves evidence into the run's folder before kdr changes anything: the survey, and the logs of the dead incarnation and the one
-// before it. A restart overwrites these logs, and the postmortem needs them.
-import { type Decision, decide, look, type Step } from '../../engine/step.ts'
-import { within } from '../../engine/within.ts'
-import { wordsOf } from '../../errors.ts'
-import { classifyFailure } from '../../judgement/failures/classify.ts'
-import { partitionName } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+// Saves evidence into the run's folder before kdr changes anything, and classifies the failure. The evidence is the
+// survey, and the logs of the dead incarnation and the one before it: a restart overwrites them, and the postmortem
+// needs them.
+import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { raceAbort } from '../../engine/timeouts.ts'
+import { errorMessage } from '../../errors.ts'
+import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { mapKnown } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { LogEndOffsets, Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { each } from '../../survey/reading.ts'
-import { minutes, seconds } from '../../units.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from './failed-broker.ts'
+import type { BrokerOutage } from './outage.ts'
 
-export interface Kept {
+export interface SavedEvidence {
   readonly files: readonly string[]
   readonly missing: readonly string[]
 }
 
-const LOG_LINES = 5000
+const EVIDENCE_LOG_LINES = 5000
 /** Partitions listed one by one; the counts cover all of them. */
-const ROWS = 2000
+const MAX_SAVED_ROWS = 2000
 
 /** A decision, so that a resumed run keeps the first evidence instead of overwriting it. */
-export const captureEvidence = ({ from }: { readonly from: Decision<FailedBroker> }): Decision<Kept> =>
-  decide<Kept>({
+export const captureBrokerEvidence = ({ from }: { readonly from: Decision<FailedBroker> }): Decision<SavedEvidence> =>
+  decide<SavedEvidence>({
     id: 'capture-evidence',
     title: 'Capture evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
     effect: 'read',
     aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
-    resolve: async (world) => ({ target: await captureMembers(world, [from.value().member]) }),
+    resolve: async (world) => ({ target: await saveNodeEvidence(world, [from.value().member]) }),
     preview: (_, commands) => ({ sentence: 'save logs and metadata in the folder of the run', changes: [], commands: [commands.logs(from.value().member)] }),
     expect: (now) => now,
     done: (_, { files, missing }) => ({
@@ -39,31 +42,31 @@ export const captureEvidence = ({ from }: { readonly from: Decision<FailedBroker
   })
 
 /** Saves the survey and the logs of these nodes, of this incarnation and the one before it. */
-export const captureMembers = async (world: ReadWorld, members: readonly string[]): Promise<Kept> => {
+export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[]): Promise<SavedEvidence> => {
   const files: string[] = []
   const missing: string[] = []
-  const wanted = members.flatMap((member) => [false, true].map((previous) => ({ member, previous, tail: LOG_LINES })))
-  for (const { name, lines, why } of await readLogs(world, wanted)) {
+  const requests = nodes.flatMap((member) => [false, true].map((previous) => ({ member, previous, tail: EVIDENCE_LOG_LINES })))
+  for (const { name, lines, why } of await readNodeLogs(world, requests)) {
     if (why !== null) missing.push(`${name} (${why})`)
     else if (lines.length === 0) missing.push(`${name} (empty)`)
-    else files.push(world.evidence(name, `${lines.join('\n')}\n`))
+    else files.push(world.saveEvidence(name, `${lines.join('\n')}\n`))
   }
   files.push(
-    world.evidence(
+    world.saveEvidence(
       'survey.json',
-      `${JSON.stringify(plainSurvey(await world.survey()), (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 1)}\n`,
+      `${JSON.stringify(toJsonSurvey(await world.survey()), (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 1)}\n`,
     ),
   )
   return { files, missing }
 }
 
-interface WantedLog {
+interface NodeLogRequest {
   readonly member: string
   readonly previous: boolean
   readonly tail: number
 }
 
-interface ReadLog {
+interface NodeLogResult {
   /** The name of the file that holds the log. */
   readonly name: string
   readonly lines: readonly string[]
@@ -72,25 +75,25 @@ interface ReadLog {
 }
 
 /** A dead disk or a node that is off may be why the broker died. All logs together get one time limit, so that the run goes on. */
-export const readLogs = ({ clock, platform }: ReadWorld, wanted: readonly WantedLog[]): Promise<readonly ReadLog[]> => {
-  const limit = clock.deadline(seconds(30))
-  return each(wanted, 16, async ({ member, ...options }): Promise<ReadLog> => {
+const readNodeLogs = ({ clock, platform }: ReadWorld, requests: readonly NodeLogRequest[]): Promise<readonly NodeLogResult[]> => {
+  const timeout = clock.deadline(seconds(30))
+  return mapConcurrently(requests, 16, async ({ member, ...options }): Promise<NodeLogResult> => {
     const name = `${member}${options.previous ? '.previous' : ''}.log`
     try {
-      return { name, lines: await within(platform.logs(member, options, limit), limit), why: null }
-    } catch (thrown) {
-      return { name, lines: [], why: wordsOf(thrown) }
+      return { name, lines: await raceAbort(platform.logs(member, options, timeout), timeout), why: null }
+    } catch (error) {
+      return { name, lines: [], why: errorMessage(error) }
     }
   })
 }
 
 /** A survey as JSON can hold it, with counts and rows instead of the partition table. */
-const plainSurvey = (survey: Survey): unknown => {
+const toJsonSurvey = (survey: Survey): unknown => {
   const { partitions, ...rest } = survey
   if (!partitions.known) return { ...rest, partitions }
   const rows = Array.from(partitions.value.rows())
   const interesting = rows.filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
-  const kept = (interesting.length > 0 ? interesting : rows).slice(0, ROWS)
+  const kept = (interesting.length > 0 ? interesting : rows).slice(0, MAX_SAVED_ROWS)
   return {
     ...rest,
     partitions: {
@@ -98,19 +101,19 @@ const plainSurvey = (survey: Survey): unknown => {
       topics: partitions.value.topics.length,
       count: rows.length,
       notInSync: interesting.length,
-      rows: kept.map((row) => ({ name: partitionName(row), ...row })),
+      rows: kept.map((row) => ({ name: formatPartition(row), ...row })),
     },
   }
 }
 
-interface Class {
+interface FailureClassTarget {
   readonly kind: string
   readonly because: string
 }
 
 /** Stops the run when a restart cannot help or would do harm, and says what to do instead. */
-export const classifyStep = ({ from }: { readonly from: Decision<FailedBroker> }): Step =>
-  look<Class>({
+export const classifyBrokerFailure = ({ from }: { readonly from: Decision<FailedBroker> }): Step =>
+  inspect<FailureClassTarget>({
     id: 'classify-failure',
     title: 'Classify the failure',
     why: 'A restart does not repair a full disk, a wrong identity or a lost machine. It makes log recovery longer.',
@@ -126,4 +129,77 @@ export const classifyStep = ({ from }: { readonly from: Decision<FailedBroker> }
     preview: ({ kind }, commands) => ({ sentence: `the failure looks like: ${kind}`, changes: [], commands: [commands.logs(from.value().member)] }),
     expect: (now) => now,
     done: (_, { kind, because }) => ({ state: 'done', detail: `${kind}: ${because}` }),
+  })
+
+// For an outage of several brokers: a snapshot of leaders, last known ISRs, log end offsets, disks, and other programs that manage them.
+// Losses are measured against this snapshot.
+
+export interface OutageSnapshot {
+  readonly files: readonly string[]
+  /** Log end offsets by partition name, only for partitions that answered. */
+  readonly ends: Readonly<Record<string, LogEndOffsets>>
+  /** Warnings for the operator, before anything is scaled or started. */
+  readonly warnings: readonly string[]
+}
+
+const SNAPSHOT_LOG_LINES = 2000
+
+const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
+  Object.fromEntries(logs.known ? [...logs.value].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0) : [])
+
+/** Settings and programs that would delete data or undo the recovery. */
+const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
+  if (!members.known) return []
+  const text = members.value.flatMap(({ workload, owner }) => [
+    ...(workload.known && workload.value?.deletesClaims.whenScaled === true
+      ? [
+          `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: set persistentVolumeClaimRetentionPolicy.whenScaled to Retain`,
+        ]
+      : []),
+    ...(owner.known && owner.value !== null
+      ? [`${owner.value.name} manages these nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`]
+      : []),
+  ])
+  return [...new Set(text)]
+}
+
+const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string => {
+  const plain = (_: string, value: unknown) => (typeof value === 'bigint' ? value.toString() : value)
+  const rows = now.partitions.known ? [...now.partitions.value.rows()].map((row) => ({ name: formatPartition(row), ...row })) : []
+  const { members, brokers, coordination } = now
+  const reassigning = mapKnown(now.reassigning, (all) => all.map(formatPartition))
+  return `${JSON.stringify({ takenAt: now.takenAt, partitionsBy: now.partitions.by, partitions: rows, ends, members, brokers, coordination, reassigning }, plain, 1)}\n`
+}
+
+const captureSnapshot = async (world: ReadWorld, outage: BrokerOutage): Promise<OutageSnapshot> => {
+  const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'logs'])
+  const ends = collectLogEnds(now)
+  const files = [world.saveEvidence('snapshot.json', serializeSnapshot(now, ends))]
+  const requests = outage.dead.map(({ member }) => ({ member, previous: false, tail: SNAPSHOT_LOG_LINES }))
+  for (const { name, lines, why } of await readNodeLogs(world, requests)) {
+    if (why !== null) files.push(`${name} (not available: ${why})`)
+    else if (lines.length > 0) files.push(world.saveEvidence(name, `${lines.join('\n')}\n`))
+  }
+  return { files, ends, warnings: listRecoveryWarnings(now) }
+}
+
+export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<OutageSnapshot> =>
+  decide<OutageSnapshot>({
+    id: 'take-snapshot',
+    title: 'Record current leaders, ISRs, log end offsets and disks',
+    why: 'kdr measures losses against this record. A start overwrites logs, and an election overwrites ISRs.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(10), deadline: minutes(2) },
+    resolve: async (world) => ({ target: await captureSnapshot(world, outage.value()) }),
+    preview: (_, commands) => ({
+      sentence: 'save the state of the cluster in the folder of the run',
+      changes: [],
+      commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],
+    }),
+    expect: (now) => now,
+    done: (_, { files, ends, warnings }) => ({
+      state: 'done',
+      detail: [`saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`, ...warnings].join('; '),
+    }),
   })

@@ -1,26 +1,122 @@
-// Decides once, for a recovery of several brokers, which are down and which survive. kdr never touches the survivors, and
-// every later step is about one of the dead brokers.
-import { type Decision, decide } from '../../engine/step.ts'
-import { brokerStatus, quorumHeld } from '../../judgement/diagnosis/status.ts'
-import { sessionsOver } from '../../judgement/plans/sessions.ts'
-import { ALL_ASPECTS, type Aspect, type Survey } from '../../model/survey.ts'
+// Decides once, for a recovery of several brokers, which are down, which survive, and which have no node any more.
+// kdr never touches the survivors, and every later step is about one of the dead brokers.
+import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { type Diagnosis, listUnmatchedBrokerNodes, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { lookUntilTold } from '../checks/look-until-told.ts'
-import type { FailedBroker } from './failed-broker.ts'
-import { lineOf, type Outage, resolveOutage } from './find-outage.ts'
+import { retryWhileUnknown } from '../checks/retry-unknown.ts'
+import { type FailedBroker, findCoordinationProblem, toFailedBroker } from './failed-broker.ts'
 
-export interface MultiBrokerOptions {
+export interface BrokerOutage {
+  readonly dead: readonly FailedBroker[]
+  readonly survivors: readonly number[]
+  /** Brokers that will not come back, as the operator says: dead, or without a node. */
+  readonly gone: readonly number[]
+  /** Brokers with replicas but without a node. */
+  readonly unrun: readonly number[]
+}
+
+const findQuorumProblem = (now: Survey, diagnosis: Diagnosis): StepResolution<never> | null => {
+  if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
+    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: `kdr ${diagnosis.next.join(' ') || 'diagnose'}` }
+  return findCoordinationProblem(now, null) as StepResolution<never> | null
+}
+
+/** Brokers by what the recovery does with them. */
+interface BrokersByFate {
+  readonly dead: readonly number[]
+  readonly survivors: readonly number[]
+  /** Brokers with replicas but without a node: they did not run before the outage, so they need not run after it. */
+  readonly unrun: readonly number[]
+}
+
+const RETRY_HINT = 'try again in a few seconds; kdr doctor shows what kdr cannot reach'
+
+const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  const ids = now.brokers.value.map(({ id }) => id)
+  const nonexistent = gone.filter((id) => !ids.includes(id))
+  if (nonexistent.length > 0)
+    return { blocked: `there is no broker ${joinTruncated(nonexistent)}: the brokers are ${joinTruncated(ids, 20)}`, hint: 'kdr diagnose' }
+  const unrun = ids.filter((id) => isBrokerWithoutNode(now, id))
+  const statuses = ids.filter((id) => !unrun.includes(id)).map((id) => ({ id, ...getBrokerStatus(now, id) }))
+  const unreadable = statuses.find(({ status }) => status === 'unknown')
+  if (unreadable !== undefined) return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint: RETRY_HINT }
+  const unmatched = listUnmatchedBrokerNodes(now)
+  if (unmatched.length > 0) return { unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`, hint: RETRY_HINT }
+  const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
+  const alive = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
+  if (alive.length > 0)
+    return { blocked: `broker ${joinTruncated(alive)} is not down: --gone is only for brokers that will not come back`, hint: 'kdr diagnose' }
+  return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
+}
+
+/** `unknown` when kdr could not read enough; `blocked`, with the right command, when it is another kind of outage. */
+const resolveBrokerOutage = (now: Survey, diagnosis: Diagnosis, gone: readonly number[]): StepResolution<BrokerOutage> => {
+  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
+  const coordination = findQuorumProblem(now, diagnosis)
+  if (coordination !== null) return coordination
+  const found = classifyBrokers(now, gone)
+  return 'target' in found ? buildOutage(now, found.target, gone) : found
+}
+
+const formatGoneCommand = (ids: readonly number[]): string => `kdr recover multi-broker --gone ${ids.join(',')}`
+
+/** Why this is not an outage of several brokers; null when it is one. */
+const explainNotMultiBroker = (now: Survey, { dead, unrun }: BrokersByFate, gone: readonly number[]): StepResolution<never> | null => {
+  if (gone.length > 0) return null
+  if (dead.length === 0 && unrun.length > 0)
+    return {
+      blocked: `no node runs broker ${joinTruncated(unrun)} any more, but topics still have replicas on it; every other broker is up`,
+      hint: formatGoneCommand(unrun),
+    }
+  if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
+  const leaderless = now.partitions.known && [...now.partitions.value.rows()].some(({ leader }) => leader < 0)
+  // One dead broker and one without a node are two, and this recovery handles both.
+  return dead.length === 1 && unrun.length === 0 && !leaderless
+    ? { blocked: `only broker ${dead[0]} is down, and every partition has a leader`, hint: `kdr recover single-broker --broker ${dead[0]}` }
+    : null
+}
+
+const buildOutage = (now: Survey, found: BrokersByFate, gone: readonly number[]): StepResolution<BrokerOutage> => {
+  const other = explainNotMultiBroker(now, found, gone)
+  if (other !== null) return other
+  const { survivors, unrun } = found
+  const failed: FailedBroker[] = []
+  for (const id of found.dead) {
+    const one = toFailedBroker(now, id, 'multi-broker')
+    if (!('target' in one)) return one as StepResolution<never>
+    failed.push(one.target)
+  }
+  return { target: { dead: failed, survivors, gone, unrun } }
+}
+
+const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string => {
+  const left = unrun.filter((id) => !gone.includes(id))
+  return [
+    `down: ${dead.map(({ because }) => because).join('; ') || 'none'}`,
+    `surviving: ${survivors.join(', ') || 'none'}`,
+    ...(gone.length > 0 ? [`given up: ${gone.join(', ')}`] : []),
+    ...(left.length > 0
+      ? [`no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it: ${formatGoneCommand(left)} moves them`]
+      : []),
+  ].join('; ')
+}
+
+interface BrokerOutageOptions {
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
 }
 
 /** The first survey has every aspect that later steps need, because a dry run continues from it. */
-export const EVERYTHING: readonly Aspect[] = [...ALL_ASPECTS, 'logs', 'throttles']
+export const OUTAGE_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'logs', 'throttles']
 
 /** One of the dead brokers, for steps that handle a single broker. */
-export const oneOf = (outage: Decision<Outage>, broker: number): Decision<FailedBroker> => {
-  const find = ({ dead }: Outage): FailedBroker => {
+export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number): Decision<FailedBroker> => {
+  const find = ({ dead }: BrokerOutage): FailedBroker => {
     const found = dead.find((each) => each.broker === broker)
     if (found === undefined) throw new Error(`broker ${broker} is not one of the dead brokers`)
     return found
@@ -28,36 +124,36 @@ export const oneOf = (outage: Decision<Outage>, broker: number): Decision<Failed
   return {
     step: outage.step,
     value: () => find(outage.value()),
-    taken: () => {
-      const taken = outage.taken()
+    valueOrNull: () => {
+      const taken = outage.valueOrNull()
       return taken === null ? null : find(taken)
     },
   }
 }
 
 /** ZooKeeper sessions outlive the last broker for some time. Until they end, kdr cannot read the last known ISRs. */
-const settled = async (world: ReadWorld): Promise<Survey> => {
+const surveyAfterSessionExpiry = async (world: ReadWorld): Promise<Survey> => {
   const start = world.clock.monotonic()
   for (;;) {
-    const now = await world.survey(EVERYTHING)
+    const now = await world.survey(OUTAGE_ASPECTS)
     const waited = world.clock.monotonic() - start
-    const session = sessionsOver(now)
-    const nobody = now.brokers.known && now.brokers.value.every(({ id }) => ['down', 'hung'].includes(brokerStatus(now, id).status))
-    if (now.partitions.known || !nobody || !quorumHeld(now) || waited >= session) return now
+    const session = computeSessionExpiryWait(now)
+    const allDown = now.brokers.known && now.brokers.value.every(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
+    if (now.partitions.known || !allDown || !hasQuorum(now) || waited >= session) return now
     const measure = { done: Math.round(waited / 1000), total: Math.round(session / 1000), unit: 's' }
-    world.tell({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
+    world.reportProgress({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
     await world.clock.sleep(seconds(1))
   }
 }
 
-export interface FoundOutage extends Decision<Outage> {
+interface OutageDecision extends Decision<BrokerOutage> {
   /** null in a resumed run. */
   readonly before: () => Survey | null
 }
 
-export const checkOutage = ({ gone }: MultiBrokerOptions): FoundOutage => {
+export const identifyOutage = ({ gone }: BrokerOutageOptions): OutageDecision => {
   let before: Survey | null = null
-  const decision = decide<Outage>({
+  const decision = decide<BrokerOutage>({
     id: 'check-outage',
     title: 'Check which brokers are down and which survive',
     why: 'Surviving brokers may hold the last replicas in sync. They stay up.',
@@ -67,19 +163,19 @@ export const checkOutage = ({ gone }: MultiBrokerOptions): FoundOutage => {
     resolve: (world) => {
       const judge = (now: Survey) => {
         before = now
-        return resolveOutage(now, world.diagnose(now), gone)
+        return resolveBrokerOutage(now, world.diagnose(now), gone)
       }
-      return lookUntilTold(world, judge, { look: () => settled(world) })
+      return retryWhileUnknown(world, judge, { survey: () => surveyAfterSessionExpiry(world) })
     },
     preview: (outage, commands) => ({
-      sentence: lineOf(outage),
+      sentence: describeOutage(outage),
       changes: [],
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
     }),
     expect: (now) => now,
-    done: (_, outage) => ({ state: 'done', detail: lineOf(outage) }),
+    done: (_, outage) => ({ state: 'done', detail: describeOutage(outage) }),
     // Journals of older runs have no `unrun`.
-    revise: (journalled) => ({ unrun: [], ...journalled }),
+    migrate: (journalled) => ({ unrun: [], ...journalled }),
   })
   return { ...decision, before: () => before }
 }

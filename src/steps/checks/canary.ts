@@ -1,75 +1,294 @@
-// The canary check: kdr creates its own topic, sends records with acks=all to partitions led by every broker, and reads them back
-// by their ids. A broker that only looks healthy does not pass.
+// The canary check: kdr creates its own topic, sends records with acks=all to partitions led by every broker, and reads
+// them back by their ids. A broker that only looks healthy does not pass.
+// Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
+// An acknowledged record counts as lost only if it is still missing after one more round.
 import { act, type Step } from '../../engine/step.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import type { Thresholds } from '../../judgement/health/check.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type HealthThresholds, joinTruncated } from '../../judgement/findings.ts'
 import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
-import type { Broker, Survey } from '../../model/survey.ts'
-import { formatDuration, minutes, seconds } from '../../units.ts'
-import { type CanaryTarget, PER_PARTITION } from './canary-round.ts'
-import { canaryName, sendCanary } from './round-trip.ts'
+import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { formatDuration, hours, type Millis, minutes, seconds } from '../../units.ts'
+
+export interface CanaryTarget {
+  readonly topic: string
+  /** One partition for each live broker, which leads it. Other brokers have the other replicas. */
+  readonly assignments: readonly (readonly number[])[]
+}
+
+/** In each round. */
+const RECORDS_PER_PARTITION = 5
+const PARALLEL_PARTITIONS = 16
+
+/**
+ * How long kdr waits for the next record. Leaders may have just moved, and followers may use a broker's old address: a pod comes back with
+ * another one, and the JVM caches the old one for 30 s (InetAddress).
+ */
+const STALL_TIMEOUT_MS = seconds(45)
+
+/** With the extra time that kdr waits in this cluster. */
+type CanaryWorld = WriteWorld & { readonly extraTimeout?: Millis }
+
+/** The acknowledged records of a partition that have not come back yet, and the offset to read them from. */
+interface PendingCanaryRecords {
+  readonly ids: Set<string>
+  from: bigint | null
+}
+
+const countPending = (pending: readonly PendingCanaryRecords[]): number => pending.reduce((sum, { ids }) => sum + ids.size, 0)
+
+/** Counts the records that came back, and detects when no response has arrived for too long. */
+class CanaryProgress {
+  readonly #world: CanaryWorld
+  readonly #total: number
+  #done = 0
+  #last: Millis
+
+  constructor(world: CanaryWorld, total: number) {
+    this.#world = world
+    this.#total = total
+    this.#last = world.clock.monotonic()
+  }
+
+  markAlive(): void {
+    this.#last = this.#world.clock.monotonic()
+  }
+
+  add(records: number): void {
+    this.markAlive()
+    this.#done += records
+    const [done, total] = [this.#done, this.#total]
+    this.#world.reportProgress({ detail: `${done} of ${total} canary records came back`, measure: { done, total, unit: 'records' } })
+  }
+
+  get isStalled(): boolean {
+    return this.#world.clock.monotonic() - this.#last >= STALL_TIMEOUT_MS + (this.#world.extraTimeout ?? 0)
+  }
+}
+
+type CanaryRound = Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'>
+
+/** Repeats work that may fail while leaders move. */
+const retryUntilStalled = async <T>(world: WriteWorld, progress: CanaryProgress, pause: Millis, work: () => Promise<T>, signal: AbortSignal): Promise<T> => {
+  for (;;) {
+    try {
+      return await work()
+    } catch (error) {
+      if (progress.isStalled) throw error
+      await world.clock.sleep(pause, signal)
+    }
+  }
+}
+
+/** Records that the last round still waited for count as records of this one. */
+const sendRound = async (
+  world: CanaryWorld,
+  { topic, assignments }: CanaryTarget,
+  pending: readonly PendingCanaryRecords[],
+  signal: AbortSignal,
+): Promise<CanaryRound> => {
+  const sent = assignments.length * RECORDS_PER_PARTITION + countPending(pending)
+  const progress = new CanaryProgress(world, sent)
+  const latencies: Millis[] = []
+  let problem: string | null = null
+  const receivedCounts = await mapConcurrently([...pending.entries()], PARALLEL_PARTITIONS, ([partition, partitionPending]) =>
+    roundTripPartition(world, { topic, partition }, partitionPending, latencies, progress, signal).catch((error: unknown) => {
+      problem ??= errorMessage(error)
+      return 0
+    }),
+  )
+  latencies.sort((a, b) => a - b)
+  return {
+    sent,
+    received: receivedCounts.reduce((sum, records) => sum + records, 0),
+    ledBy: assignments.flatMap(([leader = -1], partition) => (receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [])),
+    p99: Math.round(latencies[Math.ceil(latencies.length * 0.99) - 1] ?? 0),
+    problem,
+  }
+}
+
+/** Returns the number of records that came back. Adds the write latencies to `latencies`. */
+const roundTripPartition = async (
+  world: WriteWorld,
+  at: { readonly topic: string; readonly partition: number },
+  pending: PendingCanaryRecords,
+  latencies: Millis[],
+  progress: CanaryProgress,
+  signal: AbortSignal,
+): Promise<number> => {
+  const { clock, change, kafka, run } = world
+  const ids = Array.from({ length: RECORDS_PER_PARTITION }, (_, index) => `${run}-${at.partition}-${index}-${clock.randomHex(4)}`)
+  const missing = pending.ids
+  const expected = missing.size + ids.length
+  if (missing.size === 0) pending.from = null
+  for (const id of ids) {
+    const record = { key: Buffer.from(id), value: Buffer.from(id) }
+    const start = clock.monotonic()
+    // A retry sends the same id again, which counts once.
+    const base = await retryUntilStalled(world, progress, seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
+    // The first record includes the time for connections and finding the leader. It counts, but its time does not.
+    if (id !== ids[0]) latencies.push(clock.monotonic() - start)
+    pending.from ??= base
+    missing.add(id)
+    progress.markAlive()
+  }
+  let next = pending.from ?? 0n
+  while (missing.size > 0 && !progress.isStalled) {
+    const from = next
+    const page = await retryUntilStalled(world, progress, seconds(0.5), () => kafka.fetch(at, from, { maxBytes: 1_048_576, maxWait: 500 }, signal), signal)
+    const received = page.records.filter(({ value }) => missing.delete(value?.toString() ?? '')).length
+    if (received > 0) progress.add(received)
+    else await clock.sleep(seconds(0.1), signal)
+    next = page.next
+  }
+  return expected - missing.size
+}
+
+export const CANARY_TOPIC_PREFIX = '__kdr_canary_'
+/** A verification takes no lock, so other runs may have canaries too. Its topic names therefore carry their creation time in seconds. */
+const TIMED_TOPIC_PATTERN = /^__kdr_canary_at(\d+)_/
+/** No verification takes so long. */
+const ABANDONED_TOPIC_AGE_MS = hours(1)
+const CANARY_MIN_ISR = 2
+/** How long kdr sends new records while all come back late. */
+const SLOW_RETRY_WINDOW_MS = seconds(45)
+const RETRY_INTERVAL_MS = seconds(1)
+
+/** `concurrent`: other runs may go on at the same time. */
+export const generateCanaryTopicName = (clock: Clock, concurrent: boolean): string =>
+  `${CANARY_TOPIC_PREFIX}${concurrent ? `at${Math.floor(clock.now() / 1000)}_` : ''}${clock.randomHex(6)}`
+
+/** Stops after a round whose 99th percentile is below `p99Limit`. */
+const runCanary = async (world: CanaryWorld, target: CanaryTarget, p99Limit: Millis, signal: AbortSignal): Promise<CanaryResult> => {
+  const { topic, assignments } = target
+  const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
+  let round: CanaryRound = { sent: assignments.length * RECORDS_PER_PARTITION, received: 0, ledBy: [], p99: 0, problem: null }
+  let rounds = 0
+  let waited = false
+  let left = false
+  await deleteAbandonedCanaries(world, TIMED_TOPIC_PATTERN.test(topic), signal)
+  try {
+    await createCanaryTopic(world, target, signal)
+    for (let end = Number.POSITIVE_INFINITY; ; ) {
+      round = await sendRound(world, target, pending, signal)
+      rounds += 1
+      end = Math.min(end, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
+      const missing = countPending(pending) > 0
+      if (missing ? waited : round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= end) break
+      waited ||= missing
+      await world.clock.sleep(RETRY_INTERVAL_MS, signal)
+    }
+  } catch (error) {
+    round = { ...round, problem: errorMessage(error) }
+  } finally {
+    await world.change.probe.deleteTopic(topic, signal).catch((error: unknown) => {
+      left = isDeletionDisabled(error)
+      if (!left) round = { ...round, problem: round.problem ?? `${topic} could not be deleted: ${errorMessage(error)}` }
+    })
+  }
+  return { at: world.clock.now(), ...round, lost: round.sent - round.received, rounds, ...(waited ? { waited } : {}), ...(left ? { left } : {}) }
+}
+
+/** delete.topic.enable=false: a topic that stays does not mean that a broker has failed. */
+const isDeletionDisabled = (error: unknown): boolean => error instanceof KdrError && error.code === 'kafka-topic-deletion-disabled'
+
+/**
+ * After the ZooKeeper quorum was lost, a controller whose session ended answers UNKNOWN_SERVER_ERROR until it has a new one
+ * (KeeperException, ZkAdminManager.createTopics). kdr then deletes what exists of the topic and tries again.
+ */
+const createCanaryTopic = (world: CanaryWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> => {
+  const { probe } = world.change
+  const configs = { 'min.insync.replicas': String(Math.min(CANARY_MIN_ISR, assignments[0]?.length ?? 1)) }
+  const createOnce = () =>
+    probe.createTopic(topic, assignments, configs, signal).catch(async (error: unknown) => {
+      await probe.deleteTopic(topic, signal).catch(() => undefined)
+      throw error
+    })
+  return retryUntilStalled(world, new CanaryProgress(world, 0), RETRY_INTERVAL_MS, createOnce, signal)
+}
+
+/** Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live run. */
+const deleteAbandonedCanaries = async (world: WriteWorld, concurrent: boolean, signal: AbortSignal): Promise<void> => {
+  // The step has just taken a survey. In a large cluster another list of all topics takes seconds.
+  const { partitions } = await world.survey([])
+  const { topics } = partitions.known ? partitions.value : (await world.kafka.metadata(signal)).partitions
+  for (const { name } of topics) {
+    if (!name.startsWith(CANARY_TOPIC_PREFIX)) continue
+    const since = Number(TIMED_TOPIC_PATTERN.exec(name)?.[1] ?? Number.POSITIVE_INFINITY) * 1000
+    if (concurrent && since > world.clock.now() - ABANDONED_TOPIC_AGE_MS) continue
+    try {
+      await world.change.probe.deleteTopic(name, signal)
+    } catch (error) {
+      if (isDeletionDisabled(error)) return
+      throw error
+    }
+  }
+}
 
 const ADVERTISED_HINT = 'correct its advertised.listeners, restart the broker, then resume'
 
 /** Clients can reach the broker. One that they could not reach before the run is not part of this run. */
-const serves = ({ reachable, advertised }: Broker): boolean => isKnownTrue(reachable) && (advertised === undefined || isKnownTrue(advertised))
+const isReachableByClients = ({ reachable, advertised }: SurveyedBroker): boolean =>
+  isKnownTrue(reachable) && (advertised === undefined || isKnownTrue(advertised))
 
-interface Canary {
+interface CanaryStepOptions {
   /** Brokers that must be registered, otherwise the canary proves nothing. */
   readonly through: () => readonly number[]
-  readonly thresholds: Thresholds
+  readonly thresholds: HealthThresholds
   /** `canary` when left out. */
   readonly id?: 'canary' | 'canary-when-built'
   /** Other runs may go on at the same time. */
-  readonly beside?: boolean
+  readonly concurrent?: boolean
 }
 
-export const canaryRoundTrip = ({ through, thresholds, id = 'canary', beside = false }: Canary): Step =>
+export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurrent = false }: CanaryStepOptions): Step =>
   act<CanaryTarget>({
     id,
     title: 'Send canary records through the brokers and read them back',
     why: 'A broker can be registered and in sync, and still not serve clients. Records that come back prove that it does.',
     effect: 'probe',
     aspects: [],
-    budget: { expected: seconds(5), deadline: minutes(4), grows: true },
+    budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
     guards: [],
     resolve: async (world) => {
       const now = await world.survey()
       if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
-      const wanted = through()
-      const lost = now.brokers.value.find(({ id, advertised }) => wanted.includes(id) && advertised !== undefined && isKnownFalse(advertised))
+      const required = through()
+      const lost = now.brokers.value.find(({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised))
       if (lost !== undefined) return { blocked: `broker ${lost.id} advertises ${lost.endpoint}, where it does not answer`, hint: ADVERTISED_HINT }
-      // Without ZooKeeper's word, a topic that can be created proves more than any list.
-      const isThere = ({ registered }: Broker) => isKnownTrue(registered) || (beside && !registered.known)
-      const live = now.brokers.value.filter((broker) => isThere(broker) && (wanted.includes(broker.id) || serves(broker))).map(({ id }) => id)
-      const missing = wanted.filter((id) => !live.includes(id))
+      // If ZooKeeper cannot be read, creating the topic proves more than any list of registrations.
+      const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
+      const live = now.brokers.value.filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker))).map(({ id }) => id)
+      const missing = required.filter((id) => !live.includes(id))
       if (missing.length > 0 || live.length === 0)
-        return { unknown: `${missing.length === 0 ? 'no broker' : `broker ${few(missing)}`} is ${missing.length === 0 ? '' : 'not '}registered` }
+        return { unknown: `${missing.length === 0 ? 'no broker' : `broker ${joinTruncated(missing)}`} is ${missing.length === 0 ? '' : 'not '}registered` }
       const replicas = Math.min(3, live.length)
       const assignments = live.map((_, first) => Array.from({ length: replicas }, (__, next) => live[(first + next) % live.length] ?? -1))
-      return { target: { topic: canaryName(world.clock, beside), assignments } }
+      return { target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments } }
     },
     preview: ({ topic, assignments }) => ({
-      sentence: `create ${topic} with ${assignments.length} partitions, send ${PER_PARTITION} records to each, read them back, then delete the topic`,
+      sentence: `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, read them back, then delete the topic`,
       changes: ['kdr changes only its own topic, and deletes it at the end'],
       commands: [],
     }),
-    act: async (world, target, signal) => ({ canary: known(await sendCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`) }),
+    act: async (world, target, signal) => ({ canary: known(await runCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`) }),
     expect: (now) => now,
     done: (now, { topic }) => {
       if (!now.canary.known || now.canary.by !== `canary ${topic}`) return { state: 'not-started', detail: 'no canary record was sent' }
       const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = now.canary.value
-      const limit = thresholds.roundTripP99
+      const p99Limit = thresholds.roundTripP99
       const detail = [
         `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
-        ...(p99 < limit ? [] : [`slower than ${formatDuration(limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`]),
+        ...(p99 < p99Limit ? [] : [`slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`]),
         ...(waited === true && lost === 0 ? ['some could be read only after a second wait'] : []),
         ...(left === true ? [`topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`] : []),
       ].join('; ')
       // A retry sends the canary again, because a failed result cannot verify anything.
-      return lost > 0 || problem !== null ? { state: 'not-started', detail, hopeless: detail } : { state: 'done', detail }
+      return lost > 0 || problem !== null ? { state: 'not-started', detail, fatalReason: detail } : { state: 'done', detail }
     },
   })
 
 /** Whether the last canary passed through a partition that this broker leads. */
-export const canaryThrough = (now: Survey, broker: number): boolean => now.canary.known && now.canary.value.ledBy.includes(broker)
+export const didCanaryPassBroker = (now: Survey, broker: number): boolean => now.canary.known && now.canary.value.ledBy.includes(broker)

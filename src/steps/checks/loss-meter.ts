@@ -1,13 +1,19 @@
-// Measures the loss of a recovery at its verification: asks the leaders where the epochs of the baselines end, and subtracts.
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { type EpochEnds, measureLoss } from '../../judgement/replicas/loss.ts'
+// Measures the loss of a recovery at its verification: asks the leaders where the epochs of the baselines end, and
+// subtracts.
+import type { Decision } from '../../engine/step.ts'
+import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
+import { type LeaderEpochEnds, measureRecordLoss } from '../../judgement/loss/measure.ts'
+import { toEvidence } from '../../model/evidence.ts'
 import { type Known, unknown } from '../../model/known.ts'
-import { partitionName } from '../../model/partitions.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { isProjected } from '../../survey/project.ts'
-import { type ReplicaDisks, readEpochEnds, surveyWithTable } from '../partitions/replica-disks.ts'
-import { CANARY_PREFIX } from './round-trip.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { plural } from '../../units.ts'
+import type { OutageSnapshot } from '../brokers/evidence.ts'
+import type { LeaderlessVerdicts } from '../partitions/leaderless.ts'
+import { type ReplicaDisks, readLeaderEpochEnds, surveyWithPartitions } from '../partitions/replica-disks.ts'
+import { CANARY_TOPIC_PREFIX } from './canary.ts'
 
 export interface LossMeter {
   /** Reads what `judge` needs of the brokers. */
@@ -16,14 +22,14 @@ export interface LossMeter {
   readonly judge: (now: Survey) => Known<number>
 }
 
-const EPOCH_ATTEMPTS = 8
+const MAX_EPOCH_ATTEMPTS = 8
 
 /** The doubt about partitions or topics that may have elected a replica outside the ISR; null: there are none. */
-export const staleLeaders = (names: readonly string[]): string | null =>
-  names.length === 0 ? null : `a stale replica may have led ${few([...new Set(names)], 3)}`
+export const describeStaleLeaderRisk = (names: readonly string[]): string | null =>
+  names.length === 0 ? null : `a stale replica may have led ${joinTruncated([...new Set(names)], 3)}`
 
 /** What a scenario knows that the baselines do not. */
-interface Findings {
+interface ScenarioLossHints {
   /** Why more may be lost than the logs show. */
   readonly doubt?: () => string | null
   /**
@@ -35,27 +41,27 @@ interface Findings {
   readonly uncleanSeen?: () => readonly string[]
 }
 
-export const lossMeter = (disks: ReplicaDisks, { doubt = () => null, atRisk = () => [], uncleanSeen = () => [] }: Findings = {}): LossMeter => {
-  let after: EpochEnds = new Map()
+export const createLossMeter = (disks: ReplicaDisks, { doubt = () => null, atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {}): LossMeter => {
+  let after: LeaderEpochEnds = new Map()
   return {
     read: async (world) => {
       const baselines = disks.baselines().filter(({ ends }) => Object.keys(ends).length > 0)
       if (baselines.length === 0) return
-      const now = await surveyWithTable(world)
+      const now = await surveyWithPartitions(world)
       const led = now.partitions.known && !isProjected(now) ? [...now.partitions.value.rows()].filter(({ leader }) => leader >= 0) : []
-      const asked = led.flatMap(({ topic, partition }) =>
-        baselines.flatMap(({ ends }) => ends[partitionName({ topic, partition })]?.marks ?? []).map(({ epoch }) => ({ topic, partition, epoch })),
+      const queries = led.flatMap(({ topic, partition }) =>
+        baselines.flatMap(({ ends }) => ends[formatPartition({ topic, partition })]?.marks ?? []).map(({ epoch }) => ({ topic, partition, epoch })),
       )
-      after = await readEpochEnds(world, asked, EPOCH_ATTEMPTS)
+      after = await readLeaderEpochEnds(world, queries, MAX_EPOCH_ATTEMPTS)
     },
     judge: (now) => {
-      const measured = measureLoss(now, {
+      const measured = measureRecordLoss(now, {
         baselines: disks.baselines(),
         after,
         uncleanSeen: uncleanSeen(),
-        isOwnTopic: (topic) => topic.startsWith(CANARY_PREFIX),
+        isOwnTopic: (topic) => topic.startsWith(CANARY_TOPIC_PREFIX),
       })
-      const why = doubt() ?? (measured.known && measured.value === 0 ? staleLeaders(atRisk()) : null)
+      const why = doubt() ?? (measured.known && measured.value === 0 ? describeStaleLeaderRisk(atRisk()) : null)
       if (why === null) return measured
       return unknown(measured.known && measured.value > 0 ? `the logs lack ${measured.value} acknowledged records; ${why}` : why, measured.by)
     },
@@ -63,4 +69,46 @@ export const lossMeter = (disks: ReplicaDisks, { doubt = () => null, atRisk = ()
 }
 
 /** For a loss that no log shows. */
-export const uncountable = (why: string, by: string): LossMeter => ({ read: async () => {}, judge: () => unknown(why, by) })
+export const createUnknownLossMeter = (why: string, by: string): LossMeter => ({ read: async () => {}, judge: () => unknown(why, by) })
+
+// After a lost majority of brokers: no log may end before its committed offset, and no more records may be lost than the operator accepted.
+
+const hasTopicOfPartition = ({ partitions }: Survey, name: string): boolean =>
+  partitions.known && partitions.value.topic(name.slice(0, name.lastIndexOf('-'))) !== undefined
+
+/** Compares log end offsets with the snapshot: a committed offset may go back only by a loss that the operator typed. */
+export const checkLogEndsKept =
+  (snapshot: Decision<OutageSnapshot>, judged: Decision<LeaderlessVerdicts>) =>
+  (now: Survey): readonly HealthCheck[] => {
+    const check = { id: 'log-ends', title: 'No log end offset is below the committed offset' }
+    if (!now.logs.known) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${now.logs.why}`, source: now.logs.by }]
+    const accepted = new Map((judged.valueOrNull()?.elections ?? []).map((election) => [election.name, election]))
+    const wrong: string[] = []
+    const unreadable: string[] = []
+    let compared = 0
+    for (const [name, before] of Object.entries(snapshot.valueOrNull()?.ends ?? {})) {
+      // The topic may no longer exist: kdr deletes canaries that a killed run left.
+      if (!hasTopicOfPartition(now, name)) continue
+      const floor = accepted.get(name)?.candidate.end ?? before.highWatermark
+      if (floor === null || floor === undefined) continue
+      const after = now.logs.value.get(name)?.highWatermark ?? null
+      if (after === null) unreadable.push(name)
+      else if (after < floor) wrong.push(`${name} (${floor} before, ${after} now)`)
+      else compared += 1
+    }
+    if (wrong.length > 0) return [{ ...check, result: 'FAIL', detail: joinTruncated(wrong), source: now.logs.by }]
+    if (unreadable.length > 0) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${joinTruncated(unreadable)}`, source: now.logs.by }]
+    // If no partition had a leader then, the loss is measured against the disks alone.
+    if (compared === 0) return []
+    const text = `${plural(compared, 'partition')} compared with the snapshot`
+    return [{ ...check, ...passCheck(toEvidence(compared, 'partition'), text), source: now.logs.by }]
+  }
+
+/** An election after lost disks has no upper limit for its loss, unless min.insync.replicas gives one. null: all have one. */
+export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): string | null => {
+  const elections = judged.valueOrNull()?.elections ?? []
+  const unbounded = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
+  if (unbounded.length === 0) return null
+  const least = elections.reduce((sum, { acknowledged }) => sum + acknowledged.atLeast, 0)
+  return `at least ${least} acknowledged records, possibly more, of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
+}

@@ -1,33 +1,31 @@
-// Moves the replicas of a lost broker to other brokers (KIP-455), with a throttle.
-
-import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
+// Moves the replicas of a lost broker to other brokers (KIP-455), with a throttle, and handles reassignments that were
+// already running.
+import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { governed } from '../../judgement/guards/guards.ts'
-import { blind, refusal } from '../../judgement/guards/refusals.ts'
-import { type Move, moveWords, reassignmentPlan } from '../../judgement/plans/reassignment.ts'
-import { partitionName } from '../../model/partitions.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { formatReplicaMove, listRunningMovesAway, planReassignment, type ReplicaMove } from '../../judgement/plans/reassignment.ts'
+import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
-import { leftToCopy } from '../../survey/lagging.ts'
-import { isProjected } from '../../survey/project.ts'
-import { withReassigned } from '../../survey/project-partitions.ts'
+import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
+import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
-import type { Outage } from '../brokers/find-outage.ts'
-import { type ToThrottle, toThrottle } from './throttle.ts'
-import { reassigning } from './typed-commands.ts'
+import type { BrokerOutage } from '../brokers/outage.ts'
+import { type PlannedThrottle, planThrottles } from './throttle.ts'
+import { formatPartitionsCommand, formatReassignCommand } from './tool-commands.ts'
 
-export interface Moves {
-  readonly moves: readonly Move[]
+export interface ReplicaMovePlan {
+  readonly moves: readonly ReplicaMove[]
   /** Brokers and topics that get the throttle, with their settings before it. */
-  readonly throttled: readonly ToThrottle[]
+  readonly throttled: readonly PlannedThrottle[]
   /** Partitions without another replica: they cannot move, and their records are lost with the brokers. */
   readonly lost: readonly string[]
 }
 
-const LOOKS = ['members', 'brokers', 'coordination', 'partitions', 'reassigning', 'throttles'] as const
+const MOVE_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'reassigning', 'throttles'] as const
 
-export const planMoves = (outage: Decision<Outage>): Decision<Moves> =>
-  decide<Moves>({
+export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<ReplicaMovePlan> =>
+  decide<ReplicaMovePlan>({
     id: 'plan-moves',
     title: 'Plan where the replicas of lost brokers go',
     why: 'The plan shows each partition before and after. It respects racks and min.insync.replicas.',
@@ -37,90 +35,100 @@ export const planMoves = (outage: Decision<Outage>): Decision<Moves> =>
     resolve: async (world) => {
       const { gone } = outage.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey(LOOKS)
+      const now = await world.survey(MOVE_ASPECTS)
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       if (!now.throttles.known) return { unknown: `existing throttles could not be read: ${now.throttles.why}` }
-      const { moves, stuck, lost } = reassignmentPlan(now, gone)
+      const { moves, stuck, lost } = planReassignment(now, gone)
       // In a dry run the future leaders are a guess, and an earlier step already reported them.
       if (stuck.length > 0 && !isProjected(now))
         return {
-          blocked: `${stuck.length} partitions cannot be moved: ${few(
+          blocked: `${stuck.length} partitions cannot be moved: ${joinTruncated(
             stuck.map(({ name, because }) => `${name}: ${because}`),
             3,
           )}`,
           hint: 'add a broker or bring one back, then resume',
         }
-      return { target: { moves, throttled: toThrottle(now, [...new Set(moves.map(({ topic }) => topic))]), lost } }
+      return { target: { moves, throttled: planThrottles(now, [...new Set(moves.map(({ topic }) => topic))]), lost } }
     },
     preview: ({ moves, lost }) => ({
       sentence: `move ${moves.length} partitions`,
-      changes: [...moves.slice(0, 50).map(moveWords), ...lostWords(lost)],
+      changes: [...moves.slice(0, 50).map(formatReplicaMove), ...describeUnmovable(lost)],
       commands: [],
     }),
     expect: (now) => now,
     done: (_, { moves, lost }) => ({
       state: 'done',
-      detail: [moves.length === 0 ? 'no partition has to move' : few(moves.map(moveWords), 20), ...lostWords(lost)].join('; '),
+      detail: [moves.length === 0 ? 'no partition has to move' : joinTruncated(moves.map(formatReplicaMove), 20), ...describeUnmovable(lost)].join('; '),
     }),
     // An older kdr ended a run before this step when such partitions existed.
-    revise: (journalled) => ({ lost: [], ...journalled }),
+    migrate: (journalled) => ({ lost: [], ...journalled }),
   })
 
-const lostWords = (lost: readonly string[]): readonly string[] => (lost.length === 0 ? [] : [`${few(lost)} had no other replica and cannot be moved`])
+const describeUnmovable = (lost: readonly string[]): readonly string[] =>
+  lost.length === 0 ? [] : [`${joinTruncated(lost)} had no other replica and cannot be moved`]
 
-const sameIds = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id, at) => b[at] === id)
+const isSameReplicaList = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id, at) => b[at] === id)
 
 /** A partition has moved when it has exactly the planned replicas, all of them in sync, and no reassignment runs. */
-const movedSoFar = (now: Survey, { moves }: Moves) => {
+const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
   if (!now.partitions.known) return null
   const table = now.partitions.value
-  const under = new Set(now.reassigning.known ? now.reassigning.value.map(partitionName) : [])
-  const moving = moves.filter((move) => under.has(partitionName(move))).length
+  const running = new Set(now.reassigning.known ? now.reassigning.value.map(formatPartition) : [])
+  const moving = moves.filter((move) => running.has(formatPartition(move))).length
   // Neither moving nor moved: Kafka refused the reassignment, or it was cancelled.
-  const untouched = moves.filter((move) => !under.has(partitionName(move)) && !sameIds(table.find(move)?.replicas ?? [], move.after)).map(partitionName)
+  const untouched = moves
+    .filter((move) => !running.has(formatPartition(move)) && !isSameReplicaList(table.find(move)?.replicas ?? [], move.after))
+    .map(formatPartition)
   const done = moves.filter((move) => {
     const row = table.find(move)
-    return row !== undefined && !under.has(partitionName(move)) && sameIds(row.replicas, move.after) && move.after.every((id) => row.isr.includes(id))
+    return (
+      row !== undefined && !running.has(formatPartition(move)) && isSameReplicaList(row.replicas, move.after) && move.after.every((id) => row.isr.includes(id))
+    )
   }).length
   return { moving, untouched, done }
 }
 
 /** A new reassignment replaces the running one (KIP-455). kdr does not replace one that another client started. */
-export const nobodyMoves = <T>(namesOf: (target: T) => readonly string[]): Guard<T> => ({
+export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonly string[]): Guard<T> => ({
   name: 'MOVING',
   check: (now, target) => {
-    const names = namesOf(target)
+    const names = getPartitionNames(target)
     if (names.length === 0) return null
-    if (!now.reassigning.known) return blind('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
-    const under = new Set(now.reassigning.value.map(partitionName))
-    const moving = names.filter((name) => under.has(name))
+    if (!now.reassigning.known) return buildUnknownRefusal('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
+    const running = new Set(now.reassigning.value.map(formatPartition))
+    const moving = names.filter((name) => running.has(name))
     if (moving.length === 0) return null
-    return refusal('MOVING', 'a reassignment is already running for them', moving, 'wait until it has ended (kafka-reassign-partitions --list), or cancel it')
+    return buildRefusal(
+      'MOVING',
+      'a reassignment is already running for them',
+      moving,
+      'wait until it has ended (kafka-reassign-partitions --list), or cancel it',
+    )
   },
 })
 
-export const moveReplicas = (plan: Decision<Moves>): Step => {
+export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
   /** Partitions that the controller refused in this process, with its errors: they will never move. */
   let refused: ReadonlyMap<string, string> = new Map()
-  return act<Moves>({
+  return act<ReplicaMovePlan>({
     id: 'move-replicas',
     title: 'Move the replicas',
     why: 'Until every partition has all its replicas again, the next failure can lose records.',
     effect: 'change',
     aspects: ['partitions', 'reassigning', 'lagging'],
     budget: { expected: minutes(10), deadline: minutes(600) },
-    guards: [governed(), nobodyMoves(({ moves }) => moves.map(partitionName))],
+    guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
     resolve: async (world) => {
-      const now = await world.survey(LOOKS)
-      const progress = movedSoFar(now, plan.value())
+      const now = await world.survey(MOVE_ASPECTS)
+      const progress = computeMoveProgress(now, plan.value())
       if (plan.value().moves.length === 0 || progress?.done === plan.value().moves.length) return { nothing: 'every replica is already on its new broker' }
       return { target: plan.value() }
     },
     preview: ({ moves }, commands) => ({
       sentence: `reassign ${moves.length} partitions`,
-      changes: moves.slice(0, 50).map(moveWords),
+      changes: moves.slice(0, 50).map(formatReplicaMove),
       commands: [
-        reassigning(
+        formatReassignCommand(
           commands,
           moves.map(({ topic, partition, after }) => ({ topic, partition, replicas: after })),
         ),
@@ -131,32 +139,32 @@ export const moveReplicas = (plan: Decision<Moves>): Step => {
         moves.map(({ topic, partition, after }) => ({ topic, partition, replicas: after })),
         signal,
       )
-      if (refused.size > 0) throw new KdrError(refusedWords(refused), { code: 'reassignment-refused' })
+      if (refused.size > 0) throw new KdrError(describeRefusedMoves(refused), { code: 'reassignment-refused' })
       return undefined
     },
-    expect: (now, { moves }) => withReassigned(now, moves),
+    expect: (now, { moves }) => projectReassigned(now, moves),
     done: (now, target) => {
-      const progress = movedSoFar(now, target)
+      const progress = computeMoveProgress(now, target)
       if (progress === null || !now.reassigning.known) return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
       const measure = { done: progress.done, total: target.moves.length, unit: 'partitions moved' }
       if (progress.done === target.moves.length) return { state: 'done', detail: `${progress.done} partitions moved`, measure }
       const left = progress.moving === 0 && progress.untouched.length > 0
       const detail = `${progress.done} of ${target.moves.length} partitions moved${left ? `, ${progress.untouched.length} are not moving` : ''}`
-      const never = left && progress.untouched.every((name) => refused.has(name)) ? { hopeless: `${detail}; ${refusedWords(refused)}` } : {}
-      const names = new Set(target.moves.map(partitionName))
-      return { state: left ? 'not-started' : 'under-way', detail, measure, ...leftToCopy(now, ({ partition }) => names.has(partition)), ...never }
+      const never = left && progress.untouched.every((name) => refused.has(name)) ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` } : {}
+      const names = new Set(target.moves.map(formatPartition))
+      return { state: left ? 'not-started' : 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)), ...never }
     },
   })
 }
 
-const refusedWords = (refused: ReadonlyMap<string, string>): string =>
-  `${refused.size} partitions were refused: ${few([...refused].map(([name, error]) => `${name}: ${error}`))}`
+const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
+  `${refused.size} partitions were refused: ${joinTruncated([...refused].map(([name, error]) => `${name}: ${error}`))}`
 
 /** The survey without the brokers that were given up: the rest must be healthy. */
-export const withoutGone =
-  (outage: Decision<Outage>) =>
+export const excludeGoneBrokers =
+  (outage: Decision<BrokerOutage>) =>
   (now: Survey): Survey => {
-    const gone = outage.taken()?.gone ?? []
+    const gone = outage.valueOrNull()?.gone ?? []
     if (gone.length === 0) return now
     const brokers = now.brokers.known ? now.brokers.value : []
     const names = new Set(brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])))
@@ -166,3 +174,119 @@ export const withoutGone =
       members: now.members.known ? { ...now.members, value: now.members.value.filter(({ name }) => !names.has(name)) } : now.members,
     }
   }
+
+// Waits for the operator's own reassignments that move replicas off a lost broker. They restore what was lost, so kdr does not
+// replace them.
+
+interface RunningMovesTarget {
+  readonly moves: readonly ReplicaMove[]
+}
+
+const listUnmovedPartitions = ({ partitions }: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): readonly string[] => {
+  const names = new Set(moves.map(formatPartition))
+  const rows = partitions.known ? [...partitions.value.rows()] : []
+  return rows.filter((row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id))).map(formatPartition)
+}
+
+const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
+  if (!now.reassigning.known || !now.partitions.known) return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
+  const running = new Set(now.reassigning.value.map(formatPartition))
+  const names = new Set(moves.map(formatPartition))
+  const left = moves.filter((move) => running.has(formatPartition(move))).length
+  const measure = { done: moves.length - left, total: moves.length, unit: 'partitions moved' }
+  const detail = `${measure.done} of ${moves.length} reassignments have ended`
+  if (left > 0) return { state: 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
+  const cancelled = listUnmovedPartitions(now, moves, gone)
+  if (cancelled.length === 0) return { state: 'done', detail, measure }
+  const text = `${joinTruncated(cancelled)} did not move: its reassignment was cancelled`
+  return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
+}
+
+export const waitForRunningMoves = (gone: readonly number[]): Step =>
+  inspect<RunningMovesTarget>({
+    id: 'await-moves',
+    title: 'Wait for reassignments that were already under way',
+    why: 'These reassignments already move replicas off the lost brokers. kdr does not replace them.',
+    effect: 'read',
+    aspects: ['brokers', 'partitions', 'reassigning', 'lagging'],
+    budget: { expected: minutes(10), deadline: minutes(60) },
+    resolve: async (world) => {
+      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'reassigning'])
+      const moves = listRunningMovesAway(now, gone)
+      return moves.length === 0 ? { nothing: 'no other reassignment is under way' } : { target: { moves } }
+    },
+    preview: ({ moves }, commands) => ({
+      sentence: `wait until ${joinTruncated(moves.map(formatPartition))} has moved`,
+      changes: [],
+      commands: [commands.kafka('kafka-reassign-partitions', ['--list'])],
+    }),
+    expect: (now, { moves }) => projectReassigned(now, moves),
+    done: (now, { moves }) => checkMovesEnded(now, moves, gone),
+  })
+
+// Cancels reassignments that wait for a broker which will not come back. They never end, and block every other reassignment.
+
+interface CancelMovesTarget {
+  readonly partitions: readonly { readonly topic: string; readonly partition: number }[]
+}
+
+/** Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because they heal. */
+const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly OngoingReassignment[] => {
+  const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
+  const running = now.reassigning.known ? now.reassigning.value : []
+  return running.filter((each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)))
+}
+
+/** `lost` is the earlier step that found the lost brokers. */
+export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly number[] }>, 'value'>): Step =>
+  act<CancelMovesTarget>({
+    id: 'cancel-moves',
+    title: 'Cancel reassignments that wait for a lost broker',
+    why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
+    effect: 'change',
+    aspects: ['partitions', 'reassigning'],
+    budget: { expected: seconds(3), deadline: minutes(2) },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const { gone } = lost.value()
+      if (gone.length === 0) return { nothing: 'no broker is given up' }
+      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'reassigning'])
+      if (!now.reassigning.known && isProjected(now)) return { nothing: 'kdr reads the reassignments once a broker answers' }
+      if (!now.reassigning.known) return { unknown: `running reassignments could not be read: ${now.reassigning.why}`, hint: 'kdr doctor' }
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}`, hint: 'kdr doctor' }
+      const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
+      return partitions.length === 0 ? { nothing: 'no reassignment waits for a lost broker' } : { target: { partitions } }
+    },
+    preview: ({ partitions }, commands) => ({
+      sentence: `cancel the reassignment of ${joinTruncated(partitions.map(formatPartition))}`,
+      changes: ['their replicas are assigned as before the reassignment'],
+      commands: [
+        formatPartitionsCommand(
+          commands,
+          'kafka-reassign-partitions',
+          ['--cancel'],
+          '--reassignment-json-file',
+          partitions.map((each) => ({ ...each, replicas: [] })),
+        ),
+      ],
+    }),
+    act: async (world, { partitions }, signal) => {
+      const refused = await world.change.kafka.reassign(
+        partitions.map((each) => ({ ...each, replicas: null })),
+        signal,
+      )
+      const errors = [...refused].filter(([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS').map(([name, error]) => `${name}: ${error}`)
+      if (errors.length > 0)
+        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${joinTruncated(errors)}`, { code: 'reassignment-refused' })
+      return undefined
+    },
+    expect: (now, { partitions }) => projectCancelledMoves(now, partitions),
+    done: (now, { partitions }) => {
+      if (!now.reassigning.known) return { state: 'unknown', detail: `running reassignments could not be read: ${now.reassigning.why}` }
+      const running = new Set(now.reassigning.value.map(formatPartition))
+      const left = partitions.filter((each) => running.has(formatPartition(each)))
+      return left.length === 0
+        ? { state: 'done', detail: `${partitions.length} cancelled` }
+        : { state: 'not-started', detail: `${left.length} are still running` }
+    },
+  })

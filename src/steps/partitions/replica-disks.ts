@@ -1,55 +1,72 @@
 // Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings, and the loss of the run
 // is measured against the baselines that are taken from them. A resumed run lists again: the operator may have repaired a disk.
 import { type Decision, decide } from '../../engine/step.ts'
-import { within } from '../../engine/within.ts'
-import { wordsOf } from '../../errors.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { outOfService } from '../../judgement/diagnosis/status.ts'
-import { diskOf } from '../../judgement/guards/disk-guards.ts'
-import { hosting } from '../../judgement/guards/refusals.ts'
-import { type Comparison, compareExposed, compareRow, describeBehind, type ReplicaFacts, runningInSync } from '../../judgement/replicas/compare.ts'
-import { copyOn, type DiskListing, indexListing, lastEpoch } from '../../judgement/replicas/copies.ts'
-import { type Baseline, type EpochEnd, type EpochEnds, epochKey, recordCommitted, recordEnds, recordInSync } from '../../judgement/replicas/loss.ts'
+import { raceAbort } from '../../engine/timeouts.ts'
+import { errorMessage } from '../../errors.ts'
+import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { getDiskFitness } from '../../judgement/guards/partitions.ts'
+import {
+  buildDiskListing,
+  buildRunningIsrLookup,
+  compareOfflinePartitions,
+  compareReplicas,
+  type DiskListing,
+  describeIncompleteReplica,
+  getLastRecordEpoch,
+  getReplicaCopy,
+  type ReplicaComparison,
+  type ReplicaFacts,
+} from '../../judgement/loss/compare-replicas.ts'
+import {
+  buildCommittedBaseline,
+  buildIsrBaseline,
+  buildPartitionBaseline,
+  type LeaderEpochEnd,
+  type LeaderEpochEnds,
+  type RecordLossBaseline,
+  toEpochKey,
+} from '../../judgement/loss/measure.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
-import type { Member } from '../../model/member.ts'
-import { type PartitionRow, partitionName } from '../../model/partitions.ts'
-import { brokerOf, memberOfBroker, type Survey } from '../../model/survey.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
+import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { isProjected } from '../../survey/project.ts'
-import { each } from '../../survey/reading.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 
 /** A disk that hangs delays a recovery by this long, and by some more for each partition of the cluster. */
-const LISTING_TIMEOUT = minutes(5)
-const LISTING_TIMEOUT_PER_PARTITION: Millis = 10
+const LISTING_TIMEOUT_MS = minutes(5)
+const LISTING_MS_PER_PARTITION: Millis = 10
 const PARALLEL_LISTINGS = 8
-const EPOCH_TIMEOUT = seconds(30)
-const EPOCH_ATTEMPTS = 3
+const EPOCH_TIMEOUT_MS = seconds(30)
+const MAX_EPOCH_ATTEMPTS = 3
 /** The screen names no more partitions than this. */
 const MAX_DETAILS = 20
 
 /** A broker that the run is about, with the incarnation that failed. */
-interface Failed {
+interface FailedIncarnation {
   readonly broker: number
   readonly uid: string | null
 }
 
 /** A partition that a broker would lead without all its records. */
-interface Endangered extends TopicPartition {
+interface EndangeredPartition extends TopicPartition {
   /** Its replicas, in their order before any election of the run. */
   readonly assigned: readonly number[]
 }
 
-interface Recorded extends Baseline {
-  readonly endangered: readonly Endangered[]
+interface RecordedBaseline extends RecordLossBaseline {
+  readonly endangered: readonly EndangeredPartition[]
   /** Without a quorum: the nodes that lack committed records, in the order in which they may start. */
   readonly lateNodes: readonly string[]
   readonly uncleanTopics: readonly string[]
   readonly summary: string
 }
 
-const TITLES = {
+const STEP_TITLES = {
   'record-replicas': 'Record the replicas in sync, and read the disks where none runs',
   'compare-replicas': 'Compare the replicas on the disks before a broker starts',
   'compare-stopped-replicas': 'Record the replicas on the disks of the stopped brokers',
@@ -57,33 +74,32 @@ const TITLES = {
 
 export interface ReplicaDisks {
   /** A step that lists the disks that matter now, and journals a baseline. */
-  readonly record: (id: keyof typeof TITLES) => Decision<Recorded>
+  readonly record: (id: keyof typeof STEP_TITLES) => Decision<RecordedBaseline>
   /** Reads what the guard needs before these brokers start. */
   readonly refresh: (world: ReadWorld, now: Survey, brokers: readonly number[]) => Promise<void>
   /** These brokers start now: if they stop again, their disks are listed again. */
   readonly expire: (brokers: readonly number[]) => void
   readonly facts: () => ReplicaFacts
-  readonly baselines: () => readonly Baseline[]
-  readonly endangered: () => readonly Endangered[]
+  readonly baselines: () => readonly RecordLossBaseline[]
+  readonly endangered: () => readonly EndangeredPartition[]
   readonly lateNodes: () => readonly string[]
 }
 
-type EpochQuestion = TopicPartition & { readonly epoch: number }
+type EpochEndQuery = TopicPartition & { readonly epoch: number }
 
-/** Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so open questions are asked again. */
-export const readEpochEnds = async ({ kafka, clock }: ReadWorld, asked: readonly EpochQuestion[], attempts: number): Promise<EpochEnds> => {
-  const found = new Map<string, EpochEnd>()
-  const keyOf = (question: EpochQuestion): string => epochKey(partitionName(question), question.epoch)
-  for (let [left, failures] = [asked, 0]; left.length > 0 && failures < attempts; left = left.filter((question) => !found.has(keyOf(question)))) {
+/** Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so unanswered queries are retried. */
+export const readLeaderEpochEnds = async ({ kafka, clock }: ReadWorld, queries: readonly EpochEndQuery[], attempts: number): Promise<LeaderEpochEnds> => {
+  const found = new Map<string, LeaderEpochEnd>()
+  const keyOf = (query: EpochEndQuery): string => toEpochKey(formatPartition(query), query.epoch)
+  for (let [left, failures] = [queries, 0]; left.length > 0 && failures < attempts; left = left.filter((query) => !found.has(keyOf(query)))) {
     // One request has one epoch for each partition.
-    const round = new Map(left.map((question) => [partitionName(question), question]))
-    const limit = clock.deadline(EPOCH_TIMEOUT)
-    for (const answer of await within(kafka.endOfEpoch([...round.values()], limit), limit).catch(() => [])) {
-      const question = round.get(partitionName(answer))
-      if (question !== undefined && answer.endOffset.known)
-        found.set(keyOf(question), { epoch: answer.epoch ?? question.epoch, end: Number(answer.endOffset.value) })
+    const round = new Map(left.map((query) => [formatPartition(query), query]))
+    const timeout = clock.deadline(EPOCH_TIMEOUT_MS)
+    for (const answer of await raceAbort(kafka.endOfEpoch([...round.values()], timeout), timeout).catch(() => [])) {
+      const query = round.get(formatPartition(answer))
+      if (query !== undefined && answer.endOffset.known) found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
     }
-    if ([...round.values()].every((question) => found.has(keyOf(question)))) continue
+    if ([...round.values()].every((query) => found.has(keyOf(query)))) continue
     failures += 1
     if (failures < attempts) await clock.sleep(seconds(1))
   }
@@ -91,162 +107,169 @@ export const readEpochEnds = async ({ kafka, clock }: ReadWorld, asked: readonly
 }
 
 /** The only replica in sync may have come back without its records. A stopped broker may then have the last copy. */
-const isThin = ({ isr, replicas }: PartitionRow, inSync: readonly number[], restarting: readonly number[]): boolean =>
+const reliesOnSingleReplica = ({ isr, replicas }: PartitionRow, inSync: readonly number[], restarting: readonly number[]): boolean =>
   inSync.length === 1 && replicas.some((id) => restarting.includes(id) && !isr.includes(id))
 
 /** Without a quorum, a node that is also a controller must start before the ISR is known, and a pod starts by itself. */
-const startsBlind = (now: Survey, broker: number): boolean => {
-  const member = memberOfBroker(now, broker)
-  const serves = isKnownTrue(brokerOf(now, broker)?.reachable ?? unknown('no such broker', 'survey'))
-  return member !== undefined && !serves && (member.roles.length > 1 || member.revives !== 'never')
+const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
+  const node = findBrokerNode(now, broker)
+  const serves = isKnownTrue(findBrokerById(now, broker)?.reachable ?? unknown('no such broker', 'survey'))
+  return node !== undefined && !serves && (node.roles.length > 1 || node.revives !== 'never')
 }
 
 /** The brokers whose disks decide about a start of `restarting`. `all`: without a partition table, every disk does. */
-export const disksToList = (now: Survey, restarting: readonly number[], all = false): readonly number[] => {
+export const selectDisksToList = (now: Survey, restarting: readonly number[], all = false): readonly number[] => {
   const ids = now.brokers.known ? now.brokers.value.map(({ id }) => id) : []
-  if (!now.partitions.known) return all || ids.some((id) => startsBlind(now, id)) ? ids : []
-  const inSync = runningInSync(now, restarting)
-  const wanted = new Set<number>()
+  if (!now.partitions.known) return all || ids.some((id) => startsBeforeIsrKnown(now, id)) ? ids : []
+  const inSync = buildRunningIsrLookup(now, restarting)
+  const selected = new Set<number>()
   for (const row of now.partitions.value.rows()) {
     const running = inSync(row)
-    if (running.length === 0) for (const id of row.replicas) wanted.add(id)
-    else if (isThin(row, running, restarting)) for (const id of row.replicas) if (restarting.includes(id)) wanted.add(id)
+    if (running.length === 0) for (const id of row.replicas) selected.add(id)
+    else if (reliesOnSingleReplica(row, running, restarting)) for (const id of row.replicas) if (restarting.includes(id)) selected.add(id)
   }
-  return ids.filter((id) => wanted.has(id))
+  return ids.filter((id) => selected.has(id))
 }
 
 /** Changes whenever the node starts. */
-const incarnationOf = ({ uid, restarts }: Member): string => `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
+const getIncarnationKey = ({ uid, restarts }: ClusterNode): string => `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
 
-const isStopped = ({ state }: Member): boolean => state.known && state.value === 'stopped'
+const isStopped = ({ state }: ClusterNode): boolean => state.known && state.value === 'stopped'
 
-const isEmptyDisk = ({ volumes }: Member): boolean => volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
+const isEmptyDisk = ({ volumes }: ClusterNode): boolean => volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
 
-const listDisk = async ({ platform, clock }: ReadWorld, now: Survey, member: Member | undefined): Promise<Known<DiskListing>> => {
-  if (member === undefined) return unknown('kdr cannot see which node runs the broker', 'survey')
-  const by = `the disks of ${member.name}`
-  if (isEmptyDisk(member)) return known(indexListing([]), by)
-  const limit = clock.deadline(LISTING_TIMEOUT + LISTING_TIMEOUT_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0))
+const listDisk = async ({ platform, clock }: ReadWorld, now: Survey, node: ClusterNode | undefined): Promise<Known<DiskListing>> => {
+  if (node === undefined) return unknown('kdr cannot see which node runs the broker', 'survey')
+  const by = `the disks of ${node.name}`
+  if (isEmptyDisk(node)) return known(buildDiskListing([]), by)
+  const timeout = clock.deadline(LISTING_TIMEOUT_MS + LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0))
   try {
-    const found = await within(platform.replicas(member.name, limit), limit)
+    const found = await raceAbort(platform.replicas(node.name, timeout), timeout)
     // An empty folder in place of a disk that is not mounted can be listed too.
-    return found.length === 0 && !diskOf(member).fit
-      ? unknown(`${member.name} shows no data, and its disk may not be mounted`, by)
-      : known(indexListing(found), by)
+    return found.length === 0 && !getDiskFitness(node).fit
+      ? unknown(`${node.name} shows no data, and its disk may not be mounted`, by)
+      : known(buildDiskListing(found), by)
   } catch (error) {
-    return unknown(limit.aborted ? 'no answer in time' : wordsOf(error), by)
+    return unknown(timeout.aborted ? 'no answer in time' : errorMessage(error), by)
   }
 }
 
-const summarize = (compared: readonly Comparison[], { disks }: ReplicaFacts, partitions: number | null): string => {
+const summarizeComparison = (compared: readonly ReplicaComparison[], { disks }: ReplicaFacts, partitions: number | null): string => {
   if (compared.length === 0 && disks.size === 0)
     return partitions === null ? 'no disk needs to be read yet' : `every partition has a running replica in sync (${partitions} checked)`
-  const behind = compared.flatMap(({ name, behind: all }) => all.filter(({ harmful }) => harmful).map((one) => describeBehind(name, one)))
+  const behind = compared.flatMap(({ name, behind: all }) => all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)))
   const missing = compared.flatMap(({ name, missing: records }) => (records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : []))
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
   const read = compared.filter((one) => one.unread.length === 0).length
   return [
     `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(read, 'partition')}`,
     ...[...behind, ...missing].slice(0, MAX_DETAILS),
-    ...(unread.length > 0 ? [`NOT READ: ${few(unread, 3)}`] : []),
+    ...(unread.length > 0 ? [`NOT READ: ${joinTruncated(unread, 3)}`] : []),
   ].join('; ')
 }
 
 /** A damaged copy weighs more than any number of stale ones. */
-const lateNodesOf = (now: Survey, compared: readonly Comparison[]): readonly string[] => {
+const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): readonly string[] => {
   const lacking = compared.flatMap(({ behind }) => behind.filter(({ lost, harmful }) => lost || harmful))
   const count = (broker: number, harmful: boolean): number => lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
   return [...new Set(lacking.map(({ copy }) => copy.broker))]
     .sort((a, b) => count(a, true) - count(b, true) || count(a, false) - count(b, false))
-    .flatMap((broker) => memberOfBroker(now, broker)?.name ?? [])
+    .flatMap((broker) => findBrokerNode(now, broker)?.name ?? [])
 }
 
 /** `failed`: the brokers that the run starts or restarts, as far as it has decided that. */
-export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly number[] = []): ReplicaDisks => {
+export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], gone: readonly number[] = []): ReplicaDisks => {
   const disks = new Map<number, Known<DiskListing>>()
   const listedAt = new Map<number, string>()
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
-  const decisions: Decision<Recorded>[] = []
+  const decisions: Decision<RecordedBaseline>[] = []
   /** From listings after the journalled baselines: of a broker that died again, or in a resumed run. */
-  const later: Baseline[] = []
-  const recorded = (): readonly Recorded[] => decisions.flatMap((decision) => decision.taken() ?? [])
+  const later: RecordLossBaseline[] = []
+  const recorded = (): readonly RecordedBaseline[] => decisions.flatMap((decision) => decision.valueOrNull() ?? [])
   const facts = (): ReplicaFacts => ({ disks, leaderEnds, gone, uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)) })
 
   /** A log without a leader does not change, so a listing holds while its broker runs. It is taken again once the broker has stopped. Returns how many were taken. */
-  const list = async (world: ReadWorld, now: Survey, brokers: readonly number[], retry: readonly number[]): Promise<number> => {
+  const listDisks = async (world: ReadWorld, now: Survey, brokers: readonly number[], retryBrokers: readonly number[]): Promise<number> => {
     const isStale = (broker: number): boolean => {
-      const member = memberOfBroker(now, broker)
-      if (!disks.has(broker) || (retry.includes(broker) && disks.get(broker)?.known !== true)) return true
-      return member !== undefined && isStopped(member) && !isProjected(now) && listedAt.get(broker) !== incarnationOf(member)
+      const node = findBrokerNode(now, broker)
+      if (!disks.has(broker) || (retryBrokers.includes(broker) && disks.get(broker)?.known !== true)) return true
+      return node !== undefined && isStopped(node) && !isProjected(now) && listedAt.get(broker) !== getIncarnationKey(node)
     }
-    for (const broker of listedAt.keys()) if (!outOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
-    const wanted = brokers.filter(isStale)
+    for (const broker of listedAt.keys()) if (!isOutOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
+    const selected = brokers.filter(isStale)
     let done = 0
-    await each(wanted, PARALLEL_LISTINGS, async (broker) => {
-      const member = memberOfBroker(now, broker)
-      world.tell({ detail: `reading the replicas of broker ${broker}`, measure: { done, total: wanted.length, unit: 'disks' } })
-      disks.set(broker, await listDisk(world, now, member))
-      if (member !== undefined) listedAt.set(broker, incarnationOf(member))
+    await mapConcurrently(selected, PARALLEL_LISTINGS, async (broker) => {
+      const node = findBrokerNode(now, broker)
+      world.reportProgress({ detail: `reading the replicas of broker ${broker}`, measure: { done, total: selected.length, unit: 'disks' } })
+      disks.set(broker, await listDisk(world, now, node))
+      if (node !== undefined) listedAt.set(broker, getIncarnationKey(node))
       done += 1
     })
     return done
   }
 
-  const askLeaders = async (world: ReadWorld, now: Survey, broker: number): Promise<void> => {
+  const queryLeaders = async (world: ReadWorld, now: Survey, broker: number): Promise<void> => {
     const listing = disks.get(broker)
     leaderEnds.delete(broker)
     if (listing?.known !== true || !now.partitions.known || isProjected(now)) return
     const table = now.partitions.value
-    const asked = hosting(table, broker).flatMap(({ topic, partition, leader }) => {
-      const own = copyOn(broker, listing.value, { topic, partition, topicId: table.topic(topic)?.id ?? null }, false)
-      const epoch = lastEpoch(own)
-      return leader < 0 || outOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
+    const queries = listHostedPartitions(table, broker).flatMap(({ topic, partition, leader }) => {
+      const own = getReplicaCopy(broker, listing.value, { topic, partition, topicId: table.topic(topic)?.id ?? null }, false)
+      const epoch = getLastRecordEpoch(own)
+      return leader < 0 || isOutOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
-    const ends = await readEpochEnds(world, asked, EPOCH_ATTEMPTS)
-    const answers = asked.flatMap((question) => {
-      const answer = ends.get(epochKey(partitionName(question), question.epoch))
-      return answer === undefined ? [] : [[partitionName(question), answer.end] as const]
+    const ends = await readLeaderEpochEnds(world, queries, MAX_EPOCH_ATTEMPTS)
+    const answers = queries.flatMap((query) => {
+      const answer = ends.get(toEpochKey(formatPartition(query), query.epoch))
+      return answer === undefined ? [] : [[formatPartition(query), answer.end] as const]
     })
     leaderEnds.set(broker, new Map(answers))
     // The disk of a leader that does not answer tells the same.
-    const silent = asked.filter((question) => !ends.has(epochKey(partitionName(question), question.epoch))).flatMap((at) => table.find(at)?.leader ?? [])
-    await list(world, now, [...new Set(silent)], [])
+    const silent = queries.filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch))).flatMap((at) => table.find(at)?.leader ?? [])
+    await listDisks(world, now, [...new Set(silent)], [])
   }
 
-  const take = async (world: ReadWorld, id: keyof typeof TITLES): Promise<Recorded> => {
-    const now = await surveyWithTable(world)
+  const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
+    const now = await surveyWithPartitions(world)
     const restarting = failed().map(({ broker }) => broker)
     // A broker that has started again may already have led, and made others delete records: its disk no longer shows the time before.
     const restarted = failed().flatMap(({ broker, uid }) => {
-      const current = memberOfBroker(now, broker)?.uid
-      return current?.known === true && current.value !== null && current.value !== uid && !outOfService(now, broker) ? [broker] : []
+      const current = findBrokerNode(now, broker)?.uid
+      return current?.known === true && current.value !== null && current.value !== uid && !isOutOfService(now, broker) ? [broker] : []
     })
-    const wanted = disksToList(now, restarting, id === 'compare-stopped-replicas')
-    await list(world, now, wanted, id === 'compare-stopped-replicas' ? wanted : restarting)
+    const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
+    await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
     const table = now.partitions.known ? now.partitions.value : null
     const uncleanTopics = (table?.topics ?? []).filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name)
-    const seen = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
+    const currentFacts = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
     const compared =
-      wanted.length === 0
+      selected.length === 0
         ? []
-        : compareExposed(
+        : compareOfflinePartitions(
             now,
-            seen,
+            currentFacts,
             restarting.filter((broker) => !restarted.includes(broker)),
           )
-    const inSync = runningInSync(now, restarting)
-    const thin = [...(table?.rows() ?? [])].filter((row) => isThin(row, inSync(row), restarting)).map((row) => compareRow(now, seen, row))
+    const inSync = buildRunningIsrLookup(now, restarting)
+    const singleReplica = [...(table?.rows() ?? [])]
+      .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
+      .map((row) => compareReplicas(now, currentFacts, row))
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     return {
-      processes: runningProcesses(now, restarted),
-      inSync: table === null || hasTable ? null : recordInSync(table, runningInSync(now, restarted)),
-      ends: Object.fromEntries([...thin.map((one) => [one.name, recordCommitted(one, restarting)]), ...compared.map((one) => [one.name, recordEnds(one)])]),
+      processes: listRunningProcesses(now, restarted),
+      inSync: table === null || hasTable ? null : buildIsrBaseline(table, buildRunningIsrLookup(now, restarted)),
+      ends: Object.fromEntries([
+        ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
+        ...compared.map((one) => [one.name, buildPartitionBaseline(one)]),
+      ]),
       endangered: compared
-        .filter(({ behind, eligible }) => eligible !== null && behind.some(({ harmful, copy }) => harmful && diskOf(memberOfBroker(now, copy.broker)).fit))
+        .filter(
+          ({ behind, eligible }) => eligible !== null && behind.some(({ harmful, copy }) => harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit),
+        )
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
-      lateNodes: table === null ? lateNodesOf(now, compared) : [],
+      lateNodes: table === null ? orderLateNodes(now, compared) : [],
       uncleanTopics,
-      summary: summarize(compared, seen, table?.size ?? null),
+      summary: summarizeComparison(compared, currentFacts, table?.size ?? null),
     }
   }
 
@@ -261,20 +284,21 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
     refresh: async (world, now, brokers) => {
       // After a recovery without a replica in sync, the leader may lack what a later broker has.
       const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      const listed = await list(world, now, [...new Set([...disksToList(now, brokers), ...(compared ? brokers : [])])], brokers)
-      const exposed = listed > 0 && now.partitions.known ? compareExposed(now, facts(), brokers) : []
-      if (exposed.length > 0) later.push({ processes: [], inSync: null, ends: Object.fromEntries(exposed.map((one) => [one.name, recordEnds(one)])) })
-      for (const broker of brokers) await askLeaders(world, now, broker)
+      const listed = await listDisks(world, now, [...new Set([...selectDisksToList(now, brokers), ...(compared ? brokers : [])])], brokers)
+      const exposed = listed > 0 && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
+      if (exposed.length > 0)
+        later.push({ processes: [], inSync: null, ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])) })
+      for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {
-      const decision = decide<Recorded>({
+      const decision = decide<RecordedBaseline>({
         id,
-        title: TITLES[id],
+        title: STEP_TITLES[id],
         why: 'Kafka elects a broker without a look at its disk. The other replicas then delete the records that it lacks.',
         effect: 'read',
         aspects: [],
         budget: { expected: seconds(5), deadline: minutes(20) },
-        resolve: async (world) => ({ target: await take(world, id) }),
+        resolve: async (world) => ({ target: await takeBaseline(world, id) }),
         preview: ({ summary }) => ({ sentence: summary, changes: [], commands: [] }),
         expect: (now) => now,
         done: (_, { summary }) => ({ state: 'done', detail: summary }),
@@ -285,24 +309,24 @@ export const readReplicaDisks = (failed: () => readonly Failed[], gone: readonly
   }
 }
 
-const SURVEY_ATTEMPTS = 10
+const MAX_SURVEY_ATTEMPTS = 10
 
 /** One slow answer must not leave the run without a baseline. Without a quorum there is no table to wait for. */
-export const surveyWithTable = async (world: ReadWorld): Promise<Survey> => {
+export const surveyWithPartitions = async (world: ReadWorld): Promise<Survey> => {
   let last: Survey | null = null
   for (let attempt = 1; ; attempt += 1) {
     const now = await world.survey(['members', 'brokers', 'coordination', 'partitions'])
     const noQuorum = now.coordination.known && isKnownFalse(now.coordination.value.quorum)
-    if ((now.members.known && (now.partitions.known || noQuorum)) || now === last || attempt === SURVEY_ATTEMPTS) return now
+    if ((now.members.known && (now.partitions.known || noQuorum)) || now === last || attempt === MAX_SURVEY_ATTEMPTS) return now
     last = now
     await world.clock.sleep(seconds(1))
   }
 }
 
 /** A process that refuses connections is still starting: its disk may not be what the ISR says. */
-const runningProcesses = (now: Survey, except: readonly number[]): Baseline['processes'] =>
+const listRunningProcesses = (now: Survey, except: readonly number[]): RecordLossBaseline['processes'] =>
   (now.brokers.known ? now.brokers.value : []).flatMap(({ id, reachable }) => {
-    const member = memberOfBroker(now, id)
-    if (member === undefined || !member.uid.known || member.uid.value === null || except.includes(id) || isKnownFalse(reachable)) return []
-    return [{ member: member.name, uid: member.uid.value }]
+    const node = findBrokerNode(now, id)
+    if (node === undefined || !node.uid.known || node.uid.value === null || except.includes(id) || isKnownFalse(reachable)) return []
+    return [{ member: node.name, uid: node.uid.value }]
   })

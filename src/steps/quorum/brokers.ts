@@ -1,18 +1,29 @@
-// Checks the brokers once the quorum is back: the quorum belongs to their cluster, and running brokers register again.
-import { look, type Progress, type Step } from '../../engine/step.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { brokerStatus, nobodyRuns } from '../../judgement/diagnosis/status.ts'
-import { sessionsOver } from '../../judgement/plans/sessions.ts'
-import { alienHint, identityProblem } from '../../judgement/quorum/quorum-identity.ts'
-import { known } from '../../model/known.ts'
-import { memberOfBroker, type Survey, unmatchedBrokers } from '../../model/survey.ts'
-import { withBroker } from '../../survey/project.ts'
+// The brokers once the quorum is back: checks that the quorum belongs to their cluster, waits until running brokers
+// have registered again, and starts the others.
+import { act, type Decision, decide, forEach, inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
+import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
+import type { PreexistingProblems } from '../../judgement/health.ts'
+import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
+import { isKnownFalse, known } from '../../model/known.ts'
+import { findBrokerById, findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
-import { comesByItself } from '../brokers/start-broker.ts'
-import type { From } from './failed-quorum.ts'
+import { type FailedBroker, toFailedBroker } from '../brokers/failed-broker.ts'
+import type { BrokerOutage } from '../brokers/outage.ts'
+import { type BrokerStartPlan, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
+import { findLogRecoverySign, isAutoRestarting } from '../brokers/start.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
+import type { QuorumStepInputs } from './failed-quorum.ts'
+import { getNodeRunState } from './stop-cluster.ts'
 
-export const checkClusterId = ({ from }: From): Step =>
-  look<{ readonly clusterId: string | null }>({
+export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
+  inspect<{ readonly clusterId: string | null }>({
     id: 'check-cluster-id',
     title: 'Check that the quorum still belongs to this cluster',
     why: 'Recreated metadata has another cluster.id. Brokers that join it find none of their topics there.',
@@ -22,8 +33,8 @@ export const checkClusterId = ({ from }: From): Step =>
     resolve: async (world) => {
       const { clusterId } = from.value()
       const now = await world.survey()
-      const problem = identityProblem(now, clusterId)
-      return problem === null ? { target: { clusterId } } : { blocked: problem, hint: alienHint(now) }
+      const problem = findClusterMismatch(now, clusterId)
+      return problem === null ? { target: { clusterId } } : { blocked: problem, hint: getClusterMismatchAdvice(now) }
     },
     preview: ({ clusterId }, commands) => ({
       sentence: `check that the cluster.id is still ${clusterId ?? "the one on the brokers' disks"}`,
@@ -32,50 +43,54 @@ export const checkClusterId = ({ from }: From): Step =>
     }),
     expect: (now) => now,
     done: (now, { clusterId }) => {
-      const problem = identityProblem(now, clusterId)
-      if (problem !== null) return { state: 'not-started', detail: problem, hopeless: problem }
+      const problem = findClusterMismatch(now, clusterId)
+      if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
       const view = now.coordination.known ? now.coordination.value : null
       if (view?.kind === 'zookeeper' && !view.clusterId.known) return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
       if (now.clusterId.known) return { state: 'done', detail: `cluster.id ${now.clusterId.value}` }
       // After a power cut no broker runs to report the id, and a hung one does not either. A controller refuses to start on the disk of another cluster.
-      const silent = now.brokers.known && now.brokers.value.every(({ id }) => staysDown(now, id) || brokerStatus(now, id).status === 'hung')
+      const silent = now.brokers.known && now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
       return silent ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' } : { state: 'under-way', detail: now.clusterId.why }
     },
   })
 
 /** Being registered is not enough: after a broker dies, its registration lasts until its session ends. */
-const notBack = (now: Survey, brokers: readonly number[]): readonly number[] => brokers.filter((id) => brokerStatus(now, id).status !== 'up')
+const filterBrokersNotUp = (now: Survey, brokers: readonly number[]): readonly number[] => brokers.filter((id) => getBrokerStatus(now, id).status !== 'up')
 
 /** Only an operator or a later step starts this broker. */
 const staysDown = (now: Survey, id: number): boolean => {
-  const member = memberOfBroker(now, id)
-  if (member === undefined) return nobodyRuns(now, id)
-  return member.state.known && member.state.value === 'stopped' && !comesByItself(member)
+  const node = findBrokerNode(now, id)
+  if (node === undefined) return isBrokerWithoutNode(now, id)
+  return node.state.known && node.state.value === 'stopped' && !isAutoRestarting(node)
 }
 
-interface Waiting {
+interface ReregistrationTarget {
   readonly since: Instant
   /** How long kdr waits for them: by then their old sessions have ended. */
   readonly session: Millis
   readonly brokers: readonly number[]
 }
 
-const reregistered = (now: Survey, { since, session, brokers }: Waiting): Progress => {
-  const out = notBack(now, brokers)
+const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): StepProgress => {
+  const out = filterBrokersNotUp(now, brokers)
   const measure = { done: brokers.length - out.length, total: brokers.length, unit: 'brokers' }
   if (out.length === 0) return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
   const expected = out.filter((id) => !staysDown(now, id))
-  if (expected.length === 0) return { state: 'done', detail: `broker ${few(out)} does not run: a later step handles it`, measure }
-  const words = `broker ${few(expected)} is not back`
-  const blind = expected.filter((id) => brokerStatus(now, id).status === 'unknown')
-  if (now.takenAt - since < session) return { state: 'under-way', detail: `${words} yet`, measure }
-  if (blind.length > 0)
-    return { state: 'unknown', detail: `kdr cannot tell whether broker ${few(blind)} is back: ${brokerStatus(now, blind[0] ?? -1).because}`, measure }
-  return { state: 'done', detail: `${words} ${formatDuration(session)} after the quorum was back`, measure }
+  if (expected.length === 0) return { state: 'done', detail: `broker ${joinTruncated(out)} does not run: a later step handles it`, measure }
+  const text = `broker ${joinTruncated(expected)} is not back`
+  const unreadable = expected.filter((id) => getBrokerStatus(now, id).status === 'unknown')
+  if (now.takenAt - since < session) return { state: 'under-way', detail: `${text} yet`, measure }
+  if (unreadable.length > 0)
+    return {
+      state: 'unknown',
+      detail: `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ${getBrokerStatus(now, unreadable[0] ?? -1).because}`,
+      measure,
+    }
+  return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
 }
 
-export const awaitBrokers = ({ from }: From): Step =>
-  look<Waiting>({
+export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
+  inspect<ReregistrationTarget>({
     id: 'await-brokers',
     title: 'Wait until the running brokers have registered again',
     why: 'Running brokers connect again by themselves. A restart now would cause another outage.',
@@ -84,19 +99,257 @@ export const awaitBrokers = ({ from }: From): Step =>
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
-      return { target: { since: now.takenAt, session: sessionsOver(now), brokers: from.value().brokers } }
+      return { target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers: from.value().brokers } }
     },
-    takes: ({ session }) => session + minutes(1),
+    minTimeout: ({ session }) => session + minutes(1),
     preview: ({ session, brokers }, commands) => ({
-      sentence: `wait up to ${formatDuration(session)} until broker ${few(brokers)} is registered`,
+      sentence: `wait up to ${formatDuration(session)} until broker ${joinTruncated(brokers)} is registered`,
       changes: [],
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now, { brokers }) =>
       brokers.reduce((survey, id) => {
         // Replica lists may still name a broker that no node runs.
-        const back = known(memberOfBroker(now, id) !== undefined || unmatchedBrokers(now).length > 0, 'projected')
-        return withBroker(survey, id, { registered: back, reachable: back, advertised: back })
+        const back = known(findBrokerNode(now, id) !== undefined || listUnmatchedBrokerNodes(now).length > 0, 'projected')
+        return projectBroker(survey, id, { registered: back, reachable: back, advertised: back })
       }, now),
-    done: reregistered,
+    done: checkReregistered,
   })
+
+// Brokers that kdr has stopped start in the order of the comparison, each when the one before serves: the first one that is up may become leader.
+
+interface StoppedBrokerOrder {
+  readonly order: readonly number[]
+}
+
+/** The snapshot also contains sessions. The registrations in it last until these sessions expire. */
+export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Step =>
+  inspect<{ readonly brokers: readonly number[]; readonly session: Millis }>({
+    id: 'await-expired',
+    title: 'Wait until the registrations in the snapshot have expired',
+    why: 'A broker that starts while an old registration of its id exists exits with NODEEXISTS.',
+    effect: 'read',
+    aspects: ['members', 'brokers', 'coordination'],
+    budget: { expected: seconds(20), deadline: minutes(3) },
+    resolve: async (world) => {
+      const brokers = plan.valueOrNull()?.order ?? []
+      return brokers.length === 0 ? { nothing: 'no broker was stopped' } : { target: { brokers, session: computeSessionExpiryWait(await world.survey()) } }
+    },
+    minTimeout: ({ session }) => session,
+    preview: ({ brokers }) => ({ sentence: `wait until broker ${joinTruncated(brokers)} is no longer registered`, changes: [], commands: [] }),
+    expect: (now, { brokers }) => brokers.reduce(projectBrokerDown, now),
+    done: (now, { brokers }) => {
+      const left = brokers.filter((id) => !isOldRegistrationGone(now, id))
+      return left.length === 0
+        ? { state: 'done', detail: 'no broker is registered' }
+        : { state: 'under-way', detail: `broker ${joinTruncated(left)} is still registered` }
+    },
+  })
+
+/** The broker is not registered, or it runs again, which makes the registration its own. */
+const isOldRegistrationGone = (now: Survey, id: number): boolean => {
+  const registered = findBrokerById(now, id)?.registered
+  const state = findBrokerNode(now, id)?.state
+  return (registered !== undefined && isKnownFalse(registered)) || (state?.known === true && state.value !== 'stopped')
+}
+
+interface StartStoppedTarget {
+  readonly broker: number
+  readonly member: string
+}
+
+const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
+  act<StartStoppedTarget>({
+    id: 'start-stopped-broker',
+    title: 'Start the broker again and wait until it serves',
+    why: 'The first broker that is up may become leader. Brokers that lack records start last.',
+    effect: 'restart',
+    aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
+    budget: { expected: minutes(1), deadline: minutes(15) },
+    guards: [...outageStartGuards(), recordLossAtStartGuard(disks.facts)],
+    recheckOnResume: true,
+    resolve: async (world) => {
+      const now = await world.survey()
+      const member = findBrokerNode(now, broker)
+      if (member === undefined || !member.state.known) return { unknown: `kdr cannot tell whether broker ${broker} runs` }
+      if (member.state.value !== 'stopped') return { nothing: `${member.name} is ${member.state.value}` }
+      if (isAutoRestarting(member)) return { nothing: `the platform is starting ${member.name}` }
+      await disks.refresh(world, now, listCoStartedBrokers(now, broker))
+      return { target: { broker, member: member.name } }
+    },
+    preview: ({ member }, commands) => ({
+      sentence: `start ${member} (broker ${broker})`,
+      changes: [`broker ${broker} registers again`],
+      commands: [commands.start(member)],
+    }),
+    act: async (world, { member }, signal) => {
+      disks.expire([broker])
+      await world.change.platform.start({ name: member, uid: null }, signal)
+      return undefined
+    },
+    expect: (now, { member }) =>
+      projectBrokerBack(
+        projectNode(now, member, { state: known('running', 'projected'), uid: known('projected', 'projected'), waiting: known(null, 'projected') }),
+        broker,
+      ),
+    done: (now, { member }) => {
+      const observed = getNodeRunState(now, member)
+      if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
+      if (observed.state === 'stopped') {
+        const node = findNodeByName(now, member)
+        if (node !== undefined && isAutoRestarting(node)) return { state: 'under-way', detail: `the platform is starting ${member}` }
+        return { state: 'not-started', detail: `${member} does not run`, fatalReason: `${member} does not run: its log says why` }
+      }
+      const { status, because } = getBrokerStatus(now, broker)
+      const node = findNodeByName(now, member)
+      if (status !== 'up') return { state: 'under-way', detail: because, ...(node === undefined ? {} : findLogRecoverySign(node)) }
+      const waiting = countLeaderlessPartitions(now, broker)
+      return waiting === 0
+        ? { state: 'done', detail: `broker ${broker} serves` }
+        : { state: 'under-way', detail: `${waiting} partitions that broker ${broker} may lead have no leader yet` }
+    },
+  })
+
+/** These partitions need a leader before the next broker starts, because that broker may lack records. */
+const countLeaderlessPartitions = (now: Survey, broker: number): number =>
+  now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length : 0
+
+export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: ReplicaDisks): RunbookPart =>
+  forEach({
+    id: 'start-brokers',
+    title: 'each stopped broker, in the order of the comparison: start it, wait until it serves',
+    items: () =>
+      (plan.valueOrNull()?.order ?? []).map((broker) => ({ key: String(broker), title: `broker ${broker}`, parts: [startStoppedBroker(broker, disks)] })),
+  })
+
+// Starts brokers that are down although the quorum is back: a power cut takes both. They start as in a multi-broker recovery,
+// in the order that their partitions need.
+
+/** How long ZooKeeper sessions may outlive the last broker. Until they end, the last known ISRs cannot be read. */
+const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
+
+const listBrokersNotUp = (now: Survey): readonly number[] =>
+  (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => !isBrokerWithoutNode(now, id) && getBrokerStatus(now, id).status !== 'up')
+
+/** A running broker whose status is unknown is not restarted: the verification checks it again. */
+const listDownBrokers = (now: Survey): readonly number[] =>
+  listBrokersNotUp(now).filter((id) => {
+    const state = findBrokerNode(now, id)?.state
+    return getBrokerStatus(now, id).status !== 'unknown' || state?.known !== true || state.value !== 'running'
+  })
+
+const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  const down = listDownBrokers(now)
+  const dead: FailedBroker[] = []
+  for (const id of down) {
+    const found = toFailedBroker(now, id, 'multi-broker')
+    if (!('target' in found)) return found as StepResolution<never>
+    dead.push(found.target)
+  }
+  const survivors = now.brokers.value.map(({ id }) => id).filter((id) => !down.includes(id) && !isBrokerWithoutNode(now, id))
+  return {
+    target: {
+      dead,
+      survivors,
+      gone: [],
+      unrun: now.brokers.value.map(({ id }) => id).filter((id) => isBrokerWithoutNode(now, id)),
+    },
+  }
+}
+
+const surveyUntilSettled = async (world: ReadWorld): Promise<Survey> => {
+  const deadline = world.clock.monotonic() + SESSION_EXPIRY_TIMEOUT_MS
+  for (let last: Survey | null = null; ; await world.clock.sleep(seconds(1))) {
+    const now = await world.survey()
+    const clear = now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown')
+    if (clear || now === last || !hasQuorum(now) || world.clock.monotonic() >= deadline) return now
+    last = now
+  }
+}
+
+/** A decision, so that a resumed run continues with the same brokers. */
+export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
+  decide<BrokerOutage>({
+    id: 'find-dead-brokers',
+    title: 'Check which brokers are still down',
+    why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
+    effect: 'read',
+    aspects: ['members', 'brokers', 'coordination', 'partitions'],
+    budget: { expected: seconds(3), deadline: minutes(2) },
+    resolve: async (world) => resolveDeadBrokers(await surveyUntilSettled(world)),
+    preview: ({ dead }) => ({ sentence: describeDeadBrokers(dead), changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, { dead }) => ({ state: 'done', detail: describeDeadBrokers(dead) }),
+  })
+
+const describeDeadBrokers = (dead: readonly FailedBroker[]): string =>
+  dead.length === 0 ? 'every broker is back' : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`
+
+/** Why each broker is not back: the reason from the plan, or its state now. */
+const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: BrokerStartPlan): readonly string[] =>
+  dead
+    .filter(({ broker }) => getBrokerStatus(now, broker).status !== 'up')
+    .map(({ broker }) => `broker ${broker}: ${held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because}`)
+
+const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartPlan>): Step =>
+  inspect<{ readonly left: readonly string[] }>({
+    id: 'demand-brokers',
+    title: 'Check that every broker is back',
+    why: 'This step names brokers that need a repair before they can start. The others already serve.',
+    effect: 'read',
+    aspects: ['members', 'brokers', 'coordination'],
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const left = describeMissingBrokers(now, outage.value(), plan.value())
+      if (left.length === 0) return { nothing: 'every broker is back' }
+      if (isProjected(now)) return { target: { left } }
+      const ids = outage.value().dead.flatMap(({ broker }) => (getBrokerStatus(now, broker).status === 'up' ? [] : [broker]))
+      return {
+        blocked: `the quorum is back, but not every broker: ${left.join('; ')}`,
+        hint: `repair it and resume the run; if it will never come back: kdr recover multi-broker --gone ${ids.join(',')}`,
+      }
+    },
+    preview: ({ left }) => ({ sentence: `repair first: ${left.join('; ')}`, changes: [], commands: [] }),
+    expect: (now) => outage.value().dead.reduce((after, { broker }) => projectBrokerBack(after, broker), now),
+    done: (now) => {
+      const left = describeMissingBrokers(now, outage.value(), plan.value())
+      return left.length === 0 ? { state: 'done', detail: 'every broker is back' } : { state: 'under-way', detail: joinTruncated(left) }
+    },
+  })
+
+interface DeadBrokerRevival {
+  readonly each: RunbookPart
+  /** Topics that had unclean election on before one of the starts. */
+  readonly uncleanSeen: () => readonly string[]
+  /** Partitions for which no start order keeps every record. */
+  readonly atRisk: () => readonly string[]
+}
+
+/** Brokers whose disks lost their data start last, when the others lead. */
+export const reviveDeadBrokers = (outage: Decision<BrokerOutage>, priorProblems: Decision<PreexistingProblems>, disks: ReplicaDisks): DeadBrokerRevival => {
+  const starts = planBrokerStarts(outage, 'plan-starts', disks)
+  const rest = planBrokerStarts(outage, 'plan-rest', disks)
+  const revived = reviveEachBroker(outage, starts, 'revive', disks)
+  const others = reviveEachBroker(outage, rest, 'rest', disks)
+  const parts = [
+    starts.step,
+    revived.each,
+    waitForLiveReplicas(outage, 'await-replicas', priorProblems),
+    rest.step,
+    others.each,
+    requireDeadBrokersBack(outage, rest),
+    waitForLiveReplicas(outage, 'await-rest', priorProblems),
+  ]
+  const each = forEach({
+    id: 'dead-brokers',
+    title: 'the brokers that are down: start them in the order that their partitions need',
+    items: () => ((outage.valueOrNull()?.dead ?? []).length === 0 ? [] : [{ key: 'brokers', title: 'the brokers that are down', parts }]),
+  })
+  return {
+    each,
+    atRisk: () => rest.valueOrNull()?.atRisk ?? [],
+    uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
+  }
+}

@@ -1,34 +1,36 @@
 // Saves evidence of a broken quorum before any start: the logs of its nodes, their answers, and for an empty majority the data of the
 // surviving node, which may be the only copy of the cluster's metadata.
-import { act, type Decision, decide, type Resolution, type Step } from '../../engine/step.ts'
-import { within } from '../../engine/within.ts'
-import { KdrError, wordsOf } from '../../errors.ts'
-import { roleOf } from '../../judgement/quorum/quorum.ts'
-import { memberOf } from '../../model/survey.ts'
+import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { raceAbort } from '../../engine/timeouts.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { getQuorumRole } from '../../judgement/quorum/status.ts'
+import { findNodeByName } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { captureMembers, type Kept } from '../brokers/evidence.ts'
-import { type From, survivorsOf } from './failed-quorum.ts'
+import { type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
+import { listSurvivingNodes, type QuorumStepInputs } from './failed-quorum.ts'
 
-const WORDS = ['srvr', 'mntr'] as const
+const FOUR_LETTER_WORDS = ['srvr', 'mntr'] as const
 
 /** The answers of each server to four-letter words. A server that does not answer is evidence too. */
-const captureWords = async (world: ReadWorld, addresses: readonly string[]): Promise<readonly string[]> => {
+const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[]): Promise<readonly string[]> => {
   const { coordination } = world
   if (coordination === null || addresses.length === 0) return []
-  const limit = world.clock.deadline(seconds(15))
-  const answers = await Promise.all(WORDS.map((word) => within(coordination.word(word, addresses, limit), limit).catch(() => new Map())))
+  const timeout = world.clock.deadline(seconds(15))
+  const answers = await Promise.all(
+    FOUR_LETTER_WORDS.map((word) => raceAbort(coordination.fourLetterWord(word, addresses, timeout), timeout).catch(() => new Map())),
+  )
   const text = addresses.flatMap((address) =>
-    WORDS.flatMap((word, at) => {
+    FOUR_LETTER_WORDS.flatMap((word, at) => {
       const answer = answers[at]?.get(address)
       return [`# ${word} of ${address}`, answer?.known === true ? answer.value : `not available: ${answer?.why ?? 'no answer'}`]
     }),
   )
-  return [world.evidence('zookeeper-words.txt', `${text.join('\n')}\n`)]
+  return [world.saveEvidence('zookeeper-words.txt', `${text.join('\n')}\n`)]
 }
 
-export const captureQuorum = ({ from }: From): Decision<Kept> =>
-  decide<Kept>({
+export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<SavedEvidence> =>
+  decide<SavedEvidence>({
     id: 'capture-evidence',
     title: 'Capture evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
@@ -37,17 +39,17 @@ export const captureQuorum = ({ from }: From): Decision<Kept> =>
     budget: { expected: seconds(10), deadline: minutes(3) },
     resolve: async (world) => {
       const now = await world.survey()
-      const role = roleOf(from.value())
+      const role = getQuorumRole(from.value())
       const all = now.members.known ? now.members.value : []
-      const members = all.filter(({ roles }) => roles.includes(role))
+      const nodes = all.filter(({ roles }) => roles.includes(role))
       // This run starts dead brokers later, which overwrites their logs.
       const dead = all.filter(({ roles, state }) => roles.includes('broker') && !roles.includes(role) && state.known && state.value !== 'running')
-      const kept = await captureMembers(
+      const saved = await saveNodeEvidence(
         world,
-        [...members, ...dead].map(({ name }) => name),
+        [...nodes, ...dead].map(({ name }) => name),
       )
-      const addresses = role === 'zookeeper' ? members.flatMap((member) => member.addresses.slice(0, 1)) : []
-      return { target: { ...kept, files: [...kept.files, ...(await captureWords(world, addresses))] } }
+      const addresses = role === 'zookeeper' ? nodes.flatMap((node) => node.addresses.slice(0, 1)) : []
+      return { target: { ...saved, files: [...saved.files, ...(await saveFourLetterWords(world, addresses))] } }
     },
     preview: (_, commands) => ({
       sentence: 'save logs, answers and metadata in the folder of the run',
@@ -61,57 +63,58 @@ export const captureQuorum = ({ from }: From): Decision<Kept> =>
     }),
   })
 
-interface Copied {
+interface SurvivorCopies {
   readonly files: readonly string[]
   /** Nodes that are not copied yet, because their disks cannot be read before they run. */
   readonly left: readonly string[]
 }
 
-const COPY = minutes(10)
+const COPY_TIMEOUT_MS = minutes(10)
 
-const copyOne = async (world: ReadWorld, member: string): Promise<readonly string[]> => {
-  const limit = world.clock.deadline(COPY)
+const copyNodeData = async (world: ReadWorld, node: string): Promise<readonly string[]> => {
+  const timeout = world.clock.deadline(COPY_TIMEOUT_MS)
   const files: string[] = []
-  for (const { path, tar } of await within(world.platform.data(member, limit), limit)) {
-    files.push(await within(world.keep(`${member}${path.replaceAll('/', '-')}.tar.gz`, tar), limit))
+  for (const { path, tar } of await raceAbort(world.platform.archiveDataDirs(node, timeout), timeout)) {
+    files.push(await raceAbort(world.saveFile(`${node}${path.replaceAll('/', '-')}.tar.gz`, tar), timeout))
   }
   return files
 }
 
-const KEEP = 'The surviving node may have the only copy of the cluster metadata. kdr copies it before any risk. The copy has password hashes: keep it safe.'
-const ALONE = 'kdr starts no empty node before the surviving node has been copied'
+const COPY_REASON =
+  'The surviving node may have the only copy of the cluster metadata. kdr copies it before any risk. The copy has password hashes: keep it safe.'
+const COPY_FIRST_HINT = 'kdr starts no empty node before the surviving node has been copied'
 
 /** A disk that can be read only while its node runs is copied later, when that node runs alone. */
-const copyAll = async (world: ReadWorld, members: readonly string[]): Promise<Resolution<Copied>> => {
+const copyReadableNodes = async (world: ReadWorld, nodes: readonly string[]): Promise<StepResolution<SurvivorCopies>> => {
   const files: string[] = []
   const left: string[] = []
-  for (const member of members) {
+  for (const node of nodes) {
     try {
-      files.push(...(await copyOne(world, member)))
-    } catch (thrown) {
-      const state = memberOf(await world.survey(), member)?.state
+      files.push(...(await copyNodeData(world, node)))
+    } catch (error) {
+      const state = findNodeByName(await world.survey(), node)?.state
       const runs = state?.known === true && state.value === 'running'
-      const reachable = !(thrown instanceof KdrError && thrown.code === 'data-unreachable')
-      if (runs || reachable) return { blocked: `the data of ${member} could not be copied: ${wordsOf(thrown)}`, hint: ALONE }
-      left.push(member)
+      const reachable = !(error instanceof KdrError && error.code === 'data-unreachable')
+      if (runs || reachable) return { blocked: `the data of ${node} could not be copied: ${errorMessage(error)}`, hint: COPY_FIRST_HINT }
+      left.push(node)
     }
   }
   return { target: { files, left } }
 }
 
-const preview = (members: readonly string[]) => ({ sentence: `copy the data of ${members.join(', ')} into the folder of the run`, changes: [], commands: [] })
+const previewCopy = (nodes: readonly string[]) => ({ sentence: `copy the data of ${nodes.join(', ')} into the folder of the run`, changes: [], commands: [] })
 
-export const copySurvivors = ({ from }: From): Decision<Copied> => {
-  const members = () => survivorsOf(from.value())
-  return decide<Copied>({
+export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
+  const nodes = () => listSurvivingNodes(from.value())
+  return decide<SurvivorCopies>({
     id: 'copy-survivor',
     title: 'Copy the data of the surviving node',
-    why: KEEP,
+    why: COPY_REASON,
     effect: 'read',
     aspects: [],
-    budget: { expected: seconds(10), deadline: COPY },
-    resolve: async (world) => (members().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyAll(world, members())),
-    preview: () => preview(members()),
+    budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
+    resolve: async (world) => (nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes())),
+    preview: () => previewCopy(nodes()),
     expect: (now) => now,
     done: (_, { files, left }) => ({
       state: 'done',
@@ -121,24 +124,24 @@ export const copySurvivors = ({ from }: From): Decision<Copied> => {
 }
 
 /** Copies nodes that could not be read before they ran. This still happens before any empty node starts. */
-export const copyRunning = (first: Decision<Copied>): Step =>
-  act<Pick<Copied, 'left'>>({
+export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =>
+  act<Pick<SurvivorCopies, 'left'>>({
     id: 'copy-running-survivor',
     title: 'Copy the data of a surviving node that could not be read earlier',
-    why: KEEP,
+    why: COPY_REASON,
     effect: 'probe',
     aspects: [],
-    budget: { expected: seconds(10), deadline: COPY },
+    budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
     guards: [],
     resolve: async () => {
       const { left } = first.value()
       return left.length === 0 ? { nothing: 'every surviving node is already copied' } : { target: { left } }
     },
-    preview: ({ left }) => preview(left),
+    preview: ({ left }) => previewCopy(left),
     act: async (world, { left }) => {
-      for (const member of left) {
-        await copyOne(world, member).catch((thrown) => {
-          throw new KdrError(`the data of ${member} could not be copied: ${wordsOf(thrown)}`, { code: 'not-copied', hint: ALONE })
+      for (const node of left) {
+        await copyNodeData(world, node).catch((error) => {
+          throw new KdrError(`the data of ${node} could not be copied: ${errorMessage(error)}`, { code: 'not-copied', hint: COPY_FIRST_HINT })
         })
       }
       return undefined

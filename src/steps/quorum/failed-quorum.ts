@@ -1,27 +1,26 @@
 // Decides once, from a survey, which quorum a recovery is about and which case it is. Later steps get that decision.
-
-import { type Decision, decide, type Resolution } from '../../engine/step.ts'
-import { nameOfQuorum } from '../../judgement/quorum/quorum.ts'
-import { judgeQuorum, type QuorumCase } from '../../judgement/quorum/quorum-case.ts'
-import type { Aspect, Survey } from '../../model/survey.ts'
+import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import { REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
+import { classifyQuorumFailure, formatQuorumName, type QuorumRecoveryCase } from '../../judgement/quorum/status.ts'
+import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { lookUntilTold } from '../checks/look-until-told.ts'
+import { retryWhileUnknown } from '../checks/retry-unknown.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 
-interface BrokenMember {
+interface BrokenQuorumNode {
   readonly name: string
   readonly disk: 'intact' | 'unknown' | 'blank'
   /** The node is both broker and controller. */
   readonly combined: boolean
 }
 
-export interface FailedQuorum {
+interface FailedQuorum {
   readonly kind: 'zookeeper' | 'kraft'
-  readonly case: QuorumCase
+  readonly case: QuorumRecoveryCase
   readonly because: string
   /** In repair order: nodes with their data come first. */
-  readonly broken: readonly BrokenMember[]
+  readonly broken: readonly BrokenQuorumNode[]
   /** The cluster.id when the run began; null: not known. */
   readonly clusterId: string | null
   /** ZooKeeper serves but has no data of this cluster: kdr empties its nodes for the copy. */
@@ -30,20 +29,20 @@ export interface FailedQuorum {
   readonly brokers: readonly number[]
 }
 
-export type From = { readonly from: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
+export type QuorumStepInputs = { readonly from: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
 
 /** Nodes with their data, or whose disks could not be read yet. Empty before the decision. */
-export const survivorsOf = (quorum: FailedQuorum | null): readonly string[] =>
+export const listSurvivingNodes = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk }) => disk !== 'blank').map(({ name }) => name)
 /** Combined nodes that lack records come last. */
-export const inStartOrder = ({ disks }: From, names: readonly string[]): readonly string[] =>
+export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly string[]): readonly string[] =>
   [...names].sort((a, b) => disks.lateNodes().indexOf(a) - disks.lateNodes().indexOf(b))
 /** Empty nodes of the quorum. An empty combined node starts later as a broker, once others lead its partitions. */
-export const emptyOf = (quorum: FailedQuorum | null): readonly string[] =>
+export const listEmptyQuorumNodes = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk, combined }) => disk === 'blank' && !combined).map(({ name }) => name)
 
-const resolveQuorum = (now: Survey, copy: boolean): Resolution<FailedQuorum> => {
-  const judged = judgeQuorum(now, copy)
+const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
+  const judged = classifyQuorumFailure(now, hasSnapshot)
   if (!('target' in judged)) return judged
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
   const { kind, case: which, because, broken, foreign } = judged.target
@@ -61,21 +60,21 @@ const resolveQuorum = (now: Survey, copy: boolean): Resolution<FailedQuorum> => 
 }
 
 /** The aspects that show the state of the quorum. Brokers without a quorum answer all other requests late. */
-export const QUORUM: readonly Aspect[] = ['members', 'coordination']
+export const QUORUM_ASPECTS: readonly SurveyAspect[] = ['members', 'coordination']
 
 /** A quorum that has just lost a node elects a leader, and does not answer during that time. */
-export const lookAtQuorum = <T>(world: ReadWorld, judge: (now: Survey) => Resolution<T>): Promise<Resolution<T>> =>
-  lookUntilTold(world, judge, { look: () => world.survey(QUORUM) })
+export const resolveFromQuorumSurvey = <T>(world: ReadWorld, resolve: (now: Survey) => StepResolution<T>): Promise<StepResolution<T>> =>
+  retryWhileUnknown(world, resolve, { survey: () => world.survey(QUORUM_ASPECTS) })
 
 /** Journals of older runs do not have these fields. */
-const reviseQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
+const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
   foreign: false,
   ...old,
-  broken: (Array.isArray(broken) ? broken : []).map((member: object) => ({ combined: false, ...member })),
+  broken: (Array.isArray(broken) ? broken : []).map((node: object) => ({ combined: false, ...node })),
 })
 
-/** `copy`: the operator named a copy that may replace the lost data. */
-export const checkQuorum = (copy = false): Decision<FailedQuorum> =>
+/** `hasSnapshot`: the operator named a copy that may replace the lost data. */
+export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum> =>
   decide<FailedQuorum>({
     id: 'check-quorum',
     title: 'Check the quorum and the disks of its nodes',
@@ -83,9 +82,47 @@ export const checkQuorum = (copy = false): Decision<FailedQuorum> =>
     effect: 'read',
     aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
-    resolve: (world) => lookUntilTold(world, (now) => resolveQuorum(now, copy)),
-    revise: reviseQuorum,
+    resolve: (world) => retryWhileUnknown(world, (now) => resolveFailedQuorum(now, hasSnapshot)),
+    migrate: upgradeJournalledQuorum,
     preview: ({ because }, commands) => ({ sentence: because, changes: [], commands: [commands.list()] }),
     expect: (now) => now,
-    done: (_, quorum) => ({ state: 'done', detail: `${nameOfQuorum(quorum)}: ${quorum.because}` }),
+    done: (_, quorum) => ({ state: 'done', detail: `${formatQuorumName(quorum)}: ${quorum.because}` }),
+  })
+
+// When the data of the quorum is lost for good, no node can start. This step says who takes over, with what, and what not to do
+// until then.
+
+interface HandOverMessage {
+  readonly blocked: string
+  readonly hint: string
+}
+
+const COMPLETE_LOSS_HINT = `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
+
+const ZOOKEEPER_HAND_OVER: HandOverMessage = {
+  blocked: 'the data of every ZooKeeper node is gone: empty nodes would create metadata without topics and users, with another cluster.id',
+  hint: `keep the brokers running: they still serve the partitions that they lead. If you have a copy of a node's data, run this again with --snapshot <file or folder>. kdr then stops the brokers and compares their log end offsets, because an older copy has stale ISRs; ${COMPLETE_LOSS_HINT}`,
+}
+
+const KRAFT_HAND_OVER: HandOverMessage = {
+  blocked:
+    'a majority of the controllers has lost its disks. If they were formatted again, they would elect each other and forget every topic (apache/kafka#12597), so kdr formats nothing',
+  hint: `restore the disks of a majority. On a dynamic quorum (KIP-853) you can also force a standalone quorum on the controller with the LONGEST log; this cannot be undone, and kdr does not do it; ${COMPLETE_LOSS_HINT}`,
+}
+
+export const handOverLostQuorum = (id: 'hand-over-zookeeper' | 'hand-over-controllers', { from }: QuorumStepInputs): Step =>
+  inspect<HandOverMessage>({
+    id,
+    title: 'Hand over: the data of the quorum is gone',
+    why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async () => {
+      const { blocked, hint } = id === 'hand-over-zookeeper' ? ZOOKEEPER_HAND_OVER : KRAFT_HAND_OVER
+      return { blocked: `${from.value().because}: ${blocked}`, hint }
+    },
+    preview: ({ blocked }) => ({ sentence: blocked, changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, { blocked }) => ({ state: 'not-started', detail: blocked, fatalReason: blocked }),
   })

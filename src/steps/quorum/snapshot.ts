@@ -1,29 +1,39 @@
-// The copy from which kdr restores a lost ensemble. kdr compares it with the disks of the brokers twice: while they still serve, and
-// when they are stopped and their logs no longer change.
-
-import { type Decision, decide, type Resolution } from '../../engine/step.ts'
-import { within } from '../../engine/within.ts'
-import { KdrError, wordsOf } from '../../errors.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { besideTheirs } from '../../judgement/plans/ordinals.ts'
-import { diskProblem, identityProblem } from '../../judgement/quorum/quorum-identity.ts'
-import { type Disks, type JudgedRestore, judgeRestore, type KafkaRecord, type MayFollow, recordOf } from '../../judgement/quorum/snapshot-fits.ts'
-import { below, clustersIn } from '../../model/chroot.ts'
-import type { ReplicaOnDisk } from '../../model/replicas.ts'
-import type { CopiedFile } from '../../model/zookeeper-copy/copied-file.ts'
-import { readTree } from '../../model/zookeeper-copy/tree.ts'
+// Restores a lost ensemble from a copy of a ZooKeeper data directory. kdr compares the copy with the brokers' disks
+// twice: while they still serve, and when they are stopped and their logs no longer change.
+import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
+import { raceAbort } from '../../engine/timeouts.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { findClusterMismatch, findForeignDisk } from '../../judgement/quorum/identity.ts'
+import {
+  buildOrdinalConstraint,
+  parseZooKeeperMetadata,
+  planSnapshotRestore,
+  type ReplicasByBroker,
+  type SnapshotRestorePlan,
+  type StartConstraint,
+  type ZooKeeperMetadata,
+} from '../../judgement/quorum/stale-metadata.ts'
+import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { known } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { findKafkaChroots, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { projectNode } from '../../survey/projection.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
-import type { From } from './failed-quorum.ts'
+import { type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 
 /** A copy of a ZooKeeper data directory that the operator named. A resumed run compares the digest. */
-export interface SnapshotFiles {
+export interface ZkSnapshotFiles {
   readonly paths: readonly string[]
   /** Lower-case hexadecimal SHA-256 of names and contents. */
   readonly sha256: string
 }
 
-interface ReadSnapshot {
+interface ZkSnapshotSummary {
   readonly clusterId: string
   readonly zxid: string
   readonly at: Instant | null
@@ -31,8 +41,8 @@ interface ReadSnapshot {
 }
 
 /** Reads the copy again and refuses it if it has changed. Throws `file-unreadable`, `bad-snapshot`. */
-export const loadSnapshot = async (world: Pick<ReadWorld, 'files'>, { paths, sha256 }: SnapshotFiles): Promise<readonly CopiedFile[]> => {
-  const { files, sha256: now } = await world.files.copy(paths)
+const loadSnapshot = async (world: Pick<ReadWorld, 'files'>, { paths, sha256 }: ZkSnapshotFiles): Promise<readonly ZooKeeperFile[]> => {
+  const { files, sha256: now } = await world.files.readZooKeeperFiles(paths)
   if (now === sha256) return files
   throw new KdrError(`${paths.join(', ')} has changed since this run began`, {
     code: 'bad-snapshot',
@@ -42,22 +52,22 @@ export const loadSnapshot = async (world: Pick<ReadWorld, 'files'>, { paths, sha
 }
 
 /** An ensemble may serve several clusters, each in its own chroot. `own` is the cluster that kdr restores; null: the only one. */
-const recordIn = async (world: ReadWorld, snapshot: SnapshotFiles, own: string | null) => {
-  const tree = readTree(await loadSnapshot(world, snapshot))
-  const clusters = clustersIn(tree.data)
+const readClusterRecord = async (world: ReadWorld, snapshot: ZkSnapshotFiles, own: string | null) => {
+  const tree = replayZooKeeperFiles(await loadSnapshot(world, snapshot))
+  const clusters = findKafkaChroots(tree.data)
   const mine = clusters.find(({ clusterId }) => clusterId === own) ?? clusters[0]
   const others = clusters.filter((each) => each !== mine).map(({ chroot, clusterId }) => `${clusterId} below ${chroot || '/'}`)
-  return { tree, others, record: recordOf(below(tree.data, mine?.chroot ?? '')) }
+  return { tree, others, record: parseZooKeeperMetadata(selectChroot(tree.data, mine?.chroot ?? '')) }
 }
 
 /** A dry run that does not know the case yet also reaches this. */
-export const NONE_NAMED = { blocked: 'no copy to restore from was given', hint: 'give the copy of one node: --snapshot <file or folder>' } as const
+const NO_SNAPSHOT_GIVEN = { blocked: 'no copy to restore from was given', hint: 'give the copy of one node: --snapshot <file or folder>' } as const
 
-const said = ({ zxid, at, topics }: ReadSnapshot): string =>
+const describeSnapshot = ({ zxid, at, topics }: ZkSnapshotSummary): string =>
   `${topics} topics, as of zxid ${zxid}${at === null ? '' : `, ${formatInstant(at)}`}; later changes to configurations, ACLs, quotas and SCRAM users are lost`
 
-export const readSnapshot = (snapshot: SnapshotFiles | null, { from }: From): Decision<ReadSnapshot> =>
-  decide<ReadSnapshot>({
+export const readZkSnapshot = (snapshot: ZkSnapshotFiles | null, { from }: QuorumStepInputs): Decision<ZkSnapshotSummary> =>
+  decide<ZkSnapshotSummary>({
     id: 'read-snapshot',
     title: 'Read the snapshot',
     why: 'Topics, users and settings that the snapshot lacks are lost. A snapshot of another cluster would do more harm than no snapshot.',
@@ -65,79 +75,84 @@ export const readSnapshot = (snapshot: SnapshotFiles | null, { from }: From): De
     aspects: [],
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
-      if (snapshot === null) return NONE_NAMED
+      if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { clusterId, foreign } = from.value()
-      const { tree, record, others } = await recordIn(world, snapshot, clusterId)
+      const { tree, record, others } = await readClusterRecord(world, snapshot, clusterId)
       if (record.clusterId === null) return { blocked: 'the snapshot has no cluster.id: it is not from a Kafka cluster, or the cluster never started' }
       const own = clusterId ?? record.clusterId
-      const judge = foreign ? diskProblem : identityProblem
+      const findProblem = foreign ? findForeignDisk : findClusterMismatch
       const problem =
-        record.clusterId === own ? judge(await world.survey(), own) : `the snapshot is from cluster ${record.clusterId}, but this is cluster ${own}`
+        record.clusterId === own ? findProblem(await world.survey(), own) : `the snapshot is from cluster ${record.clusterId}, but this is cluster ${own}`
       if (problem !== null) return { blocked: problem, hint: 'find a copy of this cluster; never edit meta.properties' }
       if (others.length > 0)
         return {
-          blocked: `the snapshot also has the metadata of other clusters, which would go back to an old state too: ${few(others)}`,
+          blocked: `the snapshot also has the metadata of other clusters, which would go back to an old state too: ${joinTruncated(others)}`,
           hint: 'stop the brokers of those clusters too, and put the copy on one ZooKeeper node by hand: kdr restores only ensembles of a single cluster',
         }
       return { target: { clusterId: record.clusterId, zxid: `0x${tree.zxid.toString(16)}`, at: tree.at, topics: record.topics.size } }
     },
-    preview: (target) => ({ sentence: `use ${snapshot?.paths.join(', ')}: ${said(target)}`, changes: [], commands: [] }),
+    preview: (target) => ({ sentence: `use ${snapshot?.paths.join(', ')}: ${describeSnapshot(target)}`, changes: [], commands: [] }),
     expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: said(target) }),
+    done: (_, target) => ({ state: 'done', detail: describeSnapshot(target) }),
   })
 
-interface Compared {
+interface SnapshotComparison {
   readonly order: readonly number[]
   readonly late: readonly number[]
   readonly revived: readonly string[]
   readonly file: string
 }
 
-const READ = minutes(5)
+const DISK_READ_TIMEOUT_MS = minutes(5)
 
-interface OnDisk {
-  readonly disks: Disks
+interface BrokerDiskListings {
+  readonly disks: ReplicasByBroker
   readonly lines: readonly string[]
-  readonly mayFollow: MayFollow
+  readonly mayFollow: StartConstraint
 }
 
-const lineOf = (broker: number, { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk): string =>
+const formatReplicaLine = (broker: number, { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk): string =>
   [`${topic}-${partition}`, broker, end, highWatermark ?? '-', epoch ?? '-', topicId ?? '-'].join('\t')
 
 /** The disks of every broker that should exist. */
-const readDisks = async (world: ReadWorld, expected: readonly number[]): Promise<OnDisk | { readonly unknown: string }> => {
+const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]): Promise<BrokerDiskListings | { readonly unknown: string }> => {
   const now = await world.survey()
   const { brokers } = now
   if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
   const missing = expected.filter((id) => !brokers.value.some((broker) => broker.id === id))
-  if (missing.length > 0) return { unknown: `kdr cannot see which disk belongs to broker ${few(missing)}` }
+  if (missing.length > 0) return { unknown: `kdr cannot see which disk belongs to broker ${joinTruncated(missing)}` }
   const disks = new Map<number, readonly ReplicaOnDisk[]>()
   const lines: string[] = []
   for (const { id, member } of brokers.value) {
     if (!member.known) return { unknown: `kdr cannot see which node runs broker ${id}: ${member.why}` }
-    const limit = world.clock.deadline(READ)
-    const found = (await within(world.platform.replicas(member.value, limit), limit)).filter(({ missing }) => missing !== true)
+    const timeout = world.clock.deadline(DISK_READ_TIMEOUT_MS)
+    const found = (await raceAbort(world.platform.replicas(member.value, timeout), timeout)).filter(({ missing }) => missing !== true)
     disks.set(id, found)
-    lines.push(...found.map((replica) => lineOf(id, replica)))
+    lines.push(...found.map((replica) => formatReplicaLine(id, replica)))
   }
-  return { disks, lines: lines.sort(), mayFollow: besideTheirs(now) }
+  return { disks, lines: lines.sort(), mayFollow: buildOrdinalConstraint(now) }
 }
 
-const HEAD = '# partition\tbroker\tlog end\thigh watermark\tleader epoch\ttopic id'
+const TSV_HEADER = '# partition\tbroker\tlog end\thigh watermark\tleader epoch\ttopic id'
 
-const compare = async (world: ReadWorld, record: KafkaRecord, expected: readonly number[], file: string): Promise<Resolution<Compared>> => {
-  const read = await readDisks(world, expected).catch((thrown: unknown) => {
-    if (thrown instanceof KdrError && thrown.code === 'data-unreachable') return thrown
-    throw thrown
+const compareWithDisks = async (
+  world: ReadWorld,
+  record: ZooKeeperMetadata,
+  expected: readonly number[],
+  file: string,
+): Promise<StepResolution<SnapshotComparison>> => {
+  const read = await readBrokerDisks(world, expected).catch((error: unknown) => {
+    if (error instanceof KdrError && error.code === 'data-unreachable') return error
+    throw error
   })
   if (read instanceof KdrError)
     return {
-      blocked: `kdr cannot compare the disks of the brokers with the snapshot: ${wordsOf(read)}`,
+      blocked: `kdr cannot compare the disks of the brokers with the snapshot: ${errorMessage(read)}`,
       hint: 'an older snapshot has older ISRs, which could elect a broker that lacks records: acknowledged records would be lost',
     }
   if ('unknown' in read) return read
-  const { problems, ...judged }: JudgedRestore = judgeRestore(record, read.disks, read.mayFollow)
-  const kept = world.evidence(file, `${[HEAD, ...read.lines].join('\n')}\n`)
+  const { problems, ...judged }: SnapshotRestorePlan = planSnapshotRestore(record, read.disks, read.mayFollow)
+  const kept = world.saveEvidence(file, `${[TSV_HEADER, ...read.lines].join('\n')}\n`)
   if (problems.length > 0)
     return {
       blocked: `the snapshot is older than the disks: ${problems.join('; ')}`,
@@ -146,17 +161,21 @@ const compare = async (world: ReadWorld, record: KafkaRecord, expected: readonly
   return { target: { ...judged, file: kept } }
 }
 
-const words = ({ order, late, revived, file }: Compared): string =>
+const describeComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
   [
     `the snapshot is as recent as the disks (${file})`,
     `brokers start in this order: ${order.join(', ')}`,
-    ...(late.length > 0 ? [`broker ${few(late)} lacks some records and starts after the brokers that have them`] : []),
-    ...(revived.length > 0 ? [`no disk has records of ${few(revived)} (deleted since, or never written): it comes back empty`] : []),
+    ...(late.length > 0 ? [`broker ${joinTruncated(late)} lacks some records and starts after the brokers that have them`] : []),
+    ...(revived.length > 0 ? [`no disk has records of ${joinTruncated(revived)} (deleted since, or never written): it comes back empty`] : []),
   ].join('; ')
 
 /** The first comparison runs while the brokers still serve, so that an unsuitable snapshot is found before anything stops. */
-export const compareDisks = (id: 'compare-disks' | 'compare-stopped', snapshot: SnapshotFiles | null, { from }: From): Decision<Compared> =>
-  decide<Compared>({
+export const compareSnapshotWithDisks = (
+  id: 'compare-disks' | 'compare-stopped',
+  snapshot: ZkSnapshotFiles | null,
+  { from }: QuorumStepInputs,
+): Decision<SnapshotComparison> =>
+  decide<SnapshotComparison>({
     id,
     title: id === 'compare-disks' ? 'Compare the snapshot with the disks of the running brokers' : 'Compare the snapshot with the disks of the stopped brokers',
     why: 'An older snapshot has older ISRs. They could elect a broker that lacks records, and these records would be lost.',
@@ -164,11 +183,105 @@ export const compareDisks = (id: 'compare-disks' | 'compare-stopped', snapshot: 
     aspects: [],
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
-      if (snapshot === null) return NONE_NAMED
-      const { record } = await recordIn(world, snapshot, from.value().clusterId)
-      return compare(world, record, from.value().brokers, `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`)
+      if (snapshot === null) return NO_SNAPSHOT_GIVEN
+      const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
+      return compareWithDisks(world, record, from.value().brokers, `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`)
     },
-    preview: (target) => ({ sentence: words(target), changes: [], commands: [] }),
+    preview: (target) => ({ sentence: describeComparison(target), changes: [], commands: [] }),
     expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: words(target) }),
+    done: (_, target) => ({ state: 'done', detail: describeComparison(target) }),
+  })
+
+// Puts the snapshot on one ZooKeeper node, which then starts like any node with data. Its old data is kept next to it.
+
+interface InstallSnapshotTarget {
+  readonly member: string
+  readonly files: ZkSnapshotFiles
+}
+
+const listNodesNotStopped = (now: Survey, roles: readonly string[]): readonly ClusterNode[] | null => {
+  if (!now.members.known) return null
+  const own = now.members.value.filter((node) => node.roles.some((role) => roles.includes(role)))
+  return own.filter(({ state }) => !state.known || state.value !== 'stopped')
+}
+
+/** While kdr replaces the tree, a running node would answer, elect a leader or register with the old one. */
+const allNodesStoppedGuard = <T>(): Guard<T> => ({
+  name: 'G5',
+  check: (now) => {
+    const left = listNodesNotStopped(now, ['broker', 'zookeeper'])
+    if (left === null) return buildUnknownRefusal('G5', 'the nodes could not be read', [])
+    if (left.length === 0) return null
+    const names = left.map(({ name }) => name)
+    const because = `${joinTruncated(names)} may still run: stop it before the metadata is replaced`
+    return left.every(({ state }) => !state.known)
+      ? buildUnknownRefusal('G5', because, names)
+      : buildRefusal('G5', because, names, `stop ${joinTruncated(names)} first`)
+  },
+})
+
+/** kdr never replaces the last data of a node with an older copy. */
+const allDisksBlankGuard = <T>(): Guard<T> => ({
+  name: 'G2',
+  check: (now) => {
+    const quorum = getQuorumStatus(now)
+    if (!quorum.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${quorum.why}`, [])
+    const left = quorum.value.members.filter(({ disk }) => disk !== 'blank')
+    if (left.length === 0) return null
+    const names = left.map(({ name }) => name)
+    const because = `${joinTruncated(names)} may still have its own data, which is better than any copy`
+    return left.every(({ disk }) => disk === 'unknown')
+      ? buildUnknownRefusal('G2', because, names)
+      : buildRefusal('G2', because, names, 'run kdr recover zookeeper without --snapshot: it starts the node with its own data')
+  },
+})
+
+const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown' => {
+  const volumes = findNodeByName(now, name)?.volumes ?? []
+  const states = volumes.map(({ state }) => (state.known ? state.value : 'unknown'))
+  if (states.length === 0 || states.includes('unknown')) return 'unknown'
+  return states.every((state) => state === 'intact') ? 'intact' : 'blank'
+}
+
+/** The node that gets the snapshot: the first by name. */
+export const chooseSnapshotNode = ({ from }: QuorumStepInputs): string | null =>
+  [...(from.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
+
+export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshotFiles | null, compared: Decision<unknown>): Step =>
+  act<InstallSnapshotTarget>({
+    id: 'place-snapshot',
+    title: 'Put the snapshot on one ZooKeeper node',
+    why: 'The other nodes copy it from there, one at a time. A majority of empty nodes would elect one of them, and the snapshot would be lost.',
+    effect: 'change',
+    aspects: ['members', 'coordination'],
+    budget: { expected: seconds(10), deadline: minutes(10) },
+    guards: [unmanagedNodeGuard(), allNodesStoppedGuard(), allDisksBlankGuard()],
+    resolve: (world) =>
+      resolveFromQuorumSurvey(world, (now) => {
+        if (snapshot === null) return NO_SNAPSHOT_GIVEN
+        const member = chooseSnapshotNode(inputs)
+        if (member === null) return { unknown: 'kdr has not decided which node gets the snapshot' }
+        compared.value()
+        const state = classifyDisk(now, member)
+        if (state === 'intact') return { nothing: `${member} has data on its disk` }
+        return state === 'unknown' ? { unknown: `the disk of ${member} could not be read` } : { target: { member, files: snapshot } }
+      }),
+    preview: ({ member, files }) => ({
+      sentence: `put ${files.paths.join(', ')} on the disk of ${member}`,
+      changes: [`${member} has the data of the snapshot`, 'the old version-2 stays as version-2.kept-1'],
+      commands: [],
+    }),
+    act: async (world, { member, files }, signal) => {
+      await world.change.platform.installZooKeeperData({ name: member, uid: null }, await loadSnapshot(world, files), signal)
+      return undefined
+    },
+    expect: (now, { member }) => {
+      const before = findNodeByName(now, member)?.volumes ?? []
+      return projectNode(now, member, { volumes: before.map((volume) => ({ ...volume, state: known('intact' as const, 'projected') })) })
+    },
+    done: (now, { member }) => {
+      const state = classifyDisk(now, member)
+      if (state === 'unknown') return { state: 'unknown', detail: `the disk of ${member} could not be read` }
+      return state === 'intact' ? { state: 'done', detail: `${member} has the snapshot` } : { state: 'not-started', detail: `the disk of ${member} is empty` }
+    },
   })

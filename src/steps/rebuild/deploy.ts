@@ -1,26 +1,26 @@
 // Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record through each.
-import { act, type Decision, decide, type Guard, look, type Progress, type Step } from '../../engine/step.ts'
-import { clusterNodes, type Given, judgeLoss } from '../../judgement/diagnosis/complete-loss.ts'
-import { few } from '../../judgement/diagnosis/evidence.ts'
-import { brokerStatus } from '../../judgement/diagnosis/status.ts'
-import { quorumOf } from '../../judgement/quorum/quorum.ts'
+import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
+import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
-import { type Survey, unmatchedBrokers } from '../../model/survey.ts'
+import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { withBuilt } from '../../survey/project-built.ts'
+import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 
-interface ToBuild extends Pick<DeploymentPlan, 'source' | 'digest'> {
+interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
   readonly changes: readonly string[]
   /** Lines in the format of diff, and then what kdr skips. */
   readonly diff: readonly string[]
 }
 
 /** Old disks must never join a new quorum: brokers would find none of their topics there, and the last copies would be lost. */
-const nothingLeft = (given: Given): Guard<ToBuild> => ({
+const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> => ({
   name: 'OLD-DATA',
   check: (now) => {
-    const judged = judgeLoss(now, given)
+    const judged = classifyCompleteLoss(now, declared)
     if (judged.instead === null) return null
     return {
       guard: 'OLD-DATA',
@@ -28,13 +28,13 @@ const nothingLeft = (given: Given): Guard<ToBuild> => ({
       protects: [],
       force: null,
       instead: judged.instead,
-      ...(judged.state === 'unseen' ? { blind: true as const } : {}),
+      ...(judged.state === 'unseen' ? { lacksData: true as const } : {}),
     }
   },
 })
 
-const builtBy = (now: Survey): Progress => {
-  const nodes = clusterNodes(now)
+const checkClusterBuilt = (now: Survey): StepProgress => {
+  const nodes = listDataNodes(now)
   if (!now.members.known) return { state: 'unknown', detail: `the nodes could not be read: ${now.members.why}` }
   const running = nodes.filter(({ state }) => state.known && state.value === 'running').length
   const measure = { done: running, total: nodes.length, unit: 'nodes' }
@@ -46,37 +46,37 @@ const builtBy = (now: Survey): Progress => {
   return left === undefined ? { state: 'done', detail, measure } : { state: 'not-started', detail: `${detail}; still missing: ${left.what}`, measure }
 }
 
-const registered = (now: Survey): Progress => {
+const checkBrokersRegistered = (now: Survey): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the brokers could not be read: ${now.brokers.why}` }
   const ids = now.brokers.value.map(({ id }) => id)
-  const out = ids.filter((id) => brokerStatus(now, id).status !== 'up')
-  const unmatched = unmatchedBrokers(now)
+  const out = ids.filter((id) => getBrokerStatus(now, id).status !== 'up')
+  const unmatched = listUnmatchedBrokerNodes(now)
   const total = ids.length + unmatched.length
   const measure = { done: ids.length - out.length, total, unit: 'brokers' }
   if (total > 0 && measure.done === total) return { state: 'done', detail: `all ${plural(total, 'broker')} are registered and answer`, measure }
   return {
     state: 'under-way',
-    detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${few([...out, ...unmatched]) || 'all of them'}`,
+    detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${joinTruncated([...out, ...unmatched]) || 'all of them'}`,
     measure,
   }
 }
 
 /** The first Ctrl-C ends the wait. A resumed run continues it. */
-const seeRegistered = async (world: WriteWorld): Promise<boolean> => {
-  world.stopping.throwIfAborted()
-  const { state, ...told } = registered(await world.survey(['members', 'brokers', 'coordination']))
-  world.tell(told)
+const pollRegistration = async (world: WriteWorld): Promise<boolean> => {
+  world.interruptSignal.throwIfAborted()
+  const { state, ...progress } = checkBrokersRegistered(await world.survey(['members', 'brokers', 'coordination']))
+  world.reportProgress(progress)
   return state === 'done'
 }
 
-export const applyDeployment = (files: readonly string[], given: Given): Step =>
-  act<ToBuild>({
+export const applyDeployment = (files: readonly string[], declared: DeclaredLosses): Step =>
+  act<ApplyDeploymentTarget>({
     id: 'apply-deployment',
     title: 'Build the cluster again from its deployment files',
     why: 'Every node starts on a new, empty disk. Together they form one new cluster.',
     effect: 'change',
     aspects: ['members', 'volumes', 'deployment'],
-    guards: [nothingLeft(given)],
+    guards: [noOldDataGuard(declared)],
     budget: { expected: minutes(3), deadline: minutes(30) },
     resolve: async (world) => {
       const { deployment } = await world.survey()
@@ -96,63 +96,64 @@ export const applyDeployment = (files: readonly string[], given: Given): Step =>
     act: async (world, { digest }, signal) => {
       await world.change.platform.builder?.deploy(
         files,
-        { digest, lost: [...given.goneNodes, ...given.gone.map(String)], registered: () => seeRegistered(world) },
+        { digest, lost: [...declared.goneNodes, ...declared.gone.map(String)], registered: () => pollRegistration(world) },
         signal,
       )
       return undefined
     },
-    expect: withBuilt,
-    done: builtBy,
+    expect: projectRebuiltCluster,
+    done: checkClusterBuilt,
   })
 
 /** Running processes prove nothing. A leader that a majority follows does. */
-export const awaitElection = (): Step =>
-  look<{ readonly nodes: number }>({
+export const waitForNewQuorum = (): Step =>
+  inspect<{ readonly nodes: number }>({
     id: 'await-election',
     title: 'Wait until the new quorum has elected a leader',
     why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
     effect: 'read',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(30), deadline: minutes(10) },
-    resolve: async (world) => ({ target: { nodes: clusterNodes(await world.survey()).length } }),
+    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
     preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', changes: [], commands: [commands.list()] }),
     expect: (now) => now,
     done: (now) => {
-      const seen = quorumOf(now)
-      if (!seen.known) return { state: 'unknown', detail: `the quorum could not be read: ${seen.why}` }
-      const { held, members, synced } = seen.value
+      const quorum = getQuorumStatus(now)
+      if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
+      const { held, members, synced } = quorum.value
       const out = members.filter(({ serves }) => serves !== true).map(({ name }) => name)
       const measure = { done: members.length - out.length, total: members.length, unit: 'nodes of the quorum' }
       if (held !== true) return { state: 'under-way', detail: 'no majority has a leader yet', measure }
-      if (out.length > 0 || !synced) return { state: 'under-way', detail: `a leader is elected; ${few(out) || 'a follower'} is not in sync yet`, measure }
+      if (out.length > 0 || !synced)
+        return { state: 'under-way', detail: `a leader is elected; ${joinTruncated(out) || 'a follower'} is not in sync yet`, measure }
       return { state: 'done', detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`, measure }
     },
   })
 
-export const awaitBuiltBrokers = (): Step =>
-  look<{ readonly nodes: number }>({
+export const waitForNewBrokers = (): Step =>
+  inspect<{ readonly nodes: number }>({
     id: 'await-built-brokers',
     title: 'Wait until every broker is registered',
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',
     effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(20) },
-    resolve: async (world) => ({ target: { nodes: clusterNodes(await world.survey()).length } }),
+    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
     preview: (_, commands) => ({
       sentence: 'wait until every broker is registered and answers',
       changes: [],
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now) => now,
-    done: registered,
+    done: checkBrokersRegistered,
   })
 
-interface Brokers {
+interface NewClusterBrokers {
   readonly brokers: readonly number[]
 }
 
-export const noteBrokers = (): Decision<Brokers> =>
-  decide<Brokers>({
+export const recordNewBrokers = (): Decision<NewClusterBrokers> =>
+  decide<NewClusterBrokers>({
     id: 'note-brokers',
     title: 'Record the brokers of the new cluster',
     why: 'A test record must pass through each of them, now and at the end.',
@@ -164,7 +165,7 @@ export const noteBrokers = (): Decision<Brokers> =>
       if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
       return { target: { brokers: brokers.value.map(({ id }) => id) } }
     },
-    preview: ({ brokers }) => ({ sentence: `the new cluster has broker ${few(brokers)}`, changes: [], commands: [] }),
+    preview: ({ brokers }) => ({ sentence: `the new cluster has broker ${joinTruncated(brokers)}`, changes: [], commands: [] }),
     expect: (now) => now,
-    done: (_, { brokers }) => ({ state: 'done', detail: `broker ${few(brokers)}` }),
+    done: (_, { brokers }) => ({ state: 'done', detail: `broker ${joinTruncated(brokers)}` }),
   })

@@ -1,79 +1,176 @@
-// Imports schemas into an empty registry in mode IMPORT: every version with its old id (referenced schemas first), then deletions
-// and settings.
-import { importOrder } from '../../backup/format/schema-manifest.ts'
-import { act, type Part, type Step } from '../../engine/step.ts'
-import { dependenciesHold, nothingForeign } from '../../judgement/guards/registry-guards.ts'
-import { lacking, registryOf } from '../../judgement/health/registry.ts'
-import { known } from '../../model/known.ts'
-import { type BySubject, contextOf, GLOBAL, type SchemaKey, type SchemaManifest } from '../../model/schemas.ts'
-import type { WriteWorld } from '../../ports/world.ts'
-import { withRegistry } from '../../survey/project.ts'
+// Imports schemas into an empty registry in mode IMPORT: every version with its old id (referenced schemas first), then
+// deletions and settings. The registry must never stay in that mode: clients could not register schemas.
+import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
+import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
+import { registryDependencyGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
+import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
+import { isKnownTrue, known } from '../../model/known.ts'
+import { GLOBAL_SUBJECT, getSubjectContext, type SchemaKey, type SchemaManifest, type SettingsBySubject } from '../../model/schema-registry.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type FoundCase, loadManifest, NO_MANIFEST } from './case.ts'
-import { type At, answering, enterImport, NOBODY, READWRITE, withoutImport } from './import-mode.ts'
+import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, type SchemaLoss } from './assess.ts'
 
-const settingsMissing = (wanted: BySubject, there: BySubject): readonly (readonly [string, string])[] =>
-  Object.entries(wanted).filter(([subject, value]) => there[subject] !== value)
+interface RegistryUrlTarget {
+  /** An instance that answers. It forwards requests to the leader. */
+  readonly url: string
+}
+
+const findAnsweringUrl = (now: Survey): string | undefined => getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
+
+const listInstanceModes = (now: Survey): readonly (string | null)[] =>
+  (getRegistryView(now)?.instances ?? []).map(({ mode }) => (mode.known ? mode.value : null))
+
+const withMode = (now: Survey, mode: string): Survey =>
+  projectRegistry(now, (view) => ({ ...view, instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })) }))
+
+interface RegistryModeTarget extends RegistryUrlTarget {
+  readonly mode: string
+}
+
+type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & { readonly change: string }
+
+const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
+  act<RegistryModeTarget>({
+    ...spec,
+    effect: 'change',
+    aspects: ['members', 'registry', 'schemas'],
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    preview: ({ url, mode }) => ({
+      sentence: `set the mode of the registry to ${mode}`,
+      changes: [change],
+      commands: [`curl -X PUT -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"mode":"${mode}"}' ${url}/mode`],
+    }),
+    act: async (world, { url, mode }, signal) => {
+      await world.change.registry.setMode(url, null, mode, signal)
+      return undefined
+    },
+    expect: (now, { mode }) => withMode(now, mode),
+    done: (now, { mode }) => {
+      const modes = listInstanceModes(now)
+      if (modes.length === 0 || modes.includes(null)) return { state: 'unknown', detail: 'the mode of the registry could not be read' }
+      return modes.every((each) => each === mode)
+        ? { state: 'done', detail: `the mode is ${mode}` }
+        : { state: 'not-started', detail: `the mode is ${modes.join(', ')}` }
+    },
+  })
+
+const NO_INSTANCE_ANSWERS = { unknown: 'no instance of the registry answers' }
+
+const enterImportMode = (incident: RegistryDecision): Step =>
+  buildModeStep({
+    id: 'enter-import',
+    title: 'Switch the registry to mode IMPORT',
+    why: 'The registry accepts versions with their old ids only in this mode, and enters the mode only while it is empty. kdr never forces it.',
+    change: 'clients cannot register schemas until the import is finished',
+    guards: [registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
+    resolve: async (world) => {
+      if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
+      const now = await world.survey()
+      const url = findAnsweringUrl(now)
+      if (url === undefined) return NO_INSTANCE_ANSWERS
+      return listInstanceModes(now).every((mode) => mode === 'IMPORT') ? { nothing: 'the mode is already IMPORT' } : { target: { url, mode: 'IMPORT' } }
+    },
+  })
+
+const READWRITE = 'READWRITE'
+
+/** The mode to set at the end: that of the manifest, otherwise the mode before this run. */
+const resolveFinalMode = async (world: ReadWorld, incident: RegistryDecision): Promise<string | { readonly blocked: string }> => {
+  const manifest = incident.manifest === null ? null : await loadSchemaManifest(world, incident.manifest)
+  if (manifest !== null && 'blocked' in manifest) return manifest
+  return omitImportModes(manifest?.modes ?? {})[GLOBAL_SUBJECT] ?? incident.value().mode ?? READWRITE
+}
+
+/** Without IMPORT: a manifest that was exported during an import has this mode, but no client could register schemas in it. */
+const omitImportModes = (modes: SettingsBySubject): SettingsBySubject => Object.fromEntries(Object.entries(modes).filter(([, mode]) => mode !== 'IMPORT'))
+
+/** Needs only the registry's own topic. The registry must not stay in mode IMPORT, even if another client has registered schemas. */
+export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Step =>
+  buildModeStep({
+    id: 'leave-import',
+    title: 'Switch the registry back to its former mode',
+    why: 'In mode IMPORT clients cannot register schemas. An interrupted import leaves the registry in this mode.',
+    change: 'clients can do what they could before, in mode READWRITE also register schemas',
+    guards: [registryDependencyGuard()],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const modes = listInstanceModes(now)
+      const imported = loss.valueOrNull()?.how === 'import'
+      const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
+      if (typeof mode !== 'string') return mode
+      if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode)))
+        return { nothing: `the mode is ${[...new Set(modes)].map((mode) => mode ?? 'not known').join(', ')}` }
+      const url = findAnsweringUrl(now)
+      return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
+    },
+  })
+
+const listMissingSettings = (desired: SettingsBySubject, existing: SettingsBySubject): readonly (readonly [string, string])[] =>
+  Object.entries(desired).filter(([subject, value]) => existing[subject] !== value)
 
 /** Without the global mode, which is IMPORT until the end. */
-const modesMissing = (wanted: BySubject, there: BySubject) => settingsMissing(wanted, there).filter(([subject]) => subject !== GLOBAL)
+const listMissingModes = (desired: SettingsBySubject, existing: SettingsBySubject) =>
+  listMissingSettings(desired, existing).filter(([subject]) => subject !== GLOBAL_SUBJECT)
 
 /** Contexts have their own modes: the global mode applies only to the default context (InMemoryCache.mode). */
-const contextsOf = (versions: readonly SchemaKey[]): readonly string[] => [
-  ...new Set(versions.map(({ subject }) => contextOf(subject)).filter((context) => context !== '')),
+const listSchemaContexts = (versions: readonly SchemaKey[]): readonly string[] => [
+  ...new Set(versions.map(({ subject }) => getSubjectContext(subject)).filter((context) => context !== '')),
 ]
 
 /** The modes to set at the end, also for every context: none must stay in mode IMPORT. */
-const modesWanted = ({ versions, modes }: SchemaManifest): BySubject => ({
-  ...Object.fromEntries(contextsOf(versions).map((context) => [context, READWRITE])),
-  ...withoutImport(modes),
+const computeFinalModes = ({ versions, modes }: SchemaManifest): SettingsBySubject => ({
+  ...Object.fromEntries(listSchemaContexts(versions).map((context) => [context, READWRITE])),
+  ...omitImportModes(modes),
 })
 
 /** Imports what is still missing, so that an interrupted import continues where it stopped. */
-const importAll = async (world: WriteWorld, url: string, manifest: SchemaManifest, path: string, signal: AbortSignal): Promise<void> => {
+const importMissing = async (world: WriteWorld, url: string, manifest: SchemaManifest, path: string, signal: AbortSignal): Promise<void> => {
   const { registry } = world.change
-  const view = registryOf(await world.survey())
+  const view = getRegistryView(await world.survey())
   if (view === null || !view.stored.known) throw new Error('the schemas of the registry could not be read')
   const { keys, configs, modes } = view.stored.value
-  const at = (list: readonly SchemaKey[], { subject, version }: SchemaKey) => list.find((key) => key.subject === subject && key.version === version)
-  const order = importOrder(manifest.versions, path)
-  const missing = order.filter((version) => at(keys, version) === undefined)
+  const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) => list.find((key) => key.subject === subject && key.version === version)
+  const order = sortSchemasForImport(manifest.versions, path)
+  const missing = order.filter((version) => findVersion(keys, version) === undefined)
   // A context that already has all its schemas refuses mode IMPORT (42205).
-  const contexts = contextsOf(missing)
+  const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
   for (const version of missing) await registry.importVersion(url, version, signal)
   // Schemas that refer to others are deleted first, because a referenced schema cannot be deleted.
   for (const version of [...order].reverse()) {
-    if (version.deleted && at(keys, version)?.deleted !== true) await registry.deleteVersion(url, version.subject, version.version, signal)
+    if (version.deleted && findVersion(keys, version)?.deleted !== true) await registry.deleteVersion(url, version.subject, version.version, signal)
   }
-  for (const [subject, level] of settingsMissing(manifest.configs, configs)) await registry.setConfig(url, subject === GLOBAL ? null : subject, level, signal)
-  const now = { ...modes, ...Object.fromEntries(contexts.map((context) => [context, 'IMPORT'])) }
-  for (const [subject, mode] of modesMissing(modesWanted(manifest), now)) await registry.setMode(url, subject, mode, signal)
+  for (const [subject, level] of listMissingSettings(manifest.configs, configs))
+    await registry.setConfig(url, subject === GLOBAL_SUBJECT ? null : subject, level, signal)
+  const currentModes = { ...modes, ...Object.fromEntries(contexts.map((context) => [context, 'IMPORT'])) }
+  for (const [subject, mode] of listMissingModes(computeFinalModes(manifest), currentModes)) await registry.setMode(url, subject, mode, signal)
 }
 
-interface Import extends At {
+interface ImportSchemasTarget extends RegistryUrlTarget {
   readonly schemas: number
-  readonly configs: BySubject
-  readonly modes: BySubject
+  readonly configs: SettingsBySubject
+  readonly modes: SettingsBySubject
 }
 
-const importSchemas = (from: FoundCase): Step =>
-  act<Import>({
+const importSchemas = (incident: RegistryDecision): Step =>
+  act<ImportSchemasTarget>({
     id: 'import-schemas',
     title: 'Register every version with its old id',
     why: 'Records have the ids of their schemas in them. With new ids, clients would decode them with the wrong schema.',
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(30), deadline: minutes(15) },
-    guards: [dependenciesHold(), nothingForeign(() => from.value().safe)],
+    guards: [registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
-      if (from.manifest === null) return { nothing: NO_MANIFEST }
-      const url = answering(await world.survey())
-      if (url === undefined) return NOBODY
-      const manifest = await loadManifest(world, from.manifest)
+      if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
+      const url = findAnsweringUrl(await world.survey())
+      if (url === undefined) return NO_INSTANCE_ANSWERS
+      const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) return manifest
-      importOrder(manifest.versions, from.manifest.path)
-      return { target: { url, schemas: manifest.versions.length, configs: manifest.configs, modes: modesWanted(manifest) } }
+      sortSchemasForImport(manifest.versions, incident.manifest.path)
+      return { target: { url, schemas: manifest.versions.length, configs: manifest.configs, modes: computeFinalModes(manifest) } }
     },
     preview: ({ schemas, url }) => ({
       sentence: `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), then set compatibility levels and modes`,
@@ -81,28 +178,28 @@ const importSchemas = (from: FoundCase): Step =>
       commands: [],
     }),
     act: async (world, { url }, signal) => {
-      if (from.manifest === null) return undefined
-      const manifest = await loadManifest(world, from.manifest)
+      if (incident.manifest === null) return undefined
+      const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) throw new Error(manifest.blocked)
-      await importAll(world, url, manifest, from.manifest.path, signal)
+      await importMissing(world, url, manifest, incident.manifest.path, signal)
       return undefined
     },
     expect: (now) =>
-      withRegistry(now, (view) => ({
+      projectRegistry(now, (view) => ({
         ...view,
-        stored: view.stored.known ? known({ ...view.stored.value, keys: from.value().safe }, 'projected') : view.stored,
+        stored: view.stored.known ? known({ ...view.stored.value, keys: incident.value().safe }, 'projected') : view.stored,
       })),
     done: (now, { configs, modes }) => {
-      const view = registryOf(now)
+      const view = getRegistryView(now)
       if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas of the registry could not be read' }
-      const { safe } = from.value()
+      const { safe } = incident.value()
       const stored = view.stored.value
-      const missing = lacking(safe, stored.keys).length
-      const unset = settingsMissing(configs, stored.configs).length + modesMissing(modes, stored.modes).length
+      const missing = subtractSchemas(safe, stored.keys).length
+      const unset = listMissingSettings(configs, stored.configs).length + listMissingModes(modes, stored.modes).length
       const measure = { done: safe.length - missing, total: safe.length, unit: 'versions' }
       if (missing + unset === 0) return { state: 'done', detail: `all ${safe.length} versions and their settings are registered`, measure }
       return { state: 'not-started', detail: `${missing} of ${safe.length} versions and ${unset} settings are missing`, measure }
     },
   })
 
-export const importParts = (from: FoundCase): readonly Part[] => [enterImport(from), importSchemas(from)]
+export const importSchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [enterImportMode(incident), importSchemas(incident)]

@@ -1,24 +1,31 @@
 // Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into `_schemas`. Subjects,
 // versions, ids and deletions come back exactly as they were.
-import { act, type ForEach, forEach, type Part, type Step } from '../../engine/step.ts'
-import { notManaged } from '../../judgement/guards/platform-guards.ts'
-import { allStopped, dependenciesHold, nothingForeign } from '../../judgement/guards/registry-guards.ts'
-import { lacking, registryOf } from '../../judgement/health/registry.ts'
+import { act, type ForEachPart, forEach, type RunbookPart, type Step } from '../../engine/step.ts'
+import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { registryDependencyGuard, registryStoppedGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
+import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { known } from '../../model/known.ts'
-import type { RawRecord, SchemaKey } from '../../model/schemas.ts'
-import { memberOf, type Survey } from '../../model/survey.ts'
+import type { RawSchemaRecord, SchemaKey } from '../../model/schema-registry.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { RecordInput } from '../../ports/kafka.ts'
-import { withMember, withRegistry } from '../../survey/project.ts'
+import { projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type FoundCase, loadManifest, NO_MANIFEST } from './case.ts'
-import { REGISTRY_STOP, restartCommands, restartInstance, servesAnew, type ToRestart, withServing } from './restart.ts'
+import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision } from './assess.ts'
+import {
+  checkInstanceRestarted,
+  formatRegistryRestart,
+  REGISTRY_STOP_GRACE_MS,
+  type RegistryRestartTarget,
+  restartRegistryInstance,
+  withInstanceServing,
+} from './restart.ts'
 
-interface ToStop {
+interface StopRegistryTarget {
   readonly member: string
   readonly uid: string
 }
 
-const registries = (now: Survey, state: 'running' | 'stopped') =>
+const listRegistryNodes = (now: Survey, state: 'running' | 'stopped') =>
   now.members.known
     ? now.members.value.filter(
         ({ roles, state: seen }) => roles.includes('schema-registry') && seen.known && (seen.value === 'stopped') === (state === 'stopped'),
@@ -26,67 +33,71 @@ const registries = (now: Survey, state: 'running' | 'stopped') =>
     : []
 
 /** Every schema is already in the topic. Registries that run read it, for example after a crash while they were starting. */
-const allThere = (now: Survey, wanted: readonly SchemaKey[]): boolean => {
-  const stored = registryOf(now)?.stored
-  return stored?.known === true && lacking(wanted, stored.value.keys).length === 0
+const hasAllSchemas = (now: Survey, expected: readonly SchemaKey[]): boolean => {
+  const stored = getRegistryView(now)?.stored
+  return stored?.known === true && subtractSchemas(expected, stored.value.keys).length === 0
 }
 
-const stopStep = (name: string, from: FoundCase): Step =>
-  act<ToStop>({
+const stopInstance = (name: string, incident: RegistryDecision): Step =>
+  act<StopRegistryTarget>({
     id: 'stop-registry',
     title: `Stop ${name}`,
     why: 'A registry that runs while kdr writes its topic would keep its old schemas in memory.',
     effect: 'stop',
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(2) },
-    guards: [notManaged(), dependenciesHold()],
+    guards: [unmanagedNodeGuard(), registryDependencyGuard()],
     challenge: ({ member }) => member,
     resolve: async (world) => {
       const now = await world.survey()
-      const member = memberOf(now, name)
+      const member = findNodeByName(now, name)
       if (member === undefined || !member.uid.known) return { unknown: `${name} could not be read` }
       if (member.uid.value === null) return { nothing: `${name} does not run` }
-      return allThere(now, from.value().safe) ? { nothing: 'every schema is already in the topic' } : { target: { member: name, uid: member.uid.value } }
+      return hasAllSchemas(now, incident.value().safe)
+        ? { nothing: 'every schema is already in the topic' }
+        : { target: { member: name, uid: member.uid.value } }
     },
     preview: ({ member }, commands) => ({
       sentence: `stop ${member}`,
       changes: [`clients cannot read schemas from ${member} until it runs again`],
-      commands: [commands.stop(member, REGISTRY_STOP)],
+      commands: [commands.stop(member, REGISTRY_STOP_GRACE_MS)],
     }),
     act: async (world, { member, uid }, signal) => {
-      await world.change.platform.stop({ name: member, uid }, { grace: REGISTRY_STOP }, signal)
+      await world.change.platform.stop({ name: member, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
       return undefined
     },
-    expect: (now, { member }) => withMember(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
+    expect: (now, { member }) => projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
     done: (now, { member }) => {
-      const seen = memberOf(now, member)
-      if (seen === undefined || !seen.uid.known) return { state: 'unknown', detail: `${member} could not be read` }
-      return seen.uid.value !== null ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
+      const node = findNodeByName(now, member)
+      if (node === undefined || !node.uid.known) return { state: 'unknown', detail: `${member} could not be read` }
+      return node.uid.value !== null ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
     },
   })
 
-const stopAll = (from: FoundCase): ForEach =>
+const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
   forEach({
     id: 'stop-registries',
     title: 'Every instance',
-    items: (now) => (from.manifest === null ? [] : registries(now, 'running').map(({ name }) => ({ key: name, title: name, parts: [stopStep(name, from)] }))),
+    items: (now) =>
+      incident.manifest === null
+        ? []
+        : listRegistryNodes(now, 'running').map(({ name }) => ({ key: name, title: name, parts: [stopInstance(name, incident)] })),
   })
 
-/** Bytes of records in one request, well below max.message.bytes (1 MiB). */
-const BATCH = 512 * 1024
+/** For one request, well below max.message.bytes (1 MiB). */
+const MAX_BATCH_BYTES = 512 * 1024
 
-const inputOf = ({ key, value }: RawRecord): RecordInput => ({
+const toRecordInput = ({ key, value }: RawSchemaRecord): RecordInput => ({
   key: key === null ? null : Buffer.from(key, 'base64'),
   value: value === null ? null : Buffer.from(value, 'base64'),
 })
 
-/** The records in order, in batches of at most `BATCH` bytes. */
-const batches = (records: readonly RawRecord[]): readonly (readonly RecordInput[])[] => {
+const batchRecords = (records: readonly RawSchemaRecord[]): readonly (readonly RecordInput[])[] => {
   const all: RecordInput[][] = []
-  let size = BATCH
-  for (const record of records.map(inputOf)) {
+  let size = MAX_BATCH_BYTES
+  for (const record of records.map(toRecordInput)) {
     const bytes = (record.key?.length ?? 0) + (record.value?.length ?? 0) + 64
-    if (size + bytes > BATCH) {
+    if (size + bytes > MAX_BATCH_BYTES) {
       all.push([])
       size = 0
     }
@@ -96,29 +107,29 @@ const batches = (records: readonly RawRecord[]): readonly (readonly RecordInput[
   return all
 }
 
-interface Replay {
+interface ReplaySchemasTarget {
   readonly topic: string
   readonly records: number
   readonly manifest: string
 }
 
-const replayRecords = (from: FoundCase): Step =>
-  act<Replay>({
+const replayRecords = (incident: RegistryDecision): Step =>
+  act<ReplaySchemasTarget>({
     id: 'replay-schemas',
     title: 'Write the records of the manifest into the topic',
     why: 'kdr writes the records unchanged, with deletions and settings. Each schema then has the id that records refer to.',
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(10), deadline: minutes(10) },
-    guards: [allStopped(), dependenciesHold(), nothingForeign(() => from.value().safe)],
+    guards: [registryStoppedGuard(), registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
-      if (from.manifest === null) return { nothing: NO_MANIFEST }
-      const view = registryOf(await world.survey())
+      if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
+      const view = getRegistryView(await world.survey())
       if (view === null) return { unknown: 'the registry could not be read' }
-      const manifest = await loadManifest(world, from.manifest)
+      const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) return manifest
-      if (manifest.raw === null) return { blocked: `${from.manifest.path} has no records of the topic` }
-      return { target: { topic: view.topic, records: manifest.raw.records.length, manifest: from.manifest.path } }
+      if (manifest.raw === null) return { blocked: `${incident.manifest.path} has no records of the topic` }
+      return { target: { topic: view.topic, records: manifest.raw.records.length, manifest: incident.manifest.path } }
     },
     preview: ({ topic, records, manifest }) => ({
       sentence: `write ${records} records of ${manifest} into ${topic}`,
@@ -126,22 +137,22 @@ const replayRecords = (from: FoundCase): Step =>
       commands: [],
     }),
     act: async (world, { topic }, signal) => {
-      if (from.manifest === null) return undefined
-      const manifest = await loadManifest(world, from.manifest)
+      if (incident.manifest === null) return undefined
+      const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) throw new Error(manifest.blocked)
-      for (const batch of batches(manifest.raw?.records ?? [])) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
+      for (const batch of batchRecords(manifest.raw?.records ?? [])) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
       return undefined
     },
     expect: (now) =>
-      withRegistry(now, (view) => ({
+      projectRegistry(now, (view) => ({
         ...view,
-        stored: view.stored.known ? known({ ...view.stored.value, keys: from.value().safe }, 'projected') : view.stored,
+        stored: view.stored.known ? known({ ...view.stored.value, keys: incident.value().safe }, 'projected') : view.stored,
       })),
     done: (now) => {
-      const view = registryOf(now)
+      const view = getRegistryView(now)
       if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas in the topic could not be read' }
-      const { safe } = from.value()
-      const missing = lacking(safe, view.stored.value.keys).length
+      const { safe } = incident.value()
+      const missing = subtractSchemas(safe, view.stored.value.keys).length
       // Writing the same records again changes nothing: the last record of each key counts, and the order is the same.
       return missing === 0
         ? { state: 'done', detail: `${view.topic} has all ${safe.length} schemas` }
@@ -149,33 +160,37 @@ const replayRecords = (from: FoundCase): Step =>
     },
   })
 
-const startStep = (name: string): Step =>
-  act<ToRestart>({
+const startInstance = (name: string): Step =>
+  act<RegistryRestartTarget>({
     id: 'start-registry',
     title: `Start ${name}`,
     why: 'The registry reads its topic from the beginning and serves the schemas in it.',
     effect: 'restart',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15), deadline: minutes(4) },
-    guards: [notManaged(), dependenciesHold()],
+    guards: [unmanagedNodeGuard(), registryDependencyGuard()],
     resolve: async (world) => {
-      const member = memberOf(await world.survey(), name)
+      const member = findNodeByName(await world.survey(), name)
       if (member === undefined || !member.uid.known) return { unknown: `${name} could not be read` }
       return member.uid.value === null ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } } : { nothing: `${name} runs` }
     },
-    preview: (target, commands) => ({ sentence: `start ${name}`, changes: [`${name} serves again`], commands: restartCommands(target, commands) }),
+    preview: (target, commands) => ({ sentence: `start ${name}`, changes: [`${name} serves again`], commands: formatRegistryRestart(target, commands) }),
     act: async (world, target, signal) => {
-      await restartInstance(world, target, signal)
+      await restartRegistryInstance(world, target, signal)
       return undefined
     },
-    expect: (now, { member }) => withServing(now, member),
-    done: servesAnew,
+    expect: (now, { member }) => withInstanceServing(now, member),
+    done: checkInstanceRestarted,
   })
 
-const startAll: ForEach = forEach({
+const START_ALL_INSTANCES: ForEachPart = forEach({
   id: 'start-registries',
   title: 'Every instance',
-  items: (now) => registries(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startStep(name)] })),
+  items: (now) => listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
 })
 
-export const replay = (from: FoundCase): readonly Part[] => [stopAll(from), replayRecords(from), startAll]
+export const replaySchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [
+  stopAllInstances(incident),
+  replayRecords(incident),
+  START_ALL_INSTANCES,
+]

@@ -1,18 +1,95 @@
-// Rolling restart: only instances that need it, one at a time. Each must serve again before the next one restarts.
-import { act, type ForEach, forEach, type Guard, look, type Progress, type Step } from '../../engine/step.ts'
-import { notManaged, withinBudget } from '../../judgement/guards/platform-guards.ts'
-import { dependenciesHold, memoryKept, readsKept, urlsUnique } from '../../judgement/guards/registry-guards.ts'
-import { lacking, leaderProblem, type Need, registryOf, restartNeeds } from '../../judgement/health/registry.ts'
+// Restarts Schema Registry instances: only those that need it, one at a time, each after the previous one serves again.
+// First checks what a registry needs before it can start, and problems that no restart repairs.
+import { act, type ForEachPart, forEach, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { disruptionBudgetGuard, unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { inMemorySchemasGuard, registryDependencyGuard, registryReadsGuard, uniqueUrlsGuard } from '../../judgement/guards/registry.ts'
+import {
+  findDependencyProblem,
+  findRegistryLeaderProblem,
+  getRegistryView,
+  listDuplicateUrls,
+  listRegistryRestarts,
+  type RegistryRestartNeed,
+  subtractSchemas,
+} from '../../judgement/schema-registry.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { isKnownTrue, known, mapKnown } from '../../model/known.ts'
-import type { RegistryInstance, RegistryView } from '../../model/registry.ts'
-import { memberOf, type Survey } from '../../model/survey.ts'
+import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
+import { type Diagnosis, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { withMember, withRegistry } from '../../survey/project.ts'
+import { projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { decided, type FoundCase } from './case.ts'
+import { getDecisionOrNull, type RegistryDecision } from './assess.ts'
 
-export interface ToRestart {
+/** The command that repairs Kafka: the diagnosed recovery, or one that shows the topic. */
+const formatRepairCommand = ({ verdict, next }: Diagnosis, topic: string): string =>
+  next.length > 0 && verdict !== 'schema-registry' ? `kdr ${next.join(' ')}` : `kafka-topics --describe --topic ${shellQuote(topic)}`
+
+const REGISTRY_DEPENDENCIES = 'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
+
+export const checkRegistryDependencies = (): Step =>
+  inspect<{ readonly topic: string }>({
+    id: 'check-dependencies',
+    title: 'Check what the registry depends on',
+    why: 'A registry cannot restart without its topic and its group. If the topic is missing, it silently creates an empty one.',
+    effect: 'read',
+    aspects: ['partitions', 'registry', 'schemas'],
+    budget: { expected: seconds(3), deadline: minutes(3) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const topic = getRegistryView(now)?.topic ?? '_schemas'
+      const problem = findDependencyProblem(now)
+      if (problem === null) return { target: { topic } }
+      const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
+      if (problem.blind) return { unknown: problem.because, hint }
+      return { blocked: `${problem.because}: ${problem.instead === undefined ? 'repair Kafka first, and' : ''} do not restart the registry`, hint }
+    },
+    preview: ({ topic }, commands) => ({
+      sentence: `${topic}: ${REGISTRY_DEPENDENCIES}`,
+      changes: [],
+      commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
+    }),
+    expect: (now) => now,
+    done: () => ({ state: 'done', detail: REGISTRY_DEPENDENCIES }),
+  })
+
+export const checkAdvertisedUrls = (): Step =>
+  inspect<{ readonly urls: readonly string[] }>({
+    id: 'check-urls',
+    title: 'Check that every instance advertises its own URL',
+    why: 'Instances that advertise the same URL elect no leader, however often they restart.',
+    effect: 'read',
+    aspects: ['registry', 'schemas'],
+    // After a change to one of them the group rebalances for some seconds.
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const view = getRegistryView(now)
+      if (view === null) return { unknown: 'the registry could not be read' }
+      const [duplicate] = listDuplicateUrls(now)
+      if (duplicate === undefined) return { target: { urls: view.identities.known ? view.identities.value.map(({ url }) => url) : [] } }
+      return {
+        blocked: `more than one instance advertises ${duplicate}: these instances cannot elect a leader, and a restart does not help`,
+        hint: 'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners (SCHEMA_REGISTRY_LISTENERS), then restart them',
+      }
+    },
+    preview: ({ urls }) => ({ sentence: `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`, changes: [], commands: [] }),
+    expect: (now) => projectRegistry(now, (view) => (view.identities.known ? view : { ...view, identities: known([], 'projected') })),
+    done: (now) => {
+      const view = getRegistryView(now)
+      if (view === null || !view.identities.known)
+        return {
+          state: 'unknown',
+          detail: `the advertised URLs could not be read: ${view === null || view.identities.known ? 'no registry' : view.identities.why}`,
+        }
+      const [duplicate] = listDuplicateUrls(now)
+      const detail = view.identities.value.map(({ url }) => url).join(', ') || 'no instance is in the group'
+      return duplicate === undefined ? { state: 'done', detail } : { state: 'under-way', detail, fatalReason: `more than one instance advertises ${duplicate}` }
+    },
+  })
+
+export interface RegistryRestartTarget {
   readonly member: string
   readonly uid: string | null
   /** The platform restarts the instance after every exit, perhaps with another name. */
@@ -21,40 +98,40 @@ export interface ToRestart {
 }
 
 /** A registry stops within seconds, because it has nothing to hand over. */
-export const REGISTRY_STOP = seconds(30)
+export const REGISTRY_STOP_GRACE_MS = seconds(30)
 
-const restartGuards = ({ value }: Pick<FoundCase, 'value'>): readonly Guard<ToRestart>[] => [
-  notManaged(),
-  withinBudget(),
-  dependenciesHold(),
-  urlsUnique(),
-  readsKept(),
-  memoryKept(() => value().safe),
+const buildRestartGuards = ({ value }: Pick<RegistryDecision, 'value'>): readonly Guard<RegistryRestartTarget>[] => [
+  unmanagedNodeGuard(),
+  disruptionBudgetGuard(),
+  registryDependencyGuard(),
+  uniqueUrlsGuard(),
+  registryReadsGuard(),
+  inMemorySchemasGuard(() => value().safe),
 ]
 
 /** Stops the instance and starts it again, or lets the platform start it. */
-export const restartInstance = async (world: WriteWorld, { member: name, uid, revives }: ToRestart, signal: AbortSignal): Promise<void> => {
+export const restartRegistryInstance = async (world: WriteWorld, { member: name, uid, revives }: RegistryRestartTarget, signal: AbortSignal): Promise<void> => {
   const { platform } = world.change
-  if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP }, signal)
+  if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
   if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
 }
 
-const servedBy = (view: RegistryView | null, member: string): RegistryInstance | undefined => view?.instances.find((instance) => instance.member === member)
+const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined => view?.instances.find((instance) => instance.member === node)
 
 /** A new incarnation runs and answers. Where new pods get new names, the same number of instances must answer. */
-export const servesAnew = (now: Survey, { member: name, uid, revives }: ToRestart): Progress => {
-  const view = registryOf(now)
-  const member = memberOf(now, name)
-  if (member === undefined && revives && view !== null) {
+export const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
+  const view = getRegistryView(now)
+  const node = findNodeByName(now, name)
+  if (node === undefined && revives && view !== null) {
     const silent = view.instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
     return silent.length === 0 && view.instances.length > 0
       ? { state: 'done', detail: `${name} was replaced; every instance answers` }
       : { state: 'under-way', detail: `${name} is being replaced` }
   }
-  if (member === undefined || !member.state.known || !member.uid.known) return { state: 'unknown', detail: `${name} could not be read` }
-  if (uid !== null && member.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
-  if (member.state.value === 'stopped') return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
-  if (isKnownTrue(servedBy(view, name)?.reads ?? known(false, 'survey')))
+  if (node === undefined || !node.state.known || !node.uid.known) return { state: 'unknown', detail: `${name} could not be read` }
+  if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
+  if (node.state.value === 'stopped') return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
+  if (isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
     // The next instance may restart only when the advertised URLs can be read again.
     return view?.identities.known === true
       ? { state: 'done', detail: `${name} answers again` }
@@ -63,52 +140,54 @@ export const servesAnew = (now: Survey, { member: name, uid, revives }: ToRestar
 }
 
 /** The registry reads its topic from the beginning. */
-const heldAnew = ({ stored }: RegistryView): RegistryInstance['held'] => mapKnown(stored, ({ keys }) => keys)
+const projectReloadedSchemas = ({ stored }: RegistryView): RegistryInstance['held'] => mapKnown(stored, ({ keys }) => keys)
 
-export const withServing = (now: Survey, name: string): Survey =>
-  withRegistry(withMember(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }), (view) => ({
+export const withInstanceServing = (now: Survey, name: string): Survey =>
+  projectRegistry(projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }), (view) => ({
     ...view,
-    instances: view.instances.map((instance) => (instance.member === name ? { ...instance, reads: known(true, 'projected'), held: heldAnew(view) } : instance)),
-    leader: view.leader.known ? known({ url: servedBy(view, name)?.url ?? '', answers: known(true, 'projected') }, 'projected') : view.leader,
+    instances: view.instances.map((instance) =>
+      instance.member === name ? { ...instance, reads: known(true, 'projected'), held: projectReloadedSchemas(view) } : instance,
+    ),
+    leader: view.leader.known ? known({ url: findInstance(view, name)?.url ?? '', answers: known(true, 'projected') }, 'projected') : view.leader,
   }))
 
-export const restartCommands = ({ member, uid }: Pick<ToRestart, 'member' | 'uid'>, commands: PlatformCommands): readonly string[] => [
-  uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP),
+export const formatRegistryRestart = ({ member, uid }: Pick<RegistryRestartTarget, 'member' | 'uid'>, commands: PlatformCommands): readonly string[] => [
+  uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS),
 ]
 
 /**
  * An instance refuses mode IMPORT while its memory has schemas that the topic has lost (KafkaSchemaRegistry.setMode). Only schemas of
  * the manifest count: newer ones are not lost.
  */
-const remembering = (now: Survey, from: FoundCase): readonly Need[] => {
-  const view = registryOf(now)
-  const safe = decided(from)?.safe ?? []
+const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
+  const view = getRegistryView(now)
+  const safe = getDecisionOrNull(incident)?.safe ?? []
   if (view === null || !view.stored.known) return []
-  const lost = lacking(safe, view.stored.value.keys)
-  return view.instances.flatMap((instance): readonly Need[] => {
-    const member = instance.member === null ? undefined : memberOf(now, instance.member)
-    if (member === undefined || !instance.held.known || lacking(lost, instance.held.value).length === lost.length) return []
+  const lost = subtractSchemas(safe, view.stored.value.keys)
+  return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
+    const member = instance.member === null ? undefined : findNodeByName(now, instance.member)
+    if (member === undefined || !instance.held.known || subtractSchemas(lost, instance.held.value).length === lost.length) return []
     return [{ instance, member, because: `its memory has schemas that ${view.topic} has lost, so it would refuse their import` }]
   })
 }
 
-const needsOf = (now: Survey, from: FoundCase): readonly Need[] => {
-  const needs = restartNeeds(now)
-  return needs.length > 0 ? needs : remembering(now, from)
+const listNeededRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
+  const needs = listRegistryRestarts(now)
+  return needs.length > 0 ? needs : listStaleMemoryRestarts(now, incident)
 }
 
-const restartStep = (id: string, name: string, from: FoundCase): Step =>
-  act<ToRestart>({
+const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
+  act<RegistryRestartTarget>({
     id,
     title: `Restart ${name}`,
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
     effect: 'restart',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(20), deadline: minutes(4) },
-    guards: restartGuards(from),
+    guards: buildRestartGuards(incident),
     resolve: async (world) => {
       const now = await world.survey()
-      const need = needsOf(now, from).find(({ member }) => member.name === name)
+      const need = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
       if (need === undefined) return { nothing: `${name} needs no restart` }
       const { member, because } = need
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }
@@ -119,45 +198,46 @@ const restartStep = (id: string, name: string, from: FoundCase): Step =>
     preview: (target, commands) => ({
       sentence: `${target.uid === null ? 'start' : 'restart'} ${target.member}: ${target.because}`,
       changes: [target.uid === null ? `${target.member} serves again` : `${target.member} serves no reads for a few seconds`],
-      commands: restartCommands(target, commands),
+      commands: formatRegistryRestart(target, commands),
     }),
     act: async (world, target, signal) => {
-      await restartInstance(world, target, signal)
+      await restartRegistryInstance(world, target, signal)
       return undefined
     },
-    expect: (now, { member }) => withServing(now, member),
-    done: servesAnew,
+    expect: (now, { member }) => withInstanceServing(now, member),
+    done: checkInstanceRestarted,
   })
 
 /** `id` is part of the ids of its steps. */
-export const rollingRestart = (id: string, from: FoundCase): ForEach =>
+export const rollRegistryInstances = (id: string, incident: RegistryDecision): ForEachPart =>
   forEach({
     id: `${id}-rolling`,
     title: 'Each instance that does not work, one at a time',
-    items: (now) => needsOf(now, from).map(({ member }) => ({ key: member.name, title: member.name, parts: [restartStep(id, member.name, from)] })),
+    items: (now) =>
+      listNeededRestarts(now, incident).map(({ member }) => ({ key: member.name, title: member.name, parts: [buildRestartStep(id, member.name, incident)] })),
   })
 
 /** Every instance answers, and one of them leads. */
-export const served = (now: Survey): Progress => {
-  const view = registryOf(now)
+export const checkRegistryServing = (now: Survey): StepProgress => {
+  const view = getRegistryView(now)
   if (view === null) return { state: 'unknown', detail: 'the registry could not be read' }
   const silent = view.instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
   if (silent.length > 0) return { state: 'under-way', detail: `${silent.join(', ')} does not answer yet` }
-  const problem = leaderProblem(view)
+  const problem = findRegistryLeaderProblem(view)
   if (problem === null) return { state: 'done', detail: `${view.instances.length} instances answer, one of them leads` }
   return { state: 'under-way', detail: problem ?? 'the leader of the registry could not be read' }
 }
 
-export const awaitRegistry = (id: string): Step =>
-  look<{ readonly count: number }>({
+export const waitForRegistry = (id: string): Step =>
+  inspect<{ readonly count: number }>({
     id,
     title: 'Wait until every instance answers and one leads',
     why: 'Without a leader the registry answers reads, but every write fails.',
     effect: 'read',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15), deadline: minutes(3) },
-    resolve: async (world) => ({ target: { count: registryOf(await world.survey())?.instances.length ?? 0 } }),
+    resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),
     preview: ({ count }) => ({ sentence: `wait until all ${count} instances answer and one of them leads`, changes: [], commands: [] }),
-    expect: (now) => (registryOf(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withServing(after, member)), now),
-    done: served,
+    expect: (now) => (getRegistryView(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withInstanceServing(after, member)), now),
+    done: checkRegistryServing,
   })

@@ -1,14 +1,14 @@
 // Damaged answers of servers: the reader must return a value or throw its own error, whatever length an answer claims.
 import { readdirSync } from 'node:fs'
 import { it } from 'vitest'
-import type { Message } from '../../../src/adapters/kafka/message.ts'
-import { WireError, WireReader } from '../../../src/adapters/kafka/wire.ts'
-import { frameCutter, Reader, readReplyHeader } from '../../../src/adapters/zookeeper/jute.ts'
-import { standsDamage } from '../../helpers/damaged.ts'
+import type { WireMessage } from '../../../src/adapters/kafka/protocol/message.ts'
+import { WireError, WireReader } from '../../../src/adapters/kafka/protocol/wire.ts'
+import { createJuteFrameSplitter, JuteReader, readReplyHeader } from '../../../src/adapters/zookeeper/protocol.ts'
+import { fuzzParser } from '../../helpers/fuzz.ts'
 
 const FOLDER = new URL('../../../src/adapters/kafka/messages/', import.meta.url)
 
-const isMessage = (value: unknown): value is Message<unknown, unknown> => typeof value === 'object' && value !== null && 'decode' in value
+const isMessage = (value: unknown): value is WireMessage<unknown, unknown> => typeof value === 'object' && value !== null && 'decode' in value
 
 const messages = (
   await Promise.all(readdirSync(FOLDER).map(async (file) => Object.entries((await import(new URL(file, FOLDER).href)) as Record<string, unknown>)))
@@ -20,7 +20,7 @@ it.each(messages)('a damaged answer of a broker: %s', async (_, message) => {
     if (message.flexible) reader.tags()
     return message.decode(reader)
   }
-  await standsDamage(null, parse, (thrown) => thrown instanceof WireError)
+  await fuzzParser(null, parse, (error) => error instanceof WireError)
 })
 
 const i32 = (value: number): Buffer => {
@@ -32,11 +32,11 @@ const i32 = (value: number): Buffer => {
 it('a damaged answer of a ZooKeeper server', async () => {
   const good = Buffer.concat([i32(30), i32(1), Buffer.alloc(12), i32(1), i32(2), Buffer.from('/a'), i32(0)])
   const parse = (bytes: Buffer) => {
-    for (const body of frameCutter()(bytes)) {
-      const reader = new Reader(body)
+    for (const body of createJuteFrameSplitter()(bytes)) {
+      const reader = new JuteReader(body)
       readReplyHeader(reader)
       reader.strings()
     }
   }
-  await standsDamage(good, parse, (thrown) => thrown instanceof RangeError)
+  await fuzzParser(good, parse, (error) => error instanceof RangeError)
 })

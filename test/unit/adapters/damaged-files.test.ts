@@ -3,25 +3,25 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { loadKubeconfig } from '../../../src/adapters/kubernetes/login/kubeconfig.ts'
-import { readManifests } from '../../../src/adapters/kubernetes/rebuild/manifests.ts'
+import { loadKubeconfig } from '../../../src/adapters/kubernetes/kubeconfig.ts'
+import { readKubeManifests } from '../../../src/adapters/kubernetes/rebuild/manifests.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { RUNS, standsDamage } from '../../helpers/damaged.ts'
+import { FUZZ_RUNS, fuzzParser } from '../../helpers/fuzz.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'kdr-damaged-files-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 /** Fewer runs than elsewhere: each one writes a file. */
-const FEW = Math.ceil(RUNS / 10)
+const FEW = Math.ceil(FUZZ_RUNS / 10)
 const file = join(folder, 'file.yaml')
-const own = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
 const kubeconfig = (text: string | Buffer) => {
   writeFileSync(file, text)
   return loadKubeconfig({ kubeconfig: file, context: null, env: {} })
 }
 const manifests = (text: string | Buffer) => {
   writeFileSync(file, text)
-  return readManifests([file], 'prod')
+  return readKubeManifests([file], 'prod')
 }
 
 const CONFIG = `apiVersion: v1
@@ -40,8 +40,8 @@ kind: List
 items: [{ apiVersion: v1, kind: ConfigMap, metadata: { name: c, namespace: shop } }]
 `
 
-it('kubeconfig', () => standsDamage(Buffer.from(CONFIG), kubeconfig, own, FEW))
-it('manifests', () => standsDamage(Buffer.from(MANIFESTS), manifests, own, FEW))
+it('kubeconfig', () => fuzzParser(Buffer.from(CONFIG), kubeconfig, own, FEW))
+it('manifests', () => fuzzParser(Buffer.from(MANIFESTS), manifests, own, FEW))
 
 it.each(['127.0.0.1:6443', 'kafka:6443'])('a kubeconfig with the server "%s" is refused, and the hint shows a URL', (server) => {
   const text = CONFIG.replace('https://127.0.0.1:6443', server)

@@ -2,14 +2,13 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, it } from 'vitest'
-import { number } from '../../../src/backup/format/rows/columns.ts'
-import { PackedRows } from '../../../src/backup/format/rows/packed-rows.ts'
-import { Scratch } from '../../../src/backup/format/rows/scratch.ts'
-import { holdingsOf } from '../../../src/backup/prune/holdings.ts'
-import { openChain } from '../../../src/backup/read/chain.ts'
-import { scanStore } from '../../../src/backup/read/list-backups.ts'
-import { largeBackup } from '../../helpers/large-backup.ts'
-import { never } from '../../helpers/sample-archive.ts'
+import { numberColumn, PackedRows } from '../../../src/backup/format/packed-rows.ts'
+import { ScratchMemory } from '../../../src/backup/format/scratch.ts'
+import { readStoreInventory } from '../../../src/backup/prune/inventory.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
+import { openBackupChain } from '../../../src/backup/read/chain.ts'
+import { makeLargeBackup } from '../../helpers/large-backup.ts'
+import { NO_ABORT } from '../../helpers/sample-archive.ts'
 
 const MIB = 1024 * 1024
 
@@ -30,18 +29,18 @@ const heldBy = async (work: () => Promise<unknown>): Promise<number> => {
 it('a manifest of 1 TB takes as little heap as one of 0.1 TB', { timeout: 300_000 }, async () => {
   const held: number[][] = []
   for (const segments of [12, 120]) {
-    const { store, name, text } = await largeBackup({ topics: 88, partitions: 8, segments })
+    const { store, name, text } = await makeLargeBackup({ topics: 88, partitions: 8, segments })
     expect(text / segments).toBeGreaterThan(200_000)
-    const { backups, damaged } = await scanStore(store, never)
+    const { backups, damaged } = await scanBackupStore(store, NO_ABORT)
     expect([backups.length, damaged]).toEqual([1, []])
     held.push([
       await heldBy(async () => {
-        const [archive] = await openChain(store, name, null, never)
+        const [archive] = await openBackupChain(store, name, null, NO_ABORT)
         expect(archive?.manifest.entries).toHaveProperty('length', 88 * 8 * segments)
         return archive
       }),
       await heldBy(async () => {
-        const { backups: found } = await holdingsOf(store, never)
+        const { backups: found } = await readStoreInventory(store, NO_ABORT)
         expect(found[0]?.broken).toBeNull()
         return found
       }),
@@ -51,7 +50,7 @@ it('a manifest of 1 TB takes as little heap as one of 0.1 TB', { timeout: 300_00
 })
 
 it('rows beyond the limit take no memory', () => {
-  const rows = new PackedRows<{ readonly at: number }>({ at: number }, new Scratch(MIB))
+  const rows = new PackedRows<{ readonly at: number }>({ at: numberColumn }, new ScratchMemory(MIB))
   const before = process.memoryUsage().arrayBuffers
   for (let at = 0; at < 2_000_000; at += 1) rows.push({ at })
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(2 * MIB)

@@ -1,12 +1,12 @@
 // Damages the bytes of a backup in many ways: kdr backup verify must find all damage, and kdr must not return damaged entries.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { openWholeChain } from '../../../src/backup/read/chain.ts'
+import { openVerifiedChain } from '../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { verifyFile } from '../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
 import type { KdrError } from '../../../src/errors.ts'
-import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
-import { never, writeSample } from '../../helpers/sample-archive.ts'
+import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const TAR = `${NAME}.tar.gz`
@@ -14,17 +14,17 @@ const SIDECAR = `${NAME}.manifest.json`
 
 /** The problems that verify finds. The quick check at the beginning of a restore must also find a problem then. */
 const problemsOf = async (store: MemoryStore) => {
-  const problems = await verifyFile(store, NAME, null, () => {}, never)
-  const refused = await openWholeChain(store, NAME, null, () => {}, never).then(
+  const problems = await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)
+  const refused = await openVerifiedChain(store, NAME, null, () => {}, NO_ABORT).then(
     () => null,
-    (thrown: KdrError) => thrown,
+    (error: KdrError) => error,
   )
   expect(refused?.exit, JSON.stringify(problems)).toBe(problems.length > 0 ? 'corrupt' : undefined)
   return problems
 }
 
 const changed = (store: MemoryStore, name: string, change: (bytes: Buffer) => Buffer): MemoryStore => {
-  const copy = memoryStore()
+  const copy = createMemoryStore()
   for (const [key, bytes] of store.objects) copy.objects.set(key, Buffer.from(bytes))
   copy.objects.set(name, change(copy.objects.get(name)!))
   return copy
@@ -41,11 +41,11 @@ const flipped =
 const readAll = async (store: MemoryStore): Promise<readonly unknown[]> => {
   const errors: unknown[] = []
   try {
-    const archive = await openArchive(store, NAME, null, never)
-    await archive.metadata(never).catch((error) => errors.push(error))
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
+    await archive.metadata(NO_ABORT).catch((error) => errors.push(error))
     for (const partition of archive.manifest.partitions) {
       for (const segment of partition.segments) {
-        await archive.segment(partition, segment, never).then(
+        await archive.segment(partition, segment, NO_ABORT).then(
           ({ release }) => release(),
           (error) => errors.push(error),
         )
@@ -65,8 +65,8 @@ const refusesAsCorrupt = async (store: MemoryStore): Promise<void> => {
 
 describe('an undamaged backup', () => {
   it.each(['none', 'gzip'] as const)('with compression %s has no problem', async (compression) => {
-    const store = memoryStore()
-    await writeSample({ store, compression })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store, compression })
     expect(await problemsOf(store)).toEqual([])
     expect(await readAll(store)).toEqual([])
   })
@@ -74,10 +74,10 @@ describe('an undamaged backup', () => {
 
 describe('damage', () => {
   it.each(['none', 'gzip'] as const)('of bytes all over an archive with compression %s is found', async (compression) => {
-    const store = memoryStore()
-    const { sidecar } = await writeSample({ store, compression, payload: 100 })
+    const store = createMemoryStore()
+    const { sidecar } = await writeSampleArchive({ store, compression, payload: 100 })
     const length = store.objects.get(TAR)!.length
-    const { entries } = (await openArchive(store, NAME, null, never)).manifest
+    const { entries } = (await openArchive(store, NAME, null, NO_ABORT)).manifest
     const untouched = { start: 0, end: entries[0]!.offset }
     // A restore checks the SHA-256 of the content, not the CRC-32 after it.
     const isSum = (at: number) => entries.some(({ offset, length: bytes }) => at >= offset + bytes - 8 && at < offset + bytes - 4)
@@ -90,9 +90,9 @@ describe('damage', () => {
   })
 
   it('of every bit around the members is found', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
-    const { manifest } = await openArchive(store, NAME, null, never)
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
+    const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     // The last member is deflated, the other one is stored.
     for (const { offset, length } of [manifest.entries.at(-1)!, manifest.entries.find(({ path }) => path.startsWith('data/'))!]) {
       for (const at of [...Array(22).keys(), ...[...Array(9).keys()].map((back) => length - 1 - back)]) {
@@ -102,8 +102,8 @@ describe('damage', () => {
   })
 
   it('of every byte of the backup manifest is found', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
     for (let at = 0; at < store.objects.get(SIDECAR)!.length; at += 1) {
       const damaged = changed(store, SIDECAR, flipped(at, 1 << (at % 8)))
       expect(await problemsOf(damaged), `byte ${at}`).not.toEqual([])
@@ -112,8 +112,8 @@ describe('damage', () => {
   })
 
   it('of any byte is found, also in larger archives', async () => {
-    const store = memoryStore()
-    await writeSample({ store, payload: 200_000 })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store, payload: 200_000 })
     const length = store.objects.get(TAR)!.length
     await fc.assert(
       fc.asyncProperty(fc.nat(length - 1), fc.integer({ min: 1, max: 255 }), async (at, bits) => {
@@ -124,25 +124,25 @@ describe('damage', () => {
   })
 
   it('is reported with the archive, the entry and the fault', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
-    const { manifest } = await openArchive(store, NAME, null, never)
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
+    const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     const entry = manifest.entries.find(({ path }) => path.startsWith('data/orders/0'))!
     const damaged = changed(store, TAR, flipped(entry.offset + 700, 1))
     expect(await problemsOf(damaged)).toEqual([{ where: `${TAR}: ${entry.path}`, what: 'the CRC-32 of its gzip member is wrong' }])
-    const archive = await openArchive(damaged, NAME, null, never)
+    const archive = await openArchive(damaged, NAME, null, NO_ABORT)
     const [partition] = manifest.partitions
-    await expect(archive.segment(partition!, partition!.segments[0]!, never)).rejects.toMatchObject({
+    await expect(archive.segment(partition!, partition!.segments[0]!, NO_ABORT)).rejects.toMatchObject({
       code: 'archive-corrupt',
       message: expect.stringContaining(`${TAR}: ${entry.path}: its SHA-256 is `),
     })
-    expect((await archive.segment(partition!, partition!.segments[1]!, never)).bytes.length).toBe(partition!.segments[1]!.bytes)
+    expect((await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.length).toBe(partition!.segments[1]!.bytes)
   })
 
   it('in two places is reported twice', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
-    const { manifest } = await openArchive(store, NAME, null, never)
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
+    const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     const [first, second] = manifest.entries.filter(({ path }) => path.startsWith('data/'))
     const damaged = changed(store, TAR, (bytes) => flipped(second!.offset + 700, 1)(flipped(first!.offset + 700, 1)(bytes)))
     expect((await problemsOf(damaged)).map(({ where }) => where)).toEqual([`${TAR}: ${first!.path}`, `${TAR}: ${second!.path}`])
@@ -151,8 +151,8 @@ describe('damage', () => {
 
 describe('an archive', () => {
   it('that is cut off at any byte is rejected', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
     const length = store.objects.get(TAR)!.length
     await fc.assert(
       fc.asyncProperty(fc.nat(length - 1), async (end) => {
@@ -165,8 +165,8 @@ describe('an archive', () => {
   })
 
   it('with data after its end is rejected', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
     for (const more of [Buffer.alloc(1), Buffer.alloc(10_240), Buffer.from('garbage')]) {
       const longer = changed(store, TAR, (bytes) => Buffer.concat([bytes, more]))
       expect(await problemsOf(longer)).not.toEqual([])
@@ -175,9 +175,9 @@ describe('an archive', () => {
   })
 
   it('with two swapped members of the same size is rejected', async () => {
-    const store = memoryStore()
-    await writeSample({ store, compression: 'none' })
-    const { manifest } = await openArchive(store, NAME, null, never)
+    const store = createMemoryStore()
+    await writeSampleArchive({ store, compression: 'none' })
+    const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     const data = manifest.entries.filter(({ path }) => path.startsWith('data/'))
     for (const [a, b] of [
       [data[0]!, data[1]!],
@@ -199,21 +199,21 @@ describe('an archive', () => {
   })
 
   it('without its part is rejected, and without its manifest file is not a backup', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
     const bytes = store.objects.get(TAR)!
     store.objects.delete(TAR)
     await refusesAsCorrupt(store)
     expect(await problemsOf(store)).not.toEqual([])
     store.objects.set(TAR, bytes)
     store.objects.delete(SIDECAR)
-    await expect(openArchive(store, NAME, null, never)).rejects.toMatchObject({
+    await expect(openArchive(store, NAME, null, NO_ABORT)).rejects.toMatchObject({
       code: 'no-such-backup',
       exit: 'noSuchStore',
       message: expect.stringContaining('still running'),
     })
     await expect(problemsOf(store)).rejects.toMatchObject({ code: 'no-such-backup' })
-    await expect(openArchive(store, 'full_backup_20200101_000000', null, never)).rejects.toMatchObject({ code: 'no-such-backup' })
-    await expect(openArchive(store, '../../etc/passwd', null, never)).rejects.toMatchObject({ code: 'no-such-backup' })
+    await expect(openArchive(store, 'full_backup_20200101_000000', null, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-backup' })
+    await expect(openArchive(store, '../../etc/passwd', null, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-backup' })
   })
 })

@@ -3,53 +3,70 @@
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { parseSidecar } from '../../../src/backup/format/backup-manifest.ts'
-import type { Manifest } from '../../../src/backup/format/manifest.ts'
-import { paddingOf, tarHead } from '../../../src/backup/format/tar-head.ts'
-import { legacyRecords } from '../../../src/backup/legacy/legacy.ts'
-import { openLegacy } from '../../../src/backup/legacy/legacy-archive.ts'
-import { heldIn } from '../../../src/backup/prune/partition-coverage.ts'
+import { parseBackupManifest } from '../../../src/backup/format/backup-manifest.ts'
+import { buildTarHeader, computeTarPadding } from '../../../src/backup/format/layout.ts'
+import type { ArchiveManifest } from '../../../src/backup/format/manifest.ts'
+import { openLegacyArchive } from '../../../src/backup/legacy/legacy-archive.ts'
+import { streamLegacyRecords } from '../../../src/backup/legacy/read-legacy.ts'
+import { computeCoverage } from '../../../src/backup/prune/inventory.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { storedPartitions } from '../../../src/backup/restore/stored.ts'
-import { surveyOfBackup } from '../../../src/backup/surveys/from-backup.ts'
-import { surveyFrom } from '../../../src/backup/surveys/store.ts'
-import { verifyFile } from '../../../src/backup/verify/verify-file.ts'
-import { verifyRecords } from '../../../src/backup/verify/verify-records.ts'
+import { listStoredPartitions } from '../../../src/backup/restore/stored-partitions.ts'
+import { decodeSavedSurvey, manifestToSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveRecords } from '../../../src/backup/verify/verify-records.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { savedSurveyText } from '../../../src/model/saved-survey.ts'
-import { readTree } from '../../../src/model/zookeeper-copy/tree.ts'
-import { RUNS, SEED, standsDamage } from '../../helpers/damaged.ts'
-import { forge, SEGMENT } from '../../helpers/forged-archive.ts'
-import { memoryStore } from '../../helpers/memory-store.ts'
-import { emptyManifest, metadata, never, rawBatch } from '../../helpers/sample-archive.ts'
-import { CREATE, entry, field, header, int32, int64, SET, sealed, snapshot, tree, txn } from '../../helpers/zookeeper-files.ts'
+import { serializeSavedSurvey } from '../../../src/model/saved-survey.ts'
+import { replayZooKeeperFiles } from '../../../src/model/zookeeper-data.ts'
+import { FORGED_SEGMENT_PATH, forgeArchive } from '../../helpers/forged-archive.ts'
+import { FUZZ_RUNS, FUZZ_SEED, fuzzParser } from '../../helpers/fuzz.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
+import { makeEmptyManifest, makeRawBatch, NO_ABORT, SAMPLE_METADATA } from '../../helpers/sample-archive.ts'
+import {
+  appendChecksum,
+  encodeCreateTxn,
+  encodeDataTree,
+  encodeField,
+  encodeFileHeader,
+  encodeInt32,
+  encodeInt64,
+  encodeLogEntry,
+  encodeSetDataTxn,
+  encodeSnapshot,
+  encodeTxn,
+} from '../../helpers/zookeeper-files.ts'
 
 /** The number of cases for tests that take some milliseconds each. */
-const FEW = Math.ceil(RUNS / 10)
+const FEW = Math.ceil(FUZZ_RUNS / 10)
 
-const own = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
 
 describe("a copy of ZooKeeper's data with right checksums", () => {
   const nodes = { '': '', '/brokers/topics/orders': '{"partitions":{"0":[1,2,3]}}' }
-  it('snapshot', () => standsDamage(tree(nodes), (bytes) => readTree([{ name: 'snapshot.0', content: sealed(bytes) }]), own))
+  it('snapshot', () => fuzzParser(encodeDataTree(nodes), (bytes) => replayZooKeeperFiles([{ name: 'snapshot.0', content: appendChecksum(bytes) }]), own))
 
   it('transaction', () => {
-    const several = Buffer.concat([int32(2), int32(5), field(SET('/a', 'x')), int32(1), field(CREATE('/b', 'y'))])
-    const body = Buffer.concat([int64(1n), int32(1), int64(5n), int64(1000n), int32(14), several])
+    const several = Buffer.concat([
+      encodeInt32(2),
+      encodeInt32(5),
+      encodeField(encodeSetDataTxn('/a', 'x')),
+      encodeInt32(1),
+      encodeField(encodeCreateTxn('/b', 'y')),
+    ])
+    const body = Buffer.concat([encodeInt64(1n), encodeInt32(1), encodeInt64(5n), encodeInt64(1000n), encodeInt32(14), several])
     const files = (bytes: Buffer) => [
-      { name: 'snapshot.0', content: snapshot(nodes) },
-      { name: 'log.1', content: Buffer.concat([header('ZKLG'), entry(bytes)]) },
+      { name: 'snapshot.0', content: encodeSnapshot(nodes) },
+      { name: 'log.1', content: Buffer.concat([encodeFileHeader('ZKLG'), encodeLogEntry(bytes)]) },
     ]
-    return standsDamage(body, (bytes) => readTree(files(bytes)), own)
+    return fuzzParser(body, (bytes) => replayZooKeeperFiles(files(bytes)), own)
   })
 
   it('log with wrong checksums', () => {
-    const log = Buffer.concat([header('ZKLG'), txn(1n, 5, SET('/a', 'x')), txn(2n, 2, field('/a')), Buffer.alloc(100)])
-    return standsDamage(
+    const log = Buffer.concat([encodeFileHeader('ZKLG'), encodeTxn(1n, 5, encodeSetDataTxn('/a', 'x')), encodeTxn(2n, 2, encodeField('/a')), Buffer.alloc(100)])
+    return fuzzParser(
       log,
       (bytes) =>
-        readTree([
-          { name: 'snapshot.0', content: snapshot(nodes) },
+        replayZooKeeperFiles([
+          { name: 'snapshot.0', content: encodeSnapshot(nodes) },
           { name: 'log.1', content: bytes },
         ]),
       own,
@@ -71,20 +88,24 @@ describe('an archive of the old script', () => {
   })
   const tarOf = (files: Readonly<Record<string, Buffer>>): Buffer =>
     Buffer.concat([
-      ...Object.entries(files).flatMap(([path, content]) => [tarHead(`${NAME}/${path}`, content.length, 0), content, Buffer.alloc(paddingOf(content.length))]),
+      ...Object.entries(files).flatMap(([path, content]) => [
+        buildTarHeader(`${NAME}/${path}`, content.length, 0),
+        content,
+        Buffer.alloc(computeTarPadding(content.length)),
+      ]),
       Buffer.alloc(1024),
     ])
   const readAll = async (tar: Buffer): Promise<void> => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     store.objects.set(`${NAME}.tar.gz`, gzipSync(tar))
-    const { archive } = await openLegacy(store, NAME, never)
-    for (const partition of archive.manifest.partitions) for (const segment of partition.segments) await archive.segment(partition, segment, never)
-    for await (const _ of legacyRecords(store, NAME, 'orders', () => {}, never));
+    const { archive } = await openLegacyArchive(store, NAME, NO_ABORT)
+    for (const partition of archive.manifest.partitions) for (const segment of partition.segments) await archive.segment(partition, segment, NO_ABORT)
+    for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT));
   }
-  it('tar', () => standsDamage(tarOf(parts({})), readAll, own, FEW))
+  it('tar', () => fuzzParser(tarOf(parts({})), readAll, own, FEW))
   it.each(Object.keys(parts({})))('%s', (path) => {
     const packed = path.endsWith('.gz')
-    return standsDamage(
+    return fuzzParser(
       packed ? Buffer.from(text) : (parts({})[path] as Buffer),
       (bytes) => readAll(tarOf(parts({ [path]: packed ? gzipSync(bytes) : bytes }))),
       own,
@@ -94,7 +115,7 @@ describe('an archive of the old script', () => {
 })
 
 describe('an archive of kdr with right checksums', () => {
-  const batch = rawBatch(0n, 1, Buffer.from([0x0c, 0, 0, 0, 1, 1, 0]))
+  const batch = makeRawBatch(0n, 1, Buffer.from([0x0c, 0, 0, 0, 1, 1, 0]))
   const row = {
     topic: 'orders',
     topicId: null,
@@ -111,35 +132,43 @@ describe('an archive of kdr with right checksums', () => {
     holes: 0,
     gaps: [{ from: '0', to: '1', why: 'x' }],
   }
-  const segment = { path: SEGMENT, baseOffset: '0', lastOffset: '0', records: 1, batches: 1, minTimestamp: 1_700_000_000_000, maxTimestamp: 1_700_000_000_500 }
+  const segment = {
+    path: FORGED_SEGMENT_PATH,
+    baseOffset: '0',
+    lastOffset: '0',
+    records: 1,
+    batches: 1,
+    minTimestamp: 1_700_000_000_000,
+    maxTimestamp: 1_700_000_000_500,
+  }
   const none = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, largestBatch: 0, segments: [] }
   const partitions = [
     { ...row, partition: 0, segments: [{ ...segment, bytes: batch.length }] },
     { ...row, ...none, partition: 1 },
   ]
   const texts = {
-    topics: metadata.topics.map((topic) => ({ ...topic, id: null })),
+    topics: SAMPLE_METADATA.topics.map((topic) => ({ ...topic, id: null })),
     acls: [],
     quotas: [],
     'scram-users': [],
-    groups: metadata.groups,
+    groups: SAMPLE_METADATA.groups,
     schemas: null,
   }
   const contents = (changed: Readonly<Record<string, unknown>> = {}) =>
     Object.entries({ ...texts, ...changed }).map(([name, json]) => ({ path: `metadata/${name}.json`, content: Buffer.from(JSON.stringify(json)) }))
 
   /** Runs everything that reads a backup without a cluster. */
-  const readAll = async (change: (manifest: Manifest) => Manifest, changed: Readonly<Record<string, unknown>> = {}): Promise<void> => {
-    const forged = forge([...contents(changed), { path: SEGMENT, content: batch }], (manifest) => change({ ...manifest, partitions }))
+  const readAll = async (change: (manifest: ArchiveManifest) => ArchiveManifest, changed: Readonly<Record<string, unknown>> = {}): Promise<void> => {
+    const forged = forgeArchive([...contents(changed), { path: FORGED_SEGMENT_PATH, content: batch }], (manifest) => change({ ...manifest, partitions }))
     // kdr refuses to write some of these values.
     const store = await forged.catch(() => null)
     if (store === null) return
-    await verifyFile(store, emptyManifest('x', { id: '', sequence: 0, parent: null }).name, null, () => {}, never).catch(() => {})
-    const archive = await openArchive(store, 'full_backup_20261123_031500', null, never)
-    await verifyRecords(archive, () => {}, never)
-    heldIn(archive.manifest)
-    savedSurveyText(surveyOfBackup(archive.manifest, 'x'))
-    storedPartitions([archive], archive.manifest.topics)
+    await verifyArchiveFiles(store, makeEmptyManifest('x', { id: '', sequence: 0, parent: null }).name, null, () => {}, NO_ABORT).catch(() => {})
+    const archive = await openArchive(store, 'full_backup_20261123_031500', null, NO_ABORT)
+    await verifyArchiveRecords(archive, () => {}, NO_ABORT)
+    computeCoverage(archive.manifest)
+    serializeSavedSurvey(manifestToSavedSurvey(archive.manifest, 'x'))
+    listStoredPartitions([archive], archive.manifest.topics)
   }
 
   const ODD = [0, -1, 1, 2 ** 31, 2 ** 53 - 1, 2 ** 53, 1e308, 0.5, '', '0', '-1', '9223372036854775807', 'a', '\u001b[2J', null, true, [], {}, [[]]]
@@ -159,34 +188,34 @@ describe('an archive of kdr with right checksums', () => {
     await read(good)
     await fc.assert(
       fc.asyncProperty(fc.nat(count), fc.constantFrom(...ODD), async (place, odd) => {
-        await read(withOdd(good, place, odd)).catch((thrown: unknown) => {
-          if (!own(thrown)) throw thrown
+        await read(withOdd(good, place, odd)).catch((error: unknown) => {
+          if (!own(error)) throw error
         })
       }),
-      { numRuns: FEW, seed: SEED },
+      { numRuns: FEW, seed: FUZZ_SEED },
     )
   }
 
-  it('manifest', () => stands(partitions, (odd) => readAll((manifest) => ({ ...manifest, partitions: odd as Manifest['partitions'] }))))
+  it('manifest', () => stands(partitions, (odd) => readAll((manifest) => ({ ...manifest, partitions: odd as ArchiveManifest['partitions'] }))))
   it('metadata', () => stands(texts, (odd) => readAll((manifest) => manifest, odd as Record<string, unknown>)))
 })
 
 describe('files beside the archives', () => {
   it('manifest file', async () => {
-    const store = await forge([])
+    const store = await forgeArchive([])
     const text = store.objects.get('full_backup_20261123_031500.manifest.json') as Buffer
-    await standsDamage(text, (bytes) => parseSidecar(bytes.toString(), 'x'), own)
+    await fuzzParser(text, (bytes) => parseBackupManifest(bytes.toString(), 'x'), own)
   })
 
   it('saved survey', async () => {
-    const survey = surveyOfBackup({ ...emptyManifest('x', { id: 'c', sequence: 0, parent: null }), partitions: [] }, 'prod')
-    const text = Buffer.from(savedSurveyText({ ...survey, groups: [{ group: 'g', offsets: [{ topic: 'orders', partition: 2, offset: 5n }] }] }))
-    await standsDamage(text, (bytes) => savedSurveyText(surveyFrom(bytes, 'x')), own)
-    await standsDamage(gzipSync(text), (bytes) => surveyFrom(bytes, 'x'), own)
+    const survey = manifestToSavedSurvey({ ...makeEmptyManifest('x', { id: 'c', sequence: 0, parent: null }), partitions: [] }, 'prod')
+    const text = Buffer.from(serializeSavedSurvey({ ...survey, groups: [{ group: 'g', offsets: [{ topic: 'orders', partition: 2, offset: 5n }] }] }))
+    await fuzzParser(text, (bytes) => serializeSavedSurvey(decodeSavedSurvey(bytes, 'x')), own)
+    await fuzzParser(gzipSync(text), (bytes) => decodeSavedSurvey(bytes, 'x'), own)
   })
 })
 
 it('JSON that would fill the memory is rejected before parsing', () => {
   for (const filler of ['[],', '{},', ' ', '\n'])
-    expect(() => surveyFrom(Buffer.from(`{"a":[${filler.repeat(1_000_000)}[]]}`), 'x')).toThrow(expect.objectContaining({ code: 'bad-survey' }))
+    expect(() => decodeSavedSurvey(Buffer.from(`{"a":[${filler.repeat(1_000_000)}[]]}`), 'x')).toThrow(expect.objectContaining({ code: 'bad-survey' }))
 })

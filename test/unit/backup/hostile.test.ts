@@ -1,16 +1,14 @@
 // Manipulated archives with right checksums: kdr must reject them before it uses their data.
-
 import { crc32, gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { deflatedMember } from '../../../src/backup/format/gzip-member.ts'
-import type { Manifest } from '../../../src/backup/format/manifest.ts'
-import { openMember } from '../../../src/backup/format/read-member.ts'
-import { tarHead } from '../../../src/backup/format/tar-head.ts'
+import { buildDeflatedMember, readGzipMember } from '../../../src/backup/format/gzip-member.ts'
+import { buildTarHeader } from '../../../src/backup/format/layout.ts'
+import type { ArchiveManifest } from '../../../src/backup/format/manifest.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { verifyFile } from '../../../src/backup/verify/verify-file.ts'
-import { forge, mtime, NAME, SEGMENT } from '../../helpers/forged-archive.ts'
+import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
+import { FORGED_BACKUP_NAME, FORGED_MTIME, FORGED_SEGMENT_PATH, forgeArchive } from '../../helpers/forged-archive.ts'
 import type { MemoryStore } from '../../helpers/memory-store.ts'
-import { never, rawBatch } from '../../helpers/sample-archive.ts'
+import { makeRawBatch, NO_ABORT } from '../../helpers/sample-archive.ts'
 
 const partition = (bytes: number, records: number, batches: number) => ({
   topic: 'orders',
@@ -28,25 +26,25 @@ const partition = (bytes: number, records: number, batches: number) => ({
   largestBatch: bytes,
   holes: 0,
   gaps: [],
-  segments: [{ path: SEGMENT, baseOffset: '0', lastOffset: '9', records, batches, minTimestamp: 0, maxTimestamp: 0, bytes }],
+  segments: [{ path: FORGED_SEGMENT_PATH, baseOffset: '0', lastOffset: '9', records, batches, minTimestamp: 0, maxTimestamp: 0, bytes }],
 })
 
 const empty = { ...partition(0, 0, 0), segments: [] }
 
 const withSegment =
   (bytes: number, records = 10, batches = 1) =>
-  (manifest: Manifest) => ({ ...manifest, partitions: [partition(bytes, records, batches)] })
-const batch = rawBatch(0n, 10, Buffer.from('records'))
+  (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(bytes, records, batches)] })
+const batch = makeRawBatch(0n, 10, Buffer.from('records'))
 
 const readSegment = async (store: MemoryStore): Promise<Buffer> => {
-  const archive = await openArchive(store, NAME, null, never)
+  const archive = await openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)
   const [first] = archive.manifest.partitions
-  return (await archive.segment(first!, first!.segments[0]!, never)).bytes
+  return (await archive.segment(first!, first!.segments[0]!, NO_ABORT)).bytes
 }
 
 /** A header with another type and a right checksum. */
 const typed = (type: string, link = ''): Buffer => {
-  const head = tarHead(SEGMENT, batch.length, mtime)
+  const head = buildTarHeader(FORGED_SEGMENT_PATH, batch.length, FORGED_MTIME)
   head.write(type, 156, 'latin1')
   head.write(link, 157, 'latin1')
   head.write('        ', 148, 'latin1')
@@ -63,9 +61,9 @@ const typed = (type: string, link = ''): Buffer => {
 
 describe('a forged archive', () => {
   it('without any manipulation is readable', async () => {
-    const store = await forge([{ path: SEGMENT, content: batch }], withSegment(batch.length))
+    const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch }], withSegment(batch.length))
     expect(await readSegment(store)).toEqual(batch)
-    expect(await verifyFile(store, NAME, null, () => {}, never)).toEqual([])
+    expect(await verifyArchiveFiles(store, FORGED_BACKUP_NAME, null, () => {}, NO_ABORT)).toEqual([])
   })
 
   it.each([
@@ -78,7 +76,7 @@ describe('a forged archive', () => {
     'metadata/a b.json',
     'x',
   ])('with the path %s is rejected', async (path) => {
-    await expect(openArchive(await forge([{ path, content: Buffer.from('{}') }]), NAME, null, never)).rejects.toMatchObject({
+    await expect(openArchive(await forgeArchive([{ path, content: Buffer.from('{}') }]), FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toMatchObject({
       code: 'archive-corrupt',
       message: expect.stringContaining('is not a valid path in an archive'),
     })
@@ -90,12 +88,12 @@ describe('a forged archive', () => {
     ['3', 'a device'],
     ['6', 'a pipe'],
   ])('with an entry of type %s is rejected', async (type, words) => {
-    const store = await forge([{ path: SEGMENT, content: batch, head: typed(type, '/etc/passwd') }], withSegment(batch.length))
+    const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, head: typed(type, '/etc/passwd') }], withSegment(batch.length))
     await expect(readSegment(store)).rejects.toMatchObject({ code: 'archive-corrupt', message: expect.stringContaining(`it is ${words} in the tar`) })
   })
 
   it('with too much data in a member is rejected without inflating all of it', async () => {
-    const bomb = (tar: readonly Buffer[]) => deflatedMember([...tar, Buffer.alloc(64 << 20)]).then((pieces) => Buffer.concat(pieces))
+    const bomb = (tar: readonly Buffer[]) => buildDeflatedMember([...tar, Buffer.alloc(64 << 20)]).then((pieces) => Buffer.concat(pieces))
     const lying = async (tar: readonly Buffer[]): Promise<Buffer> => {
       const member = await bomb(tar)
       const length = tar.reduce((sum, piece) => sum + piece.length, 0)
@@ -105,34 +103,41 @@ describe('a forged archive', () => {
       return member
     }
     for (const member of [bomb, lying]) {
-      const store = await forge([{ path: SEGMENT, content: batch, member }], withSegment(batch.length))
+      const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, member }], withSegment(batch.length))
       await expect(readSegment(store)).rejects.toMatchObject({ code: 'archive-corrupt' })
     }
     const before = process.memoryUsage().arrayBuffers
-    await expect(openMember(await lying([Buffer.alloc(512)]), 512)).rejects.toThrow('more than the 512 bytes')
+    await expect(readGzipMember(await lying([Buffer.alloc(512)]), 512)).rejects.toThrow('more than the 512 bytes')
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(32 << 20)
   })
 
   it('with an impossible size is rejected before kdr allocates the memory', async () => {
-    const store = await forge([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 100 << 20 }])
-    await expect((await openArchive(store, NAME, null, never)).entry('metadata/topics.json', never)).rejects.toMatchObject({ code: 'archive-corrupt' })
+    const store = await forgeArchive([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 100 << 20 }])
+    await expect((await openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).entry('metadata/topics.json', NO_ABORT)).rejects.toMatchObject({
+      code: 'archive-corrupt',
+    })
     await expect(
-      openArchive(await forge([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 4 * 2 ** 40 }]), NAME, null, never),
+      openArchive(await forgeArchive([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 4 * 2 ** 40 }]), FORGED_BACKUP_NAME, null, NO_ABORT),
     ).rejects.toThrow('bytes')
   })
 
   it('with a compressed segment that is larger than declared is rejected', async () => {
-    const path = `${SEGMENT}.gz`
+    const path = `${FORGED_SEGMENT_PATH}.gz`
     const content = gzipSync(Buffer.alloc(64 << 20))
     const segment = { ...partition(batch.length, 10, 1).segments[0]!, path }
-    const store = await forge([{ path, content }], (manifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), segments: [segment] }] }))
-    const archive = await openArchive(store, NAME, null, never)
-    await expect(archive.segment(archive.manifest.partitions[0]!, segment, never)).rejects.toThrow('larger than the')
+    const store = await forgeArchive([{ path, content }], (manifest) => ({
+      ...manifest,
+      partitions: [{ ...partition(batch.length, 10, 1), segments: [segment] }],
+    }))
+    const archive = await openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)
+    await expect(archive.segment(archive.manifest.partitions[0]!, segment, NO_ABORT)).rejects.toThrow('larger than the')
   })
 
   it('with a member that kdr did not write is rejected', async () => {
     const foreign = async (tar: readonly Buffer[]) => gzipSync(Buffer.concat(tar))
-    await expect(readSegment(await forge([{ path: SEGMENT, content: batch, member: foreign }], withSegment(batch.length)))).rejects.toMatchObject({
+    await expect(
+      readSegment(await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, member: foreign }], withSegment(batch.length))),
+    ).rejects.toMatchObject({
       code: 'archive-corrupt',
     })
   })
@@ -140,53 +145,62 @@ describe('a forged archive', () => {
   it.each([
     [
       'entries that overlap',
-      (manifest: Manifest) => ({ ...manifest, entries: [...manifest.entries, { ...manifest.entries[0]!, path: 'metadata/acls.json' }] }),
+      (manifest: ArchiveManifest) => ({ ...manifest, entries: [...manifest.entries, { ...manifest.entries[0]!, path: 'metadata/acls.json' }] }),
     ],
-    ['an entry of no partition', (manifest: Manifest) => ({ ...manifest, partitions: [] })],
-    ['a part that is not there', (manifest: Manifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, part: 2 })) })],
-    ['a segment of another partition', (manifest: Manifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), partition: 1 }] })],
-    ['a wrong sum of records', (manifest: Manifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), records: 11 }] })],
-    ['an offset after the end', (manifest: Manifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), end: '5' }] })],
+    ['an entry of no partition', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [] })],
+    ['a part that is not there', (manifest: ArchiveManifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, part: 2 })) })],
+    ['a segment of another partition', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), partition: 1 }] })],
+    ['a wrong sum of records', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), records: 11 }] })],
+    ['an offset after the end', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), end: '5' }] })],
     [
       'a partition that no topic has',
-      (manifest: Manifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1), { ...empty, partition: 2 ** 53 - 1 }] }),
+      (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1), { ...empty, partition: 2 ** 53 - 1 }] }),
     ],
-    ['a segment of a gigabyte', (manifest: Manifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, bytes: 1 << 30 })) })],
-    ['a date that is none', (manifest: Manifest) => ({ ...manifest, finished_at: '2026-99-99T00:00:00Z', partitions: [partition(batch.length, 10, 1)] })],
-    ['an unknown field', (manifest: Manifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1)], surprise: true })],
+    ['a segment of a gigabyte', (manifest: ArchiveManifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, bytes: 1 << 30 })) })],
+    [
+      'a date that is none',
+      (manifest: ArchiveManifest) => ({ ...manifest, finished_at: '2026-99-99T00:00:00Z', partitions: [partition(batch.length, 10, 1)] }),
+    ],
+    ['an unknown field', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1)], surprise: true })],
     [
       'a provisional manifest at its end',
-      (manifest: Manifest) => ({ ...manifest, status: 'in-progress' as const, partitions: [partition(batch.length, 10, 1)] }),
+      (manifest: ArchiveManifest) => ({ ...manifest, status: 'in-progress' as const, partitions: [partition(batch.length, 10, 1)] }),
     ],
   ])('with %s is rejected', async (_, change) => {
-    const store = await forge([{ path: SEGMENT, content: batch }], change)
-    await expect(openArchive(store, NAME, null, never)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
-    expect(await verifyFile(store, NAME, null, () => {}, never)).not.toEqual([])
+    const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch }], change)
+    await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
+    expect(await verifyArchiveFiles(store, FORGED_BACKUP_NAME, null, () => {}, NO_ABORT)).not.toEqual([])
   })
 
   it('of a later format is reported as such', async () => {
-    const store = await forge([])
-    const sidecar = JSON.parse(store.objects.get(`${NAME}.manifest.json`)!.toString())
-    store.objects.set(`${NAME}.manifest.json`, Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/2' })))
-    await expect(openArchive(store, NAME, null, never)).rejects.toThrow('kdr-archive/1')
+    const store = await forgeArchive([])
+    const sidecar = JSON.parse(store.objects.get(`${FORGED_BACKUP_NAME}.manifest.json`)!.toString())
+    store.objects.set(`${FORGED_BACKUP_NAME}.manifest.json`, Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/2' })))
+    await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toThrow('kdr-archive/1')
   })
 })
 
 describe('wrong batches with right digests', () => {
   const problems = async (content: Buffer, records = 10, batches = 1): Promise<readonly string[]> =>
-    (await verifyFile(await forge([{ path: SEGMENT, content }], withSegment(content.length, records, batches)), NAME, null, () => {}, never)).map(
-      ({ what }) => what,
-    )
+    (
+      await verifyArchiveFiles(
+        await forgeArchive([{ path: FORGED_SEGMENT_PATH, content }], withSegment(content.length, records, batches)),
+        FORGED_BACKUP_NAME,
+        null,
+        () => {},
+        NO_ABORT,
+      )
+    ).map(({ what }) => what)
 
   it('are found: a wrong CRC-32C, a cut-off batch, a wrong order, a wrong count', async () => {
     const damaged = Buffer.from(batch)
     damaged[64] = damaged[64]! ^ 1
     expect(await problems(damaged)).toEqual(['the batch at offset 0 has a wrong CRC-32C'])
     expect(await problems(batch.subarray(0, batch.length - 1), 0, 0)).toEqual([expect.stringContaining('cut off')])
-    const two = Buffer.concat([rawBatch(5n, 5, Buffer.from('b')), rawBatch(0n, 5, Buffer.from('a'))])
+    const two = Buffer.concat([makeRawBatch(5n, 5, Buffer.from('b')), makeRawBatch(0n, 5, Buffer.from('a'))])
     expect(await problems(two, 10, 2)).toEqual(['the batch at offset 0 is out of order'])
     expect(await problems(batch, 11)).toEqual(['it has 10 records; the manifest says 11'])
     expect(await problems(batch, 10, 2)).toEqual(['it has 1 batches; the manifest says 2'])
-    expect(await problems(rawBatch(5n, 10, Buffer.from('x')))).toEqual(['the batch at offset 5 is outside of the segment'])
+    expect(await problems(makeRawBatch(5n, 10, Buffer.from('x')))).toEqual(['the batch at offset 5 is outside of the segment'])
   })
 })

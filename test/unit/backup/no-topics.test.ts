@@ -1,53 +1,52 @@
 // A backup that has read nothing is not good news.
 import { expect, it } from 'vitest'
 import { createBackup } from '../../../src/backup/create/create-backup.ts'
-import { selectTopics } from '../../../src/backup/create/select-topics.ts'
-import { metadataEntries } from '../../../src/backup/format/layout.ts'
-import { goodBackups } from '../../../src/backup/read/good-backups.ts'
-import { resultOf, WHOLE } from '../../../src/backup/verify/findings.ts'
-import { linksOf } from '../../../src/cli/commands/backup/chain-links.ts'
-import { resultLines } from '../../../src/cli/commands/backup/creating.ts'
-import { listedOf } from '../../../src/cli/commands/backup/output.ts'
-import { look } from '../../../src/cli/commands/backup/verifying.ts'
-import { candidatesIn } from '../../../src/cli/commands/recover/rebuild/candidates.ts'
-import { forge } from '../../helpers/forged-archive.ts'
-import { memoryStore } from '../../helpers/memory-store.ts'
-import { metadata } from '../../helpers/sample-archive.ts'
-import { full } from '../../helpers/sidecars.ts'
-import { signal } from '../../simulated/restores.ts'
-import { open } from '../../simulated/stage.ts'
+import { buildMetadataEntries } from '../../../src/backup/format/layout.ts'
+import { listRestorableBackups } from '../../../src/backup/read/catalog.ts'
+import { selectTopicsToBackUp } from '../../../src/backup/topic-selection.ts'
+import { mergeVerifyFindings, SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'
+import { formatBackupResult } from '../../../src/cli/commands/backup/create/create.ts'
+import { toBackupListRow } from '../../../src/cli/commands/backup/output.ts'
+import { checkBackupChain, readChainLinks } from '../../../src/cli/commands/backup/verify/chain.ts'
+import { listRebuildCandidates } from '../../../src/cli/commands/recover/backup-candidates.ts'
+import { forgeArchive } from '../../helpers/forged-archive.ts'
+import { makeFullManifestFile } from '../../helpers/manifest-files.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
+import { SAMPLE_METADATA } from '../../helpers/sample-archive.ts'
+import { openSimulation } from '../../simulated/harness.ts'
+import { signal } from '../../simulated/restore-setup.ts'
 
 it('a backup of a cluster without topics is empty, not complete, and does not say that it has no gaps', async () => {
-  const { ports, clock } = open({ topics: [], groups: [] })
+  const { ports, clock } = openSimulation({ topics: [], groups: [] })
   const options = { type: 'full', topics: [], schemasTopic: '_schemas', compression: 'none', encryption: null, bytesPerSecond: null, rack: null } as const
   const result = await createBackup(
     { ...options, parallel: 1, kdrVersion: '0', holder: 'test' },
-    { backup: ports.backup, kafka: ports.kafka, schemas: async () => null, store: memoryStore(), clock },
+    { backup: ports.backup, kafka: ports.kafka, schemas: async () => null, store: createMemoryStore(), clock },
     () => {},
     signal,
   )
   expect(result).toMatchObject({ status: 'empty', topics: 0 })
-  expect(resultLines(result, 'store', null, 120).join('\n')).toMatch(/EMPTY: the cluster has no topic.*gaps +not checked/s)
+  expect(formatBackupResult(result, 'store', null, 120).join('\n')).toMatch(/EMPTY: the cluster has no topic.*gaps +not checked/s)
 })
 
 it('a pattern that matches only internal topics is refused', () => {
   const topics = [{ name: '__consumer_offsets', id: null, internal: true, partitions: [] }]
-  expect(() => selectTopics(topics, ['__consumer*'], '_schemas')).toThrow(expect.objectContaining({ code: 'no-such-topic' }))
+  expect(() => selectTopicsToBackUp(topics, ['__consumer*'], '_schemas')).toThrow(expect.objectContaining({ code: 'no-such-topic' }))
 })
 
 it('an empty backup is not listed as complete, is verified with a warning, and is not taken for a recovery', async () => {
-  const sidecar = full('full_backup_20261123_031500', '2026-11-23T03:15:00Z', { topics: 0 })
-  expect(listedOf(sidecar).status).toBe('empty')
-  expect(goodBackups({ backups: [sidecar], damaged: [] }, 'c')).toEqual([])
-  const store = await forge(metadataEntries({ ...metadata, topics: [], groups: [] }), (manifest) => ({
+  const sidecar = makeFullManifestFile('full_backup_20261123_031500', '2026-11-23T03:15:00Z', { topics: 0 })
+  expect(toBackupListRow(sidecar).status).toBe('empty')
+  expect(listRestorableBackups({ backups: [sidecar], damaged: [] }, 'c')).toEqual([])
+  const store = await forgeArchive(buildMetadataEntries({ ...SAMPLE_METADATA, topics: [], groups: [] }), (manifest) => ({
     ...manifest,
     status: 'complete',
     topics: [],
     topics_count: 0,
   }))
-  const task = { store, opener: null, level: 'file', share: WHOLE, line: { tell: () => {} }, signal } as const
-  expect(resultOf([await look(task, await linksOf(store, sidecar.name, signal))], 'file').warnings).toMatchObject([
+  const task = { store, opener: null, level: 'file', share: SINGLE_VERIFY_SHARD, line: { update: () => {} }, signal } as const
+  expect(mergeVerifyFindings([await checkBackupChain(task, await readChainLinks(store, sidecar.name, signal))], 'file').warnings).toMatchObject([
     { what: expect.stringContaining('no topic') },
   ])
-  expect(await candidatesIn(store, signal)).toMatchObject([{ fault: { kind: 'incomplete', why: 'it has no topic' } }])
+  expect(await listRebuildCandidates(store, signal)).toMatchObject([{ fault: { kind: 'incomplete', why: 'it has no topic' } }])
 })

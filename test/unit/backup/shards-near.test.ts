@@ -1,13 +1,12 @@
 // Each worker gets partitions near to it, as long as none has much more than its share.
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Simulation } from '../../../src/adapters/simulated/open.ts'
-import type { CreateEvent, CreateOptions, CreatePorts } from '../../../src/backup/create/types.ts'
-import { balance, type Near } from '../../../src/backup/shards/balance.ts'
-import { nearTo } from '../../../src/backup/shards/near.ts'
-import { planShards } from '../../../src/backup/shards/plan-shards.ts'
-import { racksOf, tellRack } from '../../../src/backup/shards/racks.ts'
-import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
-import { produce, signal, source } from '../../simulated/restores.ts'
+import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
+import { assignShardsBySize, type RackAffinity } from '../../../src/backup/shards/balance.ts'
+import { planShardedBackup, readRackAffinity } from '../../../src/backup/shards/plan-shards.ts'
+import { publishRack, waitForRacks } from '../../../src/backup/shards/worker.ts'
+import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { openSourceCluster, produceSampleRecords, signal } from '../../simulated/restore-setup.ts'
 
 describe('200,000 partitions', () => {
   // As in large clusters: a fifth is empty, most have little, and a few have most of the bytes.
@@ -32,9 +31,9 @@ describe('200,000 partitions', () => {
   it.each(cases)('%s', (_, workers, huge, close) => {
     const items = skewed(huge)
     const inZone = [0, 1, 2].map((zone) => workers.flatMap((own, worker) => (own === zone ? [worker] : [])))
-    const near: Near = (item) => inZone[items[item]?.zone ?? 0] ?? []
+    const near: RackAffinity = (item) => inZone[items[item]?.zone ?? 0] ?? []
     const began = process.cpuUsage()
-    const shardOf = balance(items, workers.length, near)
+    const shardOf = assignShardsBySize(items, workers.length, near)
     const { user } = process.cpuUsage(began)
     expect(user / 1e6).toBeLessThan(2)
     const loads = new Float64Array(workers.length)
@@ -53,7 +52,7 @@ describe('200,000 partitions', () => {
   it('no worker has too much, although all partitions are near to one', () => {
     const items = skewed(50)
     const loads = new Float64Array(4)
-    for (const [at, shard] of balance(items, 4, () => [2]).entries()) loads[shard] = (loads[shard] as number) + (items[at]?.bytes ?? 0)
+    for (const [at, shard] of assignShardsBySize(items, 4, () => [2]).entries()) loads[shard] = (loads[shard] as number) + (items[at]?.bytes ?? 0)
     const share = loads.reduce((sum, load) => sum + load, 0) / 4
     expect(Math.max(...loads) / share).toBeLessThanOrEqual(1.2)
     expect(loads.indexOf(Math.max(...loads))).toBe(2)
@@ -61,7 +60,7 @@ describe('200,000 partitions', () => {
 })
 
 describe('in a cluster with racks', () => {
-  const OPTIONS: CreateOptions = {
+  const OPTIONS: CreateBackupOptions = {
     type: 'full',
     topics: ['orders', 'wide'],
     schemasTopic: '_schemas',
@@ -75,16 +74,16 @@ describe('in a cluster with racks', () => {
   }
   let simulation: Simulation
   let store: MemoryStore
-  let ports: CreatePorts
+  let ports: CreateBackupPorts
   beforeEach(async () => {
     const topics = [
       { name: 'orders', partitions: 3, configs: {} },
       { name: 'people', partitions: 1, configs: {} },
       { name: 'wide', partitions: 12, configs: {} },
     ]
-    simulation = await source({ topics, racks: ['a', 'b', 'c'] })
-    for (let partition = 0; partition < 12; partition += 1) await produce(simulation, 'wide', partition, 0, 50, 10)
-    store = memoryStore()
+    simulation = await openSourceCluster({ topics, racks: ['a', 'b', 'c'] })
+    for (let partition = 0; partition < 12; partition += 1) await produceSampleRecords(simulation, 'wide', partition, 0, 50, 10)
+    store = createMemoryStore()
     ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
   })
 
@@ -92,7 +91,7 @@ describe('in a cluster with racks', () => {
   const leadersOf = async (racks: readonly (string | null)[]): Promise<readonly (readonly string[])[]> => {
     const { topics, brokers } = await ports.backup.topics(null, signal)
     const rackOf = new Map(brokers.map(({ id, rack }) => [id, rack ?? '']))
-    const name = await planShards(OPTIONS, ports, { of: racks.length, patience: 0, racks: async () => racks }, () => {}, signal)
+    const name = await planShardedBackup(OPTIONS, ports, { of: racks.length, lockTimeout: 0, racks: async () => racks }, () => {}, signal)
     return racks.map((_, shard) => {
       const [, ...rows] = (store.objects.get(`${name}.shard-${shard + 1}.plan.json`) ?? '').toString().trim().split('\n')
       return rows
@@ -110,14 +109,14 @@ describe('in a cluster with racks', () => {
   })
 
   it('without racks, or with others than those of the brokers, only the bytes count', async () => {
-    const plans = [{ topic: 'wide', partition: 0 }] as unknown as Parameters<typeof nearTo>[1]['plans']
-    expect(await nearTo(ports, { topics: ['wide'], plans }, [null, null], signal)).toBeNull()
-    expect(await nearTo(ports, { topics: ['wide'], plans }, ['x', null], signal)).toBeNull()
+    const plans = [{ topic: 'wide', partition: 0 }] as unknown as Parameters<typeof readRackAffinity>[1]['plans']
+    expect(await readRackAffinity(ports, { topics: ['wide'], plans }, [null, null], signal)).toBeNull()
+    expect(await readRackAffinity(ports, { topics: ['wide'], plans }, ['x', null], signal)).toBeNull()
   })
 
   it('a follower counts, too, if the brokers send readers to it', async () => {
-    const plans = [{ topic: 'wide', partition: 0 }] as unknown as Parameters<typeof nearTo>[1]['plans']
-    const nearby = async () => (await nearTo(ports, { topics: ['wide'], plans }, ['a', 'b', 'c'], signal))?.(0)
+    const plans = [{ topic: 'wide', partition: 0 }] as unknown as Parameters<typeof readRackAffinity>[1]['plans']
+    const nearby = async () => (await readRackAffinity(ports, { topics: ['wide'], plans }, ['a', 'b', 'c'], signal))?.(0)
     expect(await nearby()).toHaveLength(1)
     const selector = { 'replica.selector.class': 'org.apache.kafka.common.replica.RackAwareReplicaSelector' }
     const kafka = {
@@ -125,20 +124,20 @@ describe('in a cluster with racks', () => {
       configs: async (_: unknown, names: readonly string[]) =>
         new Map(names.map((name) => [name, { known: true, value: new Map(Object.entries(selector)), by: 'test' }])),
     }
-    ports = { ...ports, kafka: kafka as unknown as CreatePorts['kafka'] }
+    ports = { ...ports, kafka: kafka as unknown as CreateBackupPorts['kafka'] }
     expect(await nearby()).toHaveLength(3)
   })
 
   it('workers tell the first one where they are; it does not wait long for one that is late, and names it', async () => {
-    await tellRack(store, 'job', 3, 'zone/b.1', signal)
-    await tellRack(store, 'job', 3, 'zone/b.1', signal)
-    await tellRack(store, 'another', 2, 'c', signal)
-    const said: CreateEvent[] = []
-    const tell = (event: CreateEvent) => void said.push(event)
+    await publishRack(store, 'job', 3, 'zone/b.1', signal)
+    await publishRack(store, 'job', 3, 'zone/b.1', signal)
+    await publishRack(store, 'another', 2, 'c', signal)
+    const said: BackupEvent[] = []
+    const tell = (event: BackupEvent) => void said.push(event)
     const began = simulation.clock.monotonic()
-    expect(await racksOf(ports, { word: 'job', of: 3 }, 'a', tell, signal)).toEqual(['a', null, 'zone/b.1'])
+    expect(await waitForRacks(ports, { word: 'job', of: 3 }, 'a', tell, signal)).toEqual(['a', null, 'zone/b.1'])
     expect(said).toMatchObject([{ type: 'note', text: expect.stringContaining('waiting up to 20 s for the zone of worker 2;') }])
     expect(simulation.clock.monotonic() - began).toBeLessThan(30_000)
-    expect(await racksOf(ports, { word: 'job', of: 3 }, null, tell, signal)).toEqual([null, null, null])
+    expect(await waitForRacks(ports, { word: 'job', of: 3 }, null, tell, signal)).toEqual([null, null, null])
   })
 })

@@ -1,21 +1,21 @@
 // Several kdr make one backup: it is the backup that one kdr would have made, and nothing half done can pass for one.
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Simulation } from '../../../src/adapters/simulated/open.ts'
-import type { CreateOptions, CreatePorts } from '../../../src/backup/create/types.ts'
-import { scanStore } from '../../../src/backup/read/list-backups.ts'
+import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { balance } from '../../../src/backup/shards/balance.ts'
-import { planWaitingFor } from '../../../src/backup/shards/open-plans.ts'
-import { planShards } from '../../../src/backup/shards/plan-shards.ts'
-import { readShard } from '../../../src/backup/shards/read-shard.ts'
+import { assignShardsBySize } from '../../../src/backup/shards/balance.ts'
+import { planShardedBackup } from '../../../src/backup/shards/plan-shards.ts'
+import { backUpShard } from '../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../src/backup/shards/seal.ts'
-import { verifyFile } from '../../../src/backup/verify/verify-file.ts'
+import { findBackupAwaitingShard } from '../../../src/backup/shards/shard-files.ts'
+import { verifyArchiveFiles } from '../../../src/backup/verify/verify-file.ts'
 import { startRun } from '../../../src/engine/runner.ts'
-import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
-import { backUp, everything, restoring, signal, source } from '../../simulated/restores.ts'
-import { open } from '../../simulated/stage.ts'
+import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { openSimulation } from '../../simulated/harness.ts'
+import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster, signal } from '../../simulated/restore-setup.ts'
 
-const OPTIONS: CreateOptions = {
+const OPTIONS: CreateBackupOptions = {
   type: 'full',
   topics: [],
   schemasTopic: '_schemas',
@@ -30,15 +30,15 @@ const OPTIONS: CreateOptions = {
 
 let simulation: Simulation
 let store: MemoryStore
-let ports: CreatePorts
+let ports: CreateBackupPorts
 beforeEach(async () => {
-  simulation = await source()
-  store = memoryStore()
+  simulation = await openSourceCluster()
+  store = createMemoryStore()
   ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
 })
 
-const plan = (of: number) => planShards(OPTIONS, ports, { of, patience: 0 }, () => {}, signal)
-const read = (name: string, shard: number) => readShard(OPTIONS, ports, { name, shard }, () => {}, signal)
+const plan = (of: number) => planShardedBackup(OPTIONS, ports, { of, lockTimeout: 0 }, () => {}, signal)
+const read = (name: string, shard: number) => backUpShard(OPTIONS, ports, { name, shard }, () => {}, signal)
 const contentOf = async (name: string) => {
   const { manifest, metadata } = await openArchive(store, name, null, signal)
   const { groups } = await metadata(signal)
@@ -46,7 +46,7 @@ const contentOf = async (name: string) => {
 }
 
 it('has what one kdr would have stored, and restores the same', async () => {
-  const whole = await backUp(simulation, store)
+  const whole = await backUpSimulation(simulation, store)
   const name = await plan(3)
   await Promise.all([1, 2, 3].map((shard) => read(name, shard)))
   const result = await sealBackup(OPTIONS, ports, name, signal)
@@ -56,19 +56,19 @@ it('has what one kdr would have stored, and restores the same', async () => {
   expect((await contentOf(name))[0]).toMatchObject([{ group: 'billing', offsets: [{ archivedIndex: 55 }, { archivedIndex: 16 }, { archivedIndex: 57 }] }])
   expect([...store.objects.keys()].filter((file) => file.includes('shard'))).toEqual([])
 
-  const other = open({ topics: [], groups: [] })
-  const { deps } = restoring(other, store, { name })
+  const other = openSimulation({ topics: [], groups: [] })
+  const { deps } = composeRestore(other, store, { name })
   expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
-  expect(await everything(other)).toEqual(await everything(simulation))
+  expect(await dumpAllPartitions(other)).toEqual(await dumpAllPartitions(simulation))
 })
 
 it('may have more shards than partitions, and parts that stay empty', async () => {
-  store = memoryStore({ partLimit: 100 })
+  store = createMemoryStore({ partLimit: 100 })
   ports = { ...ports, store }
   const name = await plan(20)
   for (let shard = 1; shard <= 20; shard += 1) await read(name, shard)
   expect(await sealBackup(OPTIONS, ports, name, signal)).toMatchObject({ status: 'complete' })
-  expect(await verifyFile(store, name, null, () => {}, signal)).toEqual([])
+  expect(await verifyArchiveFiles(store, name, null, () => {}, signal)).toEqual([])
 })
 
 describe('until every shard is stored', () => {
@@ -79,7 +79,7 @@ describe('until every shard is stored', () => {
       code: 'shards-missing',
       message: expect.stringContaining('shard 1, 3 of 3'),
     })
-    expect((await scanStore(store, signal)).backups).toEqual([])
+    expect((await scanBackupStore(store, signal)).backups).toEqual([])
   })
 
   it('a shard whose kdr was killed begins again, and a stored one is not read twice', async () => {
@@ -103,12 +103,12 @@ describe('until every shard is stored', () => {
 
   it('a shard finds the backup that waits for it', async () => {
     const now = 0
-    expect(await planWaitingFor(store, 2, 3, now, signal)).toBeNull()
+    expect(await findBackupAwaitingShard(store, 2, 3, now, signal)).toBeNull()
     const name = await plan(3)
-    expect(await planWaitingFor(store, 2, 3, now, signal)).toBe(name)
-    expect(await planWaitingFor(store, 2, 4, now, signal)).toBeNull()
+    expect(await findBackupAwaitingShard(store, 2, 3, now, signal)).toBe(name)
+    expect(await findBackupAwaitingShard(store, 2, 4, now, signal)).toBeNull()
     await read(name, 2)
-    expect(await planWaitingFor(store, 2, 3, now, signal)).toBeNull()
+    expect(await findBackupAwaitingShard(store, 2, 3, now, signal)).toBeNull()
   })
 })
 
@@ -117,7 +117,7 @@ it('gives no shard more than 1.2 times its share of 200,000 partitions, few of t
   for (const shards of [2, 7, 32]) {
     const loads = new Float64Array(shards)
     const counts = new Uint32Array(shards)
-    for (const [at, shard] of balance(items, shards).entries()) {
+    for (const [at, shard] of assignShardsBySize(items, shards).entries()) {
       loads[shard] = (loads[shard] ?? 0) + (items[at]?.bytes ?? 0)
       counts[shard] = (counts[shard] ?? 0) + 1
     }

@@ -5,28 +5,33 @@ import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { CreateOptions, CreatePorts } from '../../../src/backup/create/types.ts'
-import { parseManifest, writeManifest } from '../../../src/backup/format/schema-manifest.ts'
-import { scanStore } from '../../../src/backup/read/list-backups.ts'
+import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
+import { parseSchemaManifest, serializeSchemaManifest } from '../../../src/backup/format/schema-manifest.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { claim, claimant, type LoadPlan, type Notes, publish, readPlan } from '../../../src/backup/restore/shards/notes.ts'
-import { planShards } from '../../../src/backup/shards/plan-shards.ts'
-import { readShard } from '../../../src/backup/shards/read-shard.ts'
+import {
+  type LoadMarkerStore,
+  publishLoadPlan,
+  readClaimOwner,
+  readLoadPlan,
+  type ShardedLoadPlan,
+  tryClaimShard,
+} from '../../../src/backup/restore/shard-markers.ts'
+import { decodeSavedSurvey, manifestToSavedSurvey } from '../../../src/backup/saved-surveys.ts'
+import { planShardedBackup } from '../../../src/backup/shards/plan-shards.ts'
+import { backUpShard } from '../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../src/backup/shards/seal.ts'
-import { surveyOfBackup } from '../../../src/backup/surveys/from-backup.ts'
-import { surveyFrom } from '../../../src/backup/surveys/store.ts'
-import { WHOLE } from '../../../src/backup/verify/findings.ts'
-import { agreeOn, handedIn, handIn } from '../../../src/backup/verify/hand-in.ts'
-import { linksOf } from '../../../src/cli/commands/backup/chain-links.ts'
-import { look } from '../../../src/cli/commands/backup/verifying.ts'
-import { readBaseline, writeBaseline } from '../../../src/cli/commands/verify/baseline.ts'
+import { SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'
+import { agreeOnBackupToVerify, collectVerifyFindings, submitVerifyFindings } from '../../../src/backup/verify/worker-results.ts'
+import { checkBackupChain, readChainLinks } from '../../../src/cli/commands/backup/verify/chain.ts'
+import { readVerifyBaseline, writeVerifyBaseline } from '../../../src/cli/commands/verify/verify.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { savedSurveyText } from '../../../src/model/saved-survey.ts'
-import { damaged, RUNS, SEED } from '../../helpers/damaged.ts'
-import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
-import { signal, source } from '../../simulated/restores.ts'
+import { serializeSavedSurvey } from '../../../src/model/saved-survey.ts'
+import { FUZZ_RUNS, FUZZ_SEED, mutatedArbitrary } from '../../helpers/fuzz.ts'
+import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { openSourceCluster, signal } from '../../simulated/restore-setup.ts'
 
-const OPTIONS: CreateOptions = {
+const OPTIONS: CreateBackupOptions = {
   type: 'full',
   topics: [],
   schemasTopic: '_schemas',
@@ -42,7 +47,7 @@ const QUIET = (): void => {}
 const home = mkdtempSync(join(tmpdir(), 'kdr-stored-'))
 afterAll(() => rmSync(home, { recursive: true }))
 
-let ports: CreatePorts
+let ports: CreateBackupPorts
 let name = ''
 /** One backup: planned, with its shards stored, and sealed. */
 let planned: MemoryStore
@@ -50,18 +55,18 @@ let unsealed: MemoryStore
 let sealed: MemoryStore
 
 const copyOf = (store: MemoryStore, changed: Readonly<Record<string, Buffer>> = {}): MemoryStore => {
-  const copy = memoryStore()
+  const copy = createMemoryStore()
   for (const [file, bytes] of [...store.objects, ...Object.entries(changed)]) copy.objects.set(file, bytes)
   return copy
 }
 
 beforeAll(async () => {
-  const simulation = await source()
-  planned = memoryStore()
+  const simulation = await openSourceCluster()
+  planned = createMemoryStore()
   ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store: planned, clock: simulation.clock }
-  name = await planShards(OPTIONS, ports, { of: 2, patience: 0 }, QUIET, signal)
+  name = await planShardedBackup(OPTIONS, ports, { of: 2, lockTimeout: 0 }, QUIET, signal)
   unsealed = copyOf(planned)
-  for (const shard of [1, 2]) await readShard(OPTIONS, { ...ports, store: unsealed }, { name, shard }, QUIET, signal)
+  for (const shard of [1, 2]) await backUpShard(OPTIONS, { ...ports, store: unsealed }, { name, shard }, QUIET, signal)
   sealed = copyOf(unsealed)
   await sealBackup(OPTIONS, { ...ports, store: sealed }, name, signal)
 })
@@ -84,37 +89,45 @@ const sealedContent = async (store: MemoryStore): Promise<unknown> => {
 }
 
 const own = { user: 'ada', host: 'a', machine: 'm', namespace: '', boot: 'b', pid: 4711, processStart: '12' }
-const notesIn = (store: MemoryStore): Notes => ({ store, processes: { own, isGone: () => false } })
+const notesIn = (store: MemoryStore): LoadMarkerStore => ({ store, processes: { own, isGone: () => false } })
 const LOAD = { id: 'restores/cluster.run-1', over: false, claims: new Map() }
-const WORKER = { word: 'job', ...WHOLE }
+const WORKER = { jobToken: 'job', ...SINGLE_VERIFY_SHARD }
 const refused = (): never => {
   throw new KdrError('refused', { code: 'refused', exit: 'corrupt' })
 }
 
-const surveyText = async (): Promise<Buffer> => Buffer.from(savedSurveyText(surveyOfBackup((await openArchive(sealed, name, null, signal)).manifest, 'prod')))
+const surveyText = async (): Promise<Buffer> =>
+  Buffer.from(serializeSavedSurvey(manifestToSavedSurvey((await openArchive(sealed, name, null, signal)).manifest, 'prod')))
 
 /** Files that people open, and may save again in another form. */
 const DOCUMENTS: Readonly<Record<string, () => Promise<StoredFile>>> = {
   'a backup manifest in a listing': async () =>
     inStore(sealed, `${name}.manifest.json`, async (store) => {
-      const listing = await scanStore(store, signal)
+      const listing = await scanBackupStore(store, signal)
       return listing.damaged.length > 0 ? refused() : listing
     }),
   'a backup manifest before a restore': async () =>
-    inStore(sealed, `${name}.manifest.json`, async (store) => (await openArchive(store, name, null, signal)).sidecar),
-  'a saved survey': async () => ({ good: await surveyText(), read: (bytes) => surveyFrom(bytes, 'survey') }),
+    inStore(sealed, `${name}.manifest.json`, async (store) => (await openArchive(store, name, null, signal)).backupManifest),
+  'a saved survey': async () => ({ good: await surveyText(), read: (bytes) => decodeSavedSurvey(bytes, 'survey') }),
   'an export of schemas': async () => {
     const versions = [{ subject: 'orders-value', version: 1, id: 7, deleted: false, type: 'AVRO', schema: '"string"', references: [] }]
     const rest = { configs: { '': 'BACKWARD' }, modes: {}, raw: null, missing: [] }
-    const text = writeManifest({ schema: 'kdr/schemas/1', clusterId: 'c', takenAt: '2026-11-23T03:15:00Z', registry: 'http://registry', versions, ...rest })
-    return { good: Buffer.from(text), read: (bytes) => parseManifest(bytes.toString(), 'schemas') }
+    const text = serializeSchemaManifest({
+      schema: 'kdr/schemas/1',
+      clusterId: 'c',
+      takenAt: '2026-11-23T03:15:00Z',
+      registry: 'http://registry',
+      versions,
+      ...rest,
+    })
+    return { good: Buffer.from(text), read: (bytes) => parseSchemaManifest(bytes.toString(), 'schemas') }
   },
   'a baseline': async () => {
     const [env, target] = [{ XDG_STATE_HOME: home }, { platform: 'process', cluster: 'prod', identity: 'lab' }] as const
-    const file = writeBaseline(env, target, { load: { at: 1e12, bytesPerSecond: 1_000_000, p99: 12.5 }, schemas: [], connectors: ['sink'] })
+    const file = writeVerifyBaseline(env, target, { load: { at: 1e12, bytesPerSecond: 1_000_000, p99: 12.5 }, schemas: [], connectors: ['sink'] })
     const read = (bytes: Buffer) => {
       writeFileSync(file, bytes)
-      return readBaseline(env, target)
+      return readVerifyBaseline(env, target)
     }
     return { good: readFileSync(file), read }
   },
@@ -127,44 +140,44 @@ const NOTES: Readonly<Record<string, () => Promise<StoredFile>>> = {
   'the last file of a shard': async () => inStore(unsealed, `${name}.shard-1.done.json`, sealedContent),
   'the plan of a shard': async () =>
     inStore(planned, `${name}.shard-1.plan.json`, async (store) => {
-      const { partitions, records, bytes, incomplete } = await readShard(OPTIONS, { ...ports, store }, { name, shard: 1 }, QUIET, signal)
+      const { partitions, records, bytes, incomplete } = await backUpShard(OPTIONS, { ...ports, store }, { name, shard: 1 }, QUIET, signal)
       const [, ...positions] = String(store.objects.get(`${name}.shard-1.done.json`)).split('\n')
       return { partitions, records, bytes, incomplete, positions }
     }),
-  'a survey in the store': async () => ({ good: gzipSync(await surveyText()), read: (bytes) => surveyFrom(bytes, 'survey') }),
+  'a survey in the store': async () => ({ good: gzipSync(await surveyText()), read: (bytes) => decodeSavedSurvey(bytes, 'survey') }),
   'the plan of a shared restore': async () => {
-    const store = memoryStore()
-    const plan = { schema: 'kdr/restore-plan/1', run: 'run', by: own, of: 2, producer: { id: 7n, epoch: 0 } } as unknown as LoadPlan
+    const store = createMemoryStore()
+    const plan = { schema: 'kdr/restore-plan/1', run: 'run', by: own, of: 2, producer: { id: 7n, epoch: 0 } } as unknown as ShardedLoadPlan
     const row = { topic: 'orders', target: 'orders', how: 'preserved', base: 5n, records: 10, gone: 0 } as const
     const rows = [0, 1].map((partition) => ({ ...row, partition }))
-    await publish(notesIn(store), LOAD.id, plan, rows, signal)
-    return inStore(store, `${LOAD.id}.plan.json`, (copy) => readPlan(notesIn(copy), LOAD, signal))
+    await publishLoadPlan(notesIn(store), LOAD.id, plan, rows, signal)
+    return inStore(store, `${LOAD.id}.plan.json`, (copy) => readLoadPlan(notesIn(copy), LOAD, signal))
   },
   'the claim of a shard of a restore': async () => {
-    const store = memoryStore()
-    await claim(notesIn(store), LOAD.id, 1, 1, signal)
-    return inStore(store, `${LOAD.id}.shard-1.1.json`, async (copy) => (await claimant(notesIn(copy), LOAD.id, 1, 1, signal)) ?? refused())
+    const store = createMemoryStore()
+    await tryClaimShard(notesIn(store), LOAD.id, 1, 1, signal)
+    return inStore(store, `${LOAD.id}.shard-1.1.json`, async (copy) => (await readClaimOwner(notesIn(copy), LOAD.id, 1, 1, signal)) ?? refused())
   },
   'the backup that workers verify': async () => {
-    const store = memoryStore()
-    const agree = (where: MemoryStore) => agreeOn(where, WORKER, async () => name, 0, signal)
+    const store = createMemoryStore()
+    const agree = (where: MemoryStore) => agreeOnBackupToVerify(where, WORKER, async () => name, 0, signal)
     await agree(store)
     return inStore(store, 'jobs/job.verify.txt', agree)
   },
   'the findings of a worker': async () => {
-    const store = memoryStore()
-    const task = { store: sealed, opener: null, level: 'record', share: WHOLE, line: { tell: QUIET }, signal } as const
-    await handIn(store, WORKER, await look(task, await linksOf(sealed, name, signal)), signal)
-    return inStore(store, 'jobs/job.verified-1-of-1.json', (copy) => handedIn(copy, WORKER, signal))
+    const store = createMemoryStore()
+    const task = { store: sealed, opener: null, level: 'record', share: SINGLE_VERIFY_SHARD, line: { update: QUIET }, signal } as const
+    await submitVerifyFindings(store, WORKER, await checkBackupChain(task, await readChainLinks(sealed, name, signal)), signal)
+    return inStore(store, 'jobs/job.verified-1-of-1.json', (copy) => collectVerifyFindings(copy, WORKER, signal))
   },
 }
 
 const outcomeOf = async (read: () => unknown): Promise<unknown> => {
   try {
     return await read()
-  } catch (thrown) {
-    if (thrown instanceof KdrError && thrown.exit !== 'failed') return thrown
-    throw thrown
+  } catch (error) {
+    if (error instanceof KdrError && error.exit !== 'failed') return error
+    throw error
   }
 }
 
@@ -181,11 +194,11 @@ describe.each(Object.entries({ ...DOCUMENTS, ...NOTES }))('%s', (_, open) => {
   it('reads the same after damage, or not at all', async () => {
     const { good, read } = await open()
     const value = await read(good)
-    const property = fc.asyncProperty(fc.oneof(damaged(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+    const property = fc.asyncProperty(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
       const outcome = await outcomeOf(() => read(bytes))
       if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
     })
-    await fc.assert(property, { numRuns: Math.ceil(RUNS / 4), seed: SEED })
+    await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 4), seed: FUZZ_SEED })
   })
 })
 
@@ -208,7 +221,9 @@ describe.each(Object.entries(DOCUMENTS))('%s', (_, open) => {
 
 it('a survey that was edited and compressed again says how to go on', async () => {
   const changed = edited(await surveyText(), (text) => text.replace('orders', 'orderz'))
-  expect(() => surveyFrom(gzipSync(changed), 'survey')).toThrow(expect.objectContaining({ exit: 'corrupt', hint: expect.stringContaining('"checksum"') }))
+  expect(() => decodeSavedSurvey(gzipSync(changed), 'survey')).toThrow(
+    expect.objectContaining({ exit: 'corrupt', hint: expect.stringContaining('"checksum"') }),
+  )
 })
 
 describe('shards of an older kdr, without checksums', () => {
@@ -235,14 +250,14 @@ describe('shards of an older kdr, without checksums', () => {
 
   it.each(['shards.json', 'shard-1.rows.json', 'shard-1.done.json'])('give a clear error or a backup that verifies, with damage in %s', async (file) => {
     const good = older().objects.get(`${name}.${file}`) as Buffer
-    const property = fc.asyncProperty(fc.oneof(damaged(good), mistyped(good), cutAtLine(good)), async (bytes) => {
+    const property = fc.asyncProperty(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
       const store = older(file, () => bytes)
       if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError) return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
-      const task = { store, opener: null, level: 'record', share: WHOLE, line: { tell: QUIET }, signal } as const
-      const { files, broken, contents } = await look(task, await linksOf(store, name, signal))
+      const task = { store, opener: null, level: 'record', share: SINGLE_VERIFY_SHARD, line: { update: QUIET }, signal } as const
+      const { files, broken, contents } = await checkBackupChain(task, await readChainLinks(store, name, signal))
       expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
     })
-    await fc.assert(property, { numRuns: Math.ceil(RUNS / 10), seed: SEED })
+    await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 10), seed: FUZZ_SEED })
   })
 })
 

@@ -1,17 +1,17 @@
 // The workers of one Job make one backup, whichever of them is killed, and whenever.
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Simulation } from '../../../src/adapters/simulated/open.ts'
-import type { CreateOptions, CreatePorts } from '../../../src/backup/create/types.ts'
-import { scanStore } from '../../../src/backup/read/list-backups.ts'
+import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
-import { discardShards } from '../../../src/backup/shards/discard.ts'
-import { workTogether } from '../../../src/backup/shards/work-together.ts'
+import { discardShardedBackup } from '../../../src/backup/shards/shard-files.ts'
+import { runBackupWorker } from '../../../src/backup/shards/worker.ts'
 import { KdrError } from '../../../src/errors.ts'
 import type { BackupStore } from '../../../src/ports/backup-store.ts'
-import { type MemoryStore, memoryStore } from '../../helpers/memory-store.ts'
-import { backUp, signal, source } from '../../simulated/restores.ts'
+import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { backUpSimulation, openSourceCluster, signal } from '../../simulated/restore-setup.ts'
 
-const OPTIONS: CreateOptions = {
+const OPTIONS: CreateBackupOptions = {
   type: 'full',
   topics: [],
   schemasTopic: '_schemas',
@@ -28,15 +28,15 @@ const KILLED = new KdrError('killed', { code: 'killed' })
 
 let simulation: Simulation
 let store: MemoryStore
-let ports: CreatePorts
+let ports: CreateBackupPorts
 beforeEach(async () => {
-  simulation = await source()
-  store = memoryStore()
+  simulation = await openSourceCluster()
+  store = createMemoryStore()
   ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
 })
 
-const work = (shard: number, over: BackupStore = store, word = 'job') =>
-  workTogether(OPTIONS, { ...ports, store: over }, { word, shard, of: OF }, { tell: () => {}, begun: () => {} }, signal)
+const work = (shard: number, over: BackupStore = store, jobToken = 'job') =>
+  runBackupWorker(OPTIONS, { ...ports, store: over }, { jobToken, shard, of: OF }, { report: () => {}, onNamed: () => {} }, signal)
 
 /** Dies at the given change of the store, and changes nothing afterwards. */
 const mortal = (change: number): BackupStore => {
@@ -66,7 +66,7 @@ const rowsOf = async (name: string) => {
 }
 
 it('only the last to finish makes the backup, and it is that of one kdr', async () => {
-  const whole = await backUp(simulation, store)
+  const whole = await backUpSimulation(simulation, store)
   const first = await work(1)
   expect(first.result).toBeNull()
   expect((await work(3)).result).toBeNull()
@@ -123,14 +123,14 @@ describe('a worker that is killed at any change of the store, and started again'
       if (victim !== 1) for (const shard of others) await work(shard)
       const ended = await work(victim, mortal(change)).then(
         () => true,
-        (thrown) => {
-          expect(thrown).toBe(KILLED)
+        (error) => {
+          expect(error).toBe(KILLED)
           return false
         },
       )
       const again = await work(victim)
       if (victim === 1) for (const shard of others) await work(shard)
-      const { backups } = await scanStore(store, signal)
+      const { backups } = await scanBackupStore(store, signal)
       expect(
         backups.map(({ name, status }) => [name, status]),
         `killed at change ${change}`,
@@ -145,7 +145,7 @@ describe('a worker that is killed at any change of the store, and started again'
 it('what workers have stored can be deleted, unless it is a backup, or only has to be sealed', async () => {
   const { name } = await work(1)
   await work(2)
-  const discard = () => discardShards(ports, name, { holder: 'test', tell: () => {} }, signal)
+  const discard = () => discardShardedBackup(ports, name, { holder: 'test', report: () => {} }, signal)
   const before = new Map(store.objects)
   expect(await discard()).toBe('deleted')
   expect([...store.objects.keys()].filter((file) => file.includes(name))).toEqual([])
@@ -155,7 +155,7 @@ it('what workers have stored can be deleted, unless it is a backup, or only has 
   expect(await discard()).toBe('unsealed')
   await work(3)
   expect(await discard()).toBe('backup')
-  expect((await scanStore(store, signal)).backups).toHaveLength(1)
+  expect((await scanBackupStore(store, signal)).backups).toHaveLength(1)
 })
 
 it('makes no backup if a shard has lost a partition', async () => {

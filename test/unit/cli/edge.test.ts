@@ -6,11 +6,11 @@ import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { EXIT_CODES } from '../../../src/errors.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(() => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
 })
 afterAll(() => kdr.remove())
 

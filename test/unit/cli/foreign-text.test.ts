@@ -5,14 +5,14 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo, Server as Socket } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { openDirectory } from '../../../src/adapters/directory/open-directory.ts'
-import { fileLock } from '../../../src/adapters/system/lock.ts'
-import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
+import { openDirectoryStore } from '../../../src/adapters/directory/open-directory.ts'
+import { createFileLock } from '../../../src/adapters/system/file-lock.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import { writeDeadCluster } from '../../helpers/dead-cluster.ts'
-import { kdrIn } from '../../helpers/kdr.ts'
-import { refusingBroker } from '../../helpers/refusing-broker.ts'
-import { finished, keepRun, started } from '../../helpers/runs.ts'
-import { writeSample } from '../../helpers/sample-archive.ts'
+import { createKdrRunner } from '../../helpers/kdr.ts'
+import { startRefusingBroker } from '../../helpers/refusing-broker.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
+import { writeSampleArchive } from '../../helpers/sample-archive.ts'
 
 const PASSWORD = 'correct horse battery staple and seven more words, as people are told to choose them, and then some'
 const READABLE = 'Größe-日本-🚀'
@@ -23,7 +23,7 @@ const STEERING = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u2028\u2029\u202a-\u2
 
 const RUN = '20261218-151130-single-broker-e63796'
 const NAME = 'full_backup_20261123_031500'
-const kdr = kdrIn()
+const kdr = createKdrRunner()
 const store = join(kdr.home, 'my backups')
 const state = join(kdr.home, 'state', 'kdr')
 const servers: (Server | Socket)[] = []
@@ -49,10 +49,10 @@ const writeCluster = (broker: number, registry: number): void => {
 }
 
 const writeRun = (): void => {
-  keepRun(fileRunStore(state), RUN, [
-    started(RUN, { title: NASTY, cluster: NASTY, platform: 'store', actor: { user: NASTY, host: NASTY, pid: 1 } }),
+  writeRunJournal(createFileRunStore(state), RUN, [
+    makeRunStarted(RUN, { title: NASTY, cluster: NASTY, platform: 'store', actor: { user: NASTY, host: NASTY, pid: 1 } }),
     { type: 'step.failed', step: 'a', key: 'a', why: NASTY, hint: NASTY, kind: 'failed' },
-    finished(RUN, { outcome: 'failed', exitCode: 1, rtoSeconds: null, rpoRecords: null, why: NASTY, hint: NASTY }),
+    makeRunFinished(RUN, { outcome: 'failed', exitCode: 1, rtoSeconds: null, rpoRecords: null, why: NASTY, hint: NASTY }),
   ])
 }
 
@@ -62,13 +62,13 @@ beforeAll(async () => {
     answer.end(JSON.stringify({ error_code: 50001, message: NASTY }))
   })
   await new Promise<void>((done) => registry.listen(0, '127.0.0.1', done))
-  const broker = await refusingBroker(NASTY)
+  const broker = await startRefusingBroker(NASTY)
   servers.push(registry, broker)
   writeCluster(portOf(broker), portOf(registry))
   writeRun()
   mkdirSync(store)
-  const backups = openDirectory({ path: store })
-  await writeSample({
+  const backups = openDirectoryStore({ path: store })
+  await writeSampleArchive({
     store: backups,
     name: NAME,
     chain: { id: NASTY, sequence: 0, parent: null },
@@ -82,7 +82,7 @@ beforeAll(async () => {
     }),
   })
   const identity = `${realpathSync(join(kdr.home, 'lab.json'))}#abc`
-  await fileLock(state).acquire({ platform: 'process', cluster: 'mine', identity }, `x; ${NASTY}`, null)
+  await createFileLock(state).acquire({ platform: 'process', cluster: 'mine', identity }, `x; ${NASTY}`, null)
 }, 60_000)
 
 afterAll(() => {

@@ -1,12 +1,12 @@
 // kdr help: commands, tables and single words.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { buildTree } from '../../../src/cli/tree.ts'
+import { buildCommandTree } from '../../../src/cli/tree.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(() => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
 })
 afterAll(() => kdr.remove())
 
@@ -47,15 +47,15 @@ it('the help of recover lists the scenarios and says which scenario takes each f
 })
 
 it('the help of a command is the same whether or not the other commands have their options', () => {
-  const whole = buildTree('0', async () => {})
-  expect(buildTree('0', async () => {}, ['kdr', '--help']).helpInformation()).toBe(whole.helpInformation())
+  const whole = buildCommandTree('0', async () => {})
+  expect(buildCommandTree('0', async () => {}, ['kdr', '--help']).helpInformation()).toBe(whole.helpInformation())
   for (const command of whole.commands) {
-    const alone = buildTree('0', async () => {}, ['kdr', command.name()]).commands.find((each) => each.name() === command.name())
+    const alone = buildCommandTree('0', async () => {}, ['kdr', command.name()]).commands.find((each) => each.name() === command.name())
     expect(alone?.helpInformation()).toBe(command.helpInformation())
   }
 })
 
 it('the help of verify says what its parts are', () => {
-  const verify = buildTree('0', async () => {}, ['kdr', 'verify']).commands.find((command) => command.name() === 'verify')
+  const verify = buildCommandTree('0', async () => {}, ['kdr', 'verify']).commands.find((command) => command.name() === 'verify')
   expect(verify?.helpInformation()).toMatch(/^ {2}part +what to check \(default: everything\)/m)
 })

@@ -3,25 +3,25 @@
 import fs from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
-import { closedAddress } from '../../helpers/closed.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
+import { findClosedAddress } from '../../helpers/closed-address.ts'
 import { writeDeadCluster } from '../../helpers/dead-cluster.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
-import { finished, keepRun, started } from '../../helpers/runs.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 const RUN = '20261218-151130-single-broker-e63796'
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeEach(async () => {
-  kdr = kdrIn()
-  writeDeadCluster(kdr.home, Number((await closedAddress()).split(':')[1]))
+  kdr = createKdrRunner()
+  writeDeadCluster(kdr.home, Number((await findClosedAddress()).split(':')[1]))
   fs.writeFileSync(join(kdr.home, 'kdr.yaml'), 'clusters: { mine: { platform: { process: { state: lab.json } } } }\n')
 })
 afterEach(() => kdr.remove())
 
 it('recover names the missing flag, and runs list names the skipped runs', async () => {
   const state = join(kdr.home, 'state', 'kdr')
-  const path = keepRun(fileRunStore(state), RUN, [started(RUN), finished(RUN)])
+  const path = writeRunJournal(createFileRunStore(state), RUN, [makeRunStarted(RUN), makeRunFinished(RUN)])
   fs.cpSync(path, `${path} (copy)`, { recursive: true })
   fs.cpSync(path, join(path, '..', '.old'), { recursive: true })
   const damaged = join(path, '..', '20261219-000000-zookeeper-000001')

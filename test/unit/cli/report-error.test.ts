@@ -2,13 +2,13 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { expect, it } from 'vitest'
-import { reportError, type Terminal } from '../../../src/cli/terminal.ts'
+import { printError, type Terminal } from '../../../src/cli/terminal.ts'
 
 const thrownBy = (work: () => unknown): unknown => {
   try {
     return work()
-  } catch (thrown) {
-    return thrown
+  } catch (error) {
+    return error
   }
 }
 
@@ -18,9 +18,9 @@ it.each([
   ['a full disk', Object.assign(new Error('no space left on device'), { code: 'ENOSPC', syscall: 'write' }), 'free space there'],
   ['no answer in time', new DOMException('no answer within 5000 ms', 'TimeoutError'), 'run the command again'],
   ['a fault in kdr', thrownBy(() => (null as unknown as string).length), 'this is a bug in kdr'],
-])('%s', (_, thrown, next) => {
+])('%s', (_, error, next) => {
   const said: string[] = []
   const terminal = { format: 'text', verbose: false, err: (...lines: string[]) => void said.push(...lines) } as unknown as Terminal
-  expect(reportError(terminal, thrown)).toBe(1)
+  expect(printError(terminal, error)).toBe(1)
   expect(said.at(-1)).toContain(`next: ${next}`)
 })

@@ -3,14 +3,14 @@ import { writeFileSync } from 'node:fs'
 import { createServer, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 let server: Server
 const taken = new Set<Socket>()
 
 beforeAll(async () => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   server = createServer((socket) => {
     taken.add(socket)
     socket.on('error', () => {})

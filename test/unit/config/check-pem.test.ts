@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto'
 import { expect, it } from 'vitest'
-import { checkPem } from '../../../src/config/check-pem.ts'
+import { validateTlsPem } from '../../../src/config/references.ts'
 
 const both = execFileSync('openssl', ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=kdr', '-keyout', '-'], {
   encoding: 'utf8',
@@ -12,7 +12,7 @@ const encrypted = String(createPrivateKey(both).export({ type: 'pkcs8', format: 
 const other = String(generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey.export({ type: 'pkcs8', format: 'pem' }))
 
 it('accepts a certificate with its key, also in one file', () => {
-  expect(() => checkPem('tls', { ca: both, cert: both, key: both })).not.toThrow()
+  expect(() => validateTlsPem('tls', { ca: both, cert: both, key: both })).not.toThrow()
 })
 
 it.each([
@@ -20,4 +20,4 @@ it.each([
   ['an encrypted key', { cert: both, key: encrypted }, 'tls.key is encrypted'],
   ['the key of another certificate', { cert: both, key: other }, 'tls.key does not belong to tls.cert'],
   ['a key that is none', { cert: both, key: 'key' }, 'tls.key is not a PEM private key'],
-])('refuses %s', (_, pem, words) => expect(() => checkPem('tls', pem)).toThrow(words))
+])('refuses %s', (_, pem, words) => expect(() => validateTlsPem('tls', pem)).toThrow(words))

@@ -2,12 +2,12 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { backupSecrets, backupSettings, configuredStore } from '../../../src/config/backup.ts'
-import { EXAMPLE } from '../../../src/config/example.ts'
-import { type ConfigRequest, loadConfig, stateRoot } from '../../../src/config/load.ts'
+import { readBackupSecrets, resolveBackupSettings, resolveConfiguredStore } from '../../../src/config/backup.ts'
+import { type ConfigRequest, loadConfig, resolveStateDir } from '../../../src/config/load.ts'
 import { parseConfig } from '../../../src/config/parse.ts'
-import { resolveCluster } from '../../../src/config/resolve-cluster.ts'
-import { KNOWN_KEYS } from '../../../src/config/schema.ts'
+import { resolveClusterSettings } from '../../../src/config/resolve-cluster.ts'
+import { KNOWN_CONFIG_KEYS } from '../../../src/config/schema.ts'
+import { EXAMPLE_CONFIG } from '../../../src/config/templates.ts'
 import { KdrError } from '../../../src/errors.ts'
 
 let folder = ''
@@ -21,7 +21,7 @@ afterEach(() => rmSync(folder, { recursive: true }))
 
 const learn = (secrets: readonly string[]) => void learned.push(...secrets)
 const parse = (text: string) => parseConfig(text, 'kdr.yaml', learn).settings
-const request = (env: Record<string, string>, file?: string): ConfigRequest => ({ file, env, cwd: folder, learn })
+const request = (env: Record<string, string>, file?: string): ConfigRequest => ({ file, env, cwd: folder, registerSecrets: learn })
 
 const thrown = (work: () => unknown): KdrError => {
   try {
@@ -80,7 +80,7 @@ describe('an error has the line, the path and the expected value', () => {
   it('resolves the platform, with absolute paths', () => {
     const docker = 'clusters:\n  prod:\n    platform: { docker: { project: kafka, host: "ssh://ops@host", files: [compose.yml] } }'
     writeFileSync(join(folder, 'kdr.yaml'), docker)
-    expect(resolveCluster(loadConfig(request({})), 'prod', request({})).platform).toEqual({
+    expect(resolveClusterSettings(loadConfig(request({})), 'prod', request({})).platform).toEqual({
       kind: 'docker',
       project: 'kafka',
       host: 'ssh://ops@host',
@@ -89,7 +89,7 @@ describe('an error has the line, the path and the expected value', () => {
     })
     const kubernetes = 'clusters:\n  prod:\n    platform: { kubernetes: { namespace: kafka, kubeconfig: kc, context: c, selectors: { broker: a=b } } }'
     writeFileSync(join(folder, 'kdr.yaml'), kubernetes)
-    expect(resolveCluster(loadConfig(request({})), 'prod', request({})).platform).toEqual({
+    expect(resolveClusterSettings(loadConfig(request({})), 'prod', request({})).platform).toEqual({
       kind: 'kubernetes',
       namespace: 'kafka',
       kubeconfig: join(folder, 'kc'),
@@ -101,7 +101,7 @@ describe('an error has the line, the path and the expected value', () => {
   it('resolves the settings for a rebuild, as text or as lists', () => {
     const rebuild = (text: string) => {
       writeFileSync(join(folder, 'kdr.yaml'), cluster(text))
-      return resolveCluster(loadConfig(request({})), 'prod', request({})).rebuild
+      return resolveClusterSettings(loadConfig(request({})), 'prod', request({})).rebuild
     }
     expect(rebuild('')).toEqual({ deployment: [], applications: [], event: null })
     expect(rebuild('    deployment: kafka.yaml\n    applications: billing, shop')).toEqual({
@@ -150,7 +150,7 @@ describe('references', () => {
   const text = (reference: string) => cluster(`    kafka: { bootstrap: [a:1], sasl: { mechanism: plain, username: u, password: ${reference} } }`)
   const load = (reference: string, env: Record<string, string>) => {
     writeFileSync(join(folder, 'kdr.yaml'), text(reference))
-    return resolveCluster(loadConfig(request(env)), 'prod', request(env))
+    return resolveClusterSettings(loadConfig(request(env)), 'prod', request(env))
   }
 
   it('resolve from the environment, and kdr hides the secret from then on', () => {
@@ -193,18 +193,18 @@ describe('the configuration file', () => {
   })
 
   it('does not change the state folder, which is under XDG_STATE_HOME', () => {
-    expect(stateRoot({ XDG_STATE_HOME: '/s', HOME: '/h' })).toBe('/s/kdr')
-    expect(stateRoot({ HOME: '/h' })).toBe('/h/.local/state/kdr')
+    expect(resolveStateDir({ XDG_STATE_HOME: '/s', HOME: '/h' })).toBe('/s/kdr')
+    expect(resolveStateDir({ HOME: '/h' })).toBe('/h/.local/state/kdr')
   })
 })
 
 describe('the example', () => {
   it('is valid without a change', () => {
-    expect(parse(EXAMPLE)).toEqual({ clusters: null })
+    expect(parse(EXAMPLE_CONFIG)).toEqual({ clusters: null })
   })
 
   it('is valid with every line uncommented, so that it has only known keys', () => {
-    const all = EXAMPLE.split('\n')
+    const all = EXAMPLE_CONFIG.split('\n')
       .map((line) => line.replace(/^( *)# (?=(default: |backup:|escalation:| {2}|prod:))/, '$1'))
       .join('\n')
     const settings = parse(all)
@@ -232,9 +232,9 @@ describe('the example', () => {
 
   it('and the manual have every key of a cluster', () => {
     const manual = readFileSync(new URL('../../../docs/configuration.md', import.meta.url), 'utf8')
-    for (const [path, keys] of Object.entries(KNOWN_KEYS))
+    for (const [path, keys] of Object.entries(KNOWN_CONFIG_KEYS))
       for (const key of path.startsWith('clusters.') && !/\.(?:backup|escalation)/.test(path) ? keys : []) {
-        expect(EXAMPLE, `${path}.${key}`).toMatch(new RegExp(`\\b${key}\\b`))
+        expect(EXAMPLE_CONFIG, `${path}.${key}`).toMatch(new RegExp(`\\b${key}\\b`))
         expect(manual, `${path}.${key}`).toMatch(new RegExp(`\\b${key}\\b`))
       }
   })
@@ -245,8 +245,8 @@ describe('the backup settings', () => {
     writeFileSync(join(folder, 'kdr.yaml'), text)
     const config = loadConfig(request({}))
     return {
-      of: { ...backupSettings(config, name), store: configuredStore(config, name, '/elsewhere') },
-      secrets: (env: Record<string, string>) => backupSecrets(config, name, request(env)),
+      of: { ...resolveBackupSettings(config, name), store: resolveConfiguredStore(config, name, '/elsewhere') },
+      secrets: (env: Record<string, string>) => readBackupSecrets(config, name, request(env)),
     }
   }
 

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { ConfigError, parseConfig } from '../../../src/config/parse.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { standsDamage } from '../../helpers/damaged.ts'
+import { fuzzParser } from '../../helpers/fuzz.ts'
 
 const GOOD = `default: prod
 clusters:
@@ -19,10 +19,10 @@ clusters:
 `
 
 it('return settings or a KdrError', async () => {
-  await standsDamage(
+  await fuzzParser(
     Buffer.from(GOOD),
     (bytes) => parseConfig(bytes.toString(), 'kdr.yaml', () => {}),
-    (thrown) => thrown instanceof KdrError,
+    (error) => error instanceof KdrError,
   )
 })
 

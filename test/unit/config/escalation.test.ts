@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { escalationOf } from '../../../src/config/escalation.ts'
 import { type ConfigRequest, loadConfig } from '../../../src/config/load.ts'
+import { resolveEscalation } from '../../../src/config/resolve-cluster.ts'
 
 let folder = ''
 beforeAll(() => {
@@ -15,8 +15,8 @@ afterAll(() => rmSync(folder, { recursive: true }))
 const learned: string[] = []
 const ladder = (text: string, cluster: string | null, env: Record<string, string> = {}) => {
   writeFileSync(join(folder, 'kdr.yaml'), text)
-  const request: ConfigRequest = { file: undefined, env, cwd: folder, learn: (secrets) => void learned.push(...secrets) }
-  return escalationOf(loadConfig(request), cluster, request)
+  const request: ConfigRequest = { file: undefined, env, cwd: folder, registerSecrets: (secrets) => void learned.push(...secrets) }
+  return resolveEscalation(loadConfig(request), cluster, request)
 }
 const PROD = 'clusters: { prod: { platform: { process: { state: s } } } }'
 

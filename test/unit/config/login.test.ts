@@ -6,8 +6,8 @@ const said = (sasl: string): string => {
   try {
     parseConfig(`clusters: { prod: { kafka: { bootstrap: [a:1], sasl: ${sasl} } } }`, 'kdr.yaml', () => {})
     return 'valid'
-  } catch (thrown) {
-    return thrown instanceof Error ? thrown.message : String(thrown)
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error)
   }
 }
 

@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { configuredStore } from '../../../src/config/backup.ts'
+import { resolveConfiguredStore } from '../../../src/config/backup.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { parseConfig } from '../../../src/config/parse.ts'
-import { resolveCluster } from '../../../src/config/resolve-cluster.ts'
+import { resolveClusterSettings } from '../../../src/config/resolve-cluster.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -18,18 +18,18 @@ const parse = (text: string) => parseConfig(text, 'kdr.yaml', () => {}).settings
 const says = (text: string): string => {
   try {
     parse(text)
-  } catch (thrown) {
-    return thrown instanceof Error ? thrown.message : ''
+  } catch (error) {
+    return error instanceof Error ? error.message : ''
   }
   return 'nothing'
 }
-const request = { file: undefined, env: { HOME: '/home/me', XDG_CONFIG_HOME: '/none', PW: 'hunter22' }, cwd: '', learn: () => {} }
+const request = { file: undefined, env: { HOME: '/home/me', XDG_CONFIG_HOME: '/none', PW: 'hunter22' }, cwd: '', registerSecrets: () => {} }
 const load = (content: string | Buffer, name = 'kdr.yaml') => {
   writeFileSync(join(folder, name), content)
   return loadConfig({ ...request, cwd: folder })
 }
 const prod = (more = '') => `clusters:\n  prod:\n    platform: { docker: { project: kafka } }\n${more}`
-const resolved = (more: string) => resolveCluster(load(prod(more)), 'prod', request)
+const resolved = (more: string) => resolveClusterSettings(load(prod(more)), 'prod', request)
 
 describe('a file', () => {
   const text = prod('    notes: Grüße\n')
@@ -138,8 +138,8 @@ describe('a value', () => {
   it('may begin with ~ if it is a path', () => {
     const text = 'backup: { store: ~/backups }\nclusters: { prod: { platform: { kubernetes: { namespace: k, kubeconfig: ~/.kube/config } } } }'
     const config = load(text)
-    expect(configuredStore(config, 'prod', '/')).toBe('/home/me/backups')
-    expect(resolveCluster(config, 'prod', request).platform).toMatchObject({ kubeconfig: '/home/me/.kube/config' })
+    expect(resolveConfiguredStore(config, 'prod', '/')).toBe('/home/me/backups')
+    expect(resolveClusterSettings(config, 'prod', request).platform).toMatchObject({ kubeconfig: '/home/me/.kube/config' })
   })
 })
 
@@ -147,5 +147,5 @@ it('an empty tls: means TLS, not a plain connection that would expose a password
   const text = 'clusters:\n  prod:\n    kafka:\n      bootstrap: a:9093\n      tls:\n        # ca: ca.pem\n    zookeeper:\n      tls:\n'
   const config = { path: '/etc/kdr.yaml', home: null, settings: parseConfig(text, 'kdr.yaml', () => {}).settings }
   const system = { ca: null, cert: null, key: null }
-  expect(resolveCluster(config, 'prod', request)).toMatchObject({ tls: system, zookeeperAccess: { tls: system } })
+  expect(resolveClusterSettings(config, 'prod', request)).toMatchObject({ tls: system, zookeeperAccess: { tls: system } })
 })

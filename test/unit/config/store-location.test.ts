@@ -1,6 +1,6 @@
 // The location of a backup store is a folder or a bucket; no other remote location may become a folder.
 import { expect, it } from 'vitest'
-import { bucketOf, storePath } from '../../../src/config/store-location.ts'
+import { parseS3Location, resolveStoreLocation } from '../../../src/config/backup.ts'
 
 it.each([
   ['gs://bucket/prod', 'storage.googleapis.com'],
@@ -21,11 +21,11 @@ it.each([
   ['arn:aws:s3:::bucket', 'write ./ before'],
   ['', 'name a folder'],
 ])('refuses "%s"', (named, hint) => {
-  expect(() => storePath(named, '/base')).toThrow(expect.objectContaining({ exit: 'usage', hint: expect.stringContaining(hint) }))
+  expect(() => resolveStoreLocation(named, '/base')).toThrow(expect.objectContaining({ exit: 'usage', hint: expect.stringContaining(hint) }))
 })
 
 it.each(['s3://KEY:s3cret/x@bucket', 'https://account.example/container?sig=s3cret'])('does not repeat the secret in %s', (named) => {
-  expect(() => storePath(named, '/base')).toThrow(expect.objectContaining({ message: expect.not.stringContaining('s3cret') }))
+  expect(() => resolveStoreLocation(named, '/base')).toThrow(expect.objectContaining({ message: expect.not.stringContaining('s3cret') }))
 })
 
 it.each([
@@ -37,5 +37,5 @@ it.each([
   ['s3://bucket/', 's3://bucket', { bucket: 'bucket', prefix: '' }],
   ['s3://bucket/a/b', 's3://bucket/a/b', { bucket: 'bucket', prefix: 'a/b' }],
 ])('takes %s', (named, where, bucket) => {
-  expect([storePath(named, '/base', '/home/ann'), bucketOf(where)]).toEqual([where, bucket])
+  expect([resolveStoreLocation(named, '/base', '/home/ann'), parseS3Location(where)]).toEqual([where, bucket])
 })

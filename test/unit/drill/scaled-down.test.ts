@@ -1,24 +1,24 @@
 // After a failed recovery, a drill scales the stopped nodes up again.
 import { expect, it } from 'vitest'
 import { runDrill } from '../../../src/drill/drill.ts'
-import type { Faults } from '../../../src/ports/faults.ts'
-import { compose, granting, open } from '../../simulated/stage.ts'
+import type { FaultInjector } from '../../../src/ports/faults.ts'
+import { composeRun, makeGrantApprover, openSimulation } from '../../simulated/harness.ts'
 
-const drilled = async (approver: Parameters<typeof compose>[1]) => {
-  const simulation = open({ mode: 'kraft' })
+const drilled = async (approver: Parameters<typeof composeRun>[1]) => {
+  const simulation = openSimulation({ mode: 'kraft' })
   let calls = 0
-  const faults: Faults = {
+  const faults: FaultInjector = {
     ...simulation.faults,
     restore: async () => {
       calls += 1
     },
   }
-  const { outcome } = await runDrill({ deps: compose(simulation, approver).deps, faults, fault: 'kill-broker', kafka: '4', tell: () => {}, before: [] })
+  const { outcome } = await runDrill({ deps: composeRun(simulation, approver).deps, faults, fault: 'kill-broker', kafka: '4', onPhase: () => {}, before: [] })
   return { outcome, restored: calls > 0 }
 }
 
 it('scales nodes up again after a failed recovery', async () => {
-  const { outcome, restored } = await drilled({ approver: granting('simulated') })
+  const { outcome, restored } = await drilled({ approver: makeGrantApprover('simulated') })
   expect(outcome).not.toBe('recovered')
   expect(restored).toBe(true)
 })

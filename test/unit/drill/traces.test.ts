@@ -1,21 +1,20 @@
 // A drill is seen from any machine that reaches the store; only the last one of each scenario counts.
 import { expect, it } from 'vitest'
-import type { DrillReport } from '../../../src/drill/report.ts'
-import { leaveDrill, readDrills } from '../../../src/drill/traces.ts'
+import { type DrillReport, listStoredDrills, storeDrillReport } from '../../../src/drill/report.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { memoryStore } from '../../helpers/memory-store.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
 
 const AT = Date.parse('2026-11-23T03:15:00Z')
 const MONTH = 30 * 86_400_000
 
 it('keeps the last drill of each scenario', async () => {
-  const store = memoryStore()
+  const store = createMemoryStore()
   const signal = AbortSignal.timeout(10_000)
-  const leave = (scenario: string, at: number) => leaveDrill(store, { scenario } as DrillReport, at, signal)
+  const leave = (scenario: string, at: number) => storeDrillReport(store, { scenario } as DrillReport, at, signal)
   await leave('single-broker', AT)
   await leave('complete-loss', AT)
   await leave('single-broker', AT + MONTH)
-  expect([...(await readDrills(store, signal))].sort((a, b) => a.at - b.at)).toEqual([
+  expect([...(await listStoredDrills(store, signal))].sort((a, b) => a.at - b.at)).toEqual([
     { scenario: 'complete-loss', at: AT },
     { scenario: 'single-broker', at: AT + MONTH },
   ])
@@ -25,9 +24,9 @@ it.each([
   ['Object Lock keeps', 'object-locked'],
   ['kdr may not delete', 'store-denied'],
 ])('is known where %s the drill before', async (_, code) => {
-  const store = memoryStore()
+  const store = createMemoryStore()
   const signal = AbortSignal.timeout(10_000)
   const keeping = { ...store, remove: () => Promise.reject(new KdrError('kept', { code })) }
-  for (const at of [AT, AT + MONTH]) await leaveDrill(keeping, { scenario: 'single-broker' } as DrillReport, at, signal)
-  expect(await readDrills(store, signal)).toContainEqual({ scenario: 'single-broker', at: AT + MONTH })
+  for (const at of [AT, AT + MONTH]) await storeDrillReport(keeping, { scenario: 'single-broker' } as DrillReport, at, signal)
+  expect(await listStoredDrills(store, signal)).toContainEqual({ scenario: 'single-broker', at: AT + MONTH })
 })

@@ -1,9 +1,9 @@
 // A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be read.
 import { describe, expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
-import { choose, type Decision, decide, type Part, phase, type Step } from '../../../src/engine/step.ts'
+import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { known } from '../../../src/model/known.ts'
-import { journalOf, type Room, room, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createRoom, type LampRoom, makeLampRunbook, prepareLampRun, readRunJournal, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 interface Plan {
   readonly lamp: string
@@ -29,8 +29,8 @@ const which = <T>(value: T, seen: T[] = [], id = 'which'): Decision<T> =>
   } as never) as unknown as Decision<T>
 
 /** Reads the decision as a later step does, and throws its switch. */
-const switchAs = (here: Room, read: () => string, lamp = 'hall'): Step => {
-  const step = switchOn(here, lamp)
+const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
+  const step = switchOn(room, lamp)
   const resolve = async (world: never) => {
     read()
     return step.resolve(world)
@@ -39,72 +39,72 @@ const switchAs = (here: Room, read: () => string, lamp = 'hall'): Step => {
 }
 
 /** One life with `first`, killed after `line` lines, and the next with `second`. */
-const lives = async (here: Room, first: readonly Part[], line: number, second: readonly Part[]) => {
-  const at = stage(here, scenarioOf(...first))
+const lives = async (room: LampRoom, first: readonly RunbookPart[], line: number, second: readonly RunbookPart[]) => {
+  const at = prepareLampRun(room, makeLampRunbook(...first))
   at.simulation.crashAfterLine(line)
   await expect(startRun(at.deps)).rejects.toThrow('killed')
-  return goOn(here, at.simulation.reboot(), second)
+  return goOn(room, at.simulation.reboot(), second)
 }
 
-const goOn = async (here: Room, simulation: ReturnType<typeof stage>['simulation'], parts: readonly Part[]) => {
-  const again = stage(here, scenarioOf(...parts), { simulation })
+const goOn = async (room: LampRoom, simulation: ReturnType<typeof prepareLampRun>['simulation'], parts: readonly RunbookPart[]) => {
+  const again = prepareLampRun(room, makeLampRunbook(...parts), { simulation })
   const run = again.simulation.store.list()[0] ?? ''
   const result = await resumeRun(again.deps, run)
-  const notes = journalOf(again, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
+  const notes = readRunJournal(again, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
   return { result, again, notes }
 }
 
 describe('steps that changed between two lives of a run', () => {
   it('does new steps and passes over removed ones', async () => {
-    const here = room('hall', 'stairs', 'attic')
+    const room = createRoom('hall', 'stairs', 'attic')
     // run.started, gate.asked, gate.answered, step.intent, step.acted, step.settled
-    const { result, notes } = await lives(here, [switchOn(here, 'hall'), verifyLight('hall')], 6, [switchOn(here, 'stairs'), verifyLight('stairs')])
+    const { result, notes } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 6, [switchOn(room, 'stairs'), verifyLight('stairs')])
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
-    expect(here.thrown).toEqual(['hall', 'stairs'])
+    expect(room.switched).toEqual(['hall', 'stairs'])
     expect(notes).toEqual(['another version of kdr began this run: kdr runs new steps and skips removed ones'])
   })
 
   it('tells what a removed step had begun, exit 7, and goes on once the operator has looked', async () => {
-    const here = room('hall', 'stairs')
-    const parts = [switchOn(here, 'stairs'), verifyLight('stairs')]
-    const { result, again } = await lives(here, [switchOn(here, 'hall'), verifyLight('hall')], 4, parts)
+    const room = createRoom('hall', 'stairs')
+    const parts = [switchOn(room, 'stairs'), verifyLight('stairs')]
+    const { result, again } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 4, parts)
     expect(result).toMatchObject({ outcome: 'unknown', exit: 'unknown', why: expect.stringContaining('switch hall on') })
     expect(result.hint).toContain('its commands: switch hall')
-    expect(here.thrown).toEqual([])
-    expect((await goOn(here, again.simulation.reboot(), parts)).result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
-    expect(here.thrown).toEqual(['stairs'])
+    expect(room.switched).toEqual([])
+    expect((await goOn(room, again.simulation.reboot(), parts)).result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(room.switched).toEqual(['stairs'])
   })
 
   it('passes over what a removed step had tried on topics of its own', async () => {
-    const here = room('hall')
-    const { result } = await lives(here, [switchOn(here, 'hall', { effect: 'probe' })], 2, [verifyLight('hall')])
+    const room = createRoom('hall')
+    const { result } = await lives(room, [switchOn(room, 'hall', { effect: 'probe' })], 2, [verifyLight('hall')])
     expect(result.why).not.toContain('no such step')
   })
 
   it('asks again where the effect of a settled step changed', async () => {
-    const here = room('hall')
-    const first = [switchOn(here, 'hall'), verifyLight('hall')]
-    const at = stage(here, scenarioOf(...first))
+    const room = createRoom('hall')
+    const first = [switchOn(room, 'hall'), verifyLight('hall')]
+    const at = prepareLampRun(room, makeLampRunbook(...first))
     at.simulation.crashAfterLine(6)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
-    here.lamps.set('hall', 'off')
-    const { result, again } = await goOn(here, at.simulation.reboot(), [switchOn(here, 'hall', { effect: 'stop' }), verifyLight('hall')])
+    room.lamps.set('hall', 'off')
+    const { result, again } = await goOn(room, at.simulation.reboot(), [switchOn(room, 'hall', { effect: 'stop' }), verifyLight('hall')])
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(again.asked).toMatchObject([{ effect: 'stop' }])
   })
 
   it('picks again where the branch that was taken is no more', async () => {
-    const here = room('hall', 'stairs')
+    const room = createRoom('hall', 'stairs')
     const fork = (id: string, lamp: string) =>
       choose({
         id: 'fork',
         title: 'Which way?',
         pick: () => ({ branch: id, because: 'it is' }),
-        branches: [{ id, when: 'always', parts: [switchOn(here, lamp)] }],
+        branches: [{ id, when: 'always', parts: [switchOn(room, lamp)] }],
       })
-    const { result } = await lives(here, [fork('left', 'hall'), verifyLight('hall')], 7, [fork('right', 'stairs'), verifyLight('stairs')])
+    const { result } = await lives(room, [fork('left', 'hall'), verifyLight('hall')], 7, [fork('right', 'stairs'), verifyLight('stairs')])
     expect(result).toMatchObject({ outcome: 'recovered' })
-    expect(here.thrown).toEqual(['hall', 'stairs'])
+    expect(room.switched).toEqual(['hall', 'stairs'])
   })
 })
 
@@ -112,13 +112,13 @@ describe('a decision of another kdr', () => {
   const killedBeforeTheSwitch = 2 // run.started, step.settled
 
   it('is read back where it has every field that is read', async () => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const taken: Plan[] = []
     const old = which({ lamp: 'old', room: { floor: 1 }, more: 1 })
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } }, taken)
     const read: string[] = []
     const reading = () => read[read.push(`${now.value().lamp} ${now.value().room.floor}`)] ?? ''
-    const { result } = await lives(here, [old.step, switchOn(here, 'hall')], killedBeforeTheSwitch, [now.step, switchAs(here, reading), verifyLight('hall')])
+    const { result } = await lives(room, [old.step, switchOn(room, 'hall')], killedBeforeTheSwitch, [now.step, switchAs(room, reading), verifyLight('hall')])
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(read[0]).toBe('old 1')
     expect(taken).toEqual([])
@@ -131,13 +131,13 @@ describe('a decision of another kdr', () => {
     ['its form', 'old'],
     ['its order', ['old']],
   ])('is taken again where it lacks %s', async (_, value) => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const read: string[] = []
     const reading = () => read[read.push(`${now.value().room.floor > 1}`)] ?? ''
-    const { result, notes } = await lives(here, [which<unknown>(value).step, switchOn(here, 'hall')], killedBeforeTheSwitch, [
+    const { result, notes } = await lives(room, [which<unknown>(value).step, switchOn(room, 'hall')], killedBeforeTheSwitch, [
       now.step,
-      phase('light', 'Light', switchAs(here, reading)),
+      phase('light', 'Light', switchAs(room, reading)),
       verifyLight('hall'),
     ])
     expect(result).toMatchObject({ outcome: 'recovered' })
@@ -146,38 +146,38 @@ describe('a decision of another kdr', () => {
   })
 
   it('proves nothing about losses once it had to be taken again after a change', async () => {
-    const here = room('hall', 'stairs')
+    const room = createRoom('hall', 'stairs')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const light = verifyLight('hall')
     const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
-    const first = [which<unknown>({}).step, switchOn(here, 'hall')]
-    const second = [now.step, switchOn(here, 'hall'), switchAs(here, () => `${now.value().room.floor}`, 'stairs')]
-    expect((await lives(here, first, 7, [...second, light])).result).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    here.lamps.set('hall', 'off')
-    const { result } = await lives(here, first, 7, [...second, proof])
+    const first = [which<unknown>({}).step, switchOn(room, 'hall')]
+    const second = [now.step, switchOn(room, 'hall'), switchAs(room, () => `${now.value().room.floor}`, 'stairs')]
+    expect((await lives(room, first, 7, [...second, light])).result).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    room.lamps.set('hall', 'off')
+    const { result } = await lives(room, first, 7, [...second, proof])
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'breached', rpoRecords: null })
   })
 
   it('proves nothing in a third life either', async () => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const light = verifyLight('hall')
     const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
-    const at = stage(here, scenarioOf(which<unknown>({}).step, switchOn(here, 'hall')))
+    const at = prepareLampRun(room, makeLampRunbook(which<unknown>({}).step, switchOn(room, 'hall')))
     at.simulation.crashAfterLine(7)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     const second = at.simulation.reboot()
     // run.resumed, two notes, and the decision that was taken again.
     second.crashAfterLine(4)
-    const parts = [now.step, switchOn(here, 'hall'), proof]
-    await expect(goOn(here, second, parts)).rejects.toThrow('killed')
-    const { result, notes } = await goOn(here, second.reboot(), parts)
+    const parts = [now.step, switchOn(room, 'hall'), proof]
+    await expect(goOn(room, second, parts)).rejects.toThrow('killed')
+    const { result, notes } = await goOn(room, second.reboot(), parts)
     expect(notes.filter((note) => note.includes('deciding again'))).toHaveLength(1)
     expect(result).toMatchObject({ outcome: 'unverified', rpoRecords: null })
   })
 
   it('is read by a branch and by a repetition as by a step', async () => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const fork = choose({
       id: 'fork',
@@ -185,15 +185,15 @@ describe('a decision of another kdr', () => {
       pick: () => ({ branch: now.value().room.floor === 2 ? 'second' : 'first', because: 'it is there' }),
       branches: [
         { id: 'first', when: 'below', parts: [] },
-        { id: 'second', when: 'above', parts: [switchOn(here, 'hall')] },
+        { id: 'second', when: 'above', parts: [switchOn(room, 'hall')] },
       ],
     })
-    const { result } = await lives(here, [which<unknown>({ lamp: 'old' }).step, switchOn(here, 'hall')], killedBeforeTheSwitch, [
+    const { result } = await lives(room, [which<unknown>({ lamp: 'old' }).step, switchOn(room, 'hall')], killedBeforeTheSwitch, [
       now.step,
       fork,
       verifyLight('hall'),
     ])
     expect(result).toMatchObject({ outcome: 'recovered' })
-    expect(here.thrown).toEqual(['hall'])
+    expect(room.switched).toEqual(['hall'])
   })
 })

@@ -1,11 +1,11 @@
 // Journals that were damaged or made by hand: what is read of them is a run, or said to be no more.
 import { createHash } from 'node:crypto'
 import { expect, it } from 'vitest'
-import { fold } from '../../../src/engine/fold.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
+import { replayJournal } from '../../../src/engine/run-state.ts'
 import type { RunFolder } from '../../../src/ports/run-store.ts'
-import { standsDamage } from '../../helpers/damaged.ts'
-import { finished, started } from '../../helpers/runs.ts'
+import { fuzzParser } from '../../helpers/fuzz.ts'
+import { makeRunFinished, makeRunStarted } from '../../helpers/runs.ts'
 
 const START = '0'.repeat(64)
 const at = '2026-12-18T15:11:30.000Z'
@@ -13,7 +13,7 @@ const step = { step: 'a', key: 'a' }
 const preview = { sentence: 's', changes: ['c'], commands: ['d'] }
 const gate = { effect: 'lose-data', ask: 'type', challenge: '3', text: ['t'], flags: ['--accept-loss orders:3'] }
 
-const STARTED = started('r')
+const STARTED = makeRunStarted('r')
 
 const ENTRIES = [
   STARTED,
@@ -21,7 +21,7 @@ const ENTRIES = [
   { type: 'gate.answered', ...step, approved: true, by: 'operator', answer: '3' },
   { type: 'step.intent', ...step, effect: 'change', target: { from: { $bigint: '12' } }, preview },
   { type: 'step.settled', ...step, effect: 'change', target: null, detail: 'd', seconds: 1, proves: null },
-  finished('r'),
+  makeRunFinished('r'),
 ]
 
 /** Lines with a valid chain and any content. */
@@ -40,9 +40,9 @@ it('give a run or what is wrong, never another error', async () => {
   const good = Buffer.from(chained(ENTRIES).join('\n'))
   const parse = (bytes: Buffer) => {
     const { lines } = reading(bytes.toString().split('\n'))
-    return fold(lines)
+    return replayJournal(lines)
   }
-  await standsDamage(good, parse, () => false)
+  await fuzzParser(good, parse, () => false)
 })
 
 const settled = { type: 'step.settled', ...step, effect: 'change', target: null }

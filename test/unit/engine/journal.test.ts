@@ -2,8 +2,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../src/adapters/simulated/open.ts'
-import { decode, encode, sameTarget } from '../../../src/engine/codec.ts'
 import { Journal, readJournal } from '../../../src/engine/journal.ts'
+import { decodeJournalValue, encodeJournalValue, isSameTarget } from '../../../src/engine/journal-values.ts'
 import { createRedactor, REDACTED } from '../../../src/engine/redact.ts'
 
 const written = (count: number) => {
@@ -55,7 +55,7 @@ describe('the journal', () => {
     const target = fc.dictionary(fc.string(), fc.oneof(fc.bigInt(), fc.integer(), fc.string(), fc.boolean(), fc.constant(null), fc.array(fc.bigInt())))
     fc.assert(
       fc.property(target, (value) => {
-        expect(sameTarget(decode(JSON.parse(JSON.stringify(encode(value)))), value)).toBe(true)
+        expect(isSameTarget(decodeJournalValue(JSON.parse(JSON.stringify(encodeJournalValue(value)))), value)).toBe(true)
       }),
     )
   })

@@ -1,46 +1,46 @@
 // What may be lost, who agreed to it, and what that makes of the run's end.
 import { describe, expect, it } from 'vitest'
-import { grantApprover } from '../../../src/engine/gate.ts'
-import type { Grants } from '../../../src/engine/interaction.ts'
-import { partitionsIn, rangesOf } from '../../../src/engine/loss.ts'
+import { formatPartitionRanges, parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
+import { createGrantApprover } from '../../../src/engine/approval.ts'
+import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
-import { type Act, act, type Part, type Runbook, type Step } from '../../../src/engine/step.ts'
+import { act, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../../src/engine/step.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import { hours, minutes } from '../../../src/units.ts'
-import { type Lamp, type Room, room, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createRoom, type LampRoom, type LampTarget, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 const PARTITIONS = ['orders-0', 'orders-1', 'orders-2', 'bills-0']
 
 /** A switch that gives up every record of a backup's partitions, or only those that are named. */
-const givingUp = (here: Room, every: boolean, window?: Known<number>): Step =>
-  act<Lamp>({
-    ...(switchOn(here, 'hall') as unknown as Act<Lamp>),
+const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>): Step =>
+  act<LampTarget>({
+    ...(switchOn(room, 'hall') as unknown as WriteStep<LampTarget>),
     effect: 'lose-data',
-    losses: () => ({ partitions: PARTITIONS, ...(every ? { every } : {}), statement: ['35 min of records'], figure: '35' }),
+    losses: () => ({ partitions: PARTITIONS, ...(allPartitions ? { allPartitions } : {}), statement: ['35 min of records'], challenge: '35' }),
     ...(window === undefined ? {} : { lossWindow: () => window }),
   })
 
 const proof = (window?: Known<number>, loss: Known<number> = known(0, 'toy')): Step =>
   ({ ...verifyLight('hall'), loss: () => loss, ...(window === undefined ? {} : { lossWindow: () => window }) }) as Step
 
-const inTime = (...parts: readonly Part[]): Runbook<null> => ({
-  ...scenarioOf(...parts),
+const inTime = (...parts: readonly RunbookPart[]): Runbook<null> => ({
+  ...makeLampRunbook(...parts),
   objectives: { rto: hours(4), rpoRecords: 0, rpoWindow: hours(1) },
 })
 
 describe('partitions of a loss', () => {
   it('are short by topic, and read back', () => {
     const names = [...PARTITIONS, 'a-b-7', 'a-b-9', 'a-b-8', 'a-b-11']
-    const ranges = rangesOf(names)
+    const ranges = formatPartitionRanges(names)
     expect(ranges).toEqual(['orders:0-2', 'bills:0', 'a-b:7-9,11'])
-    expect(new Set(ranges.flatMap((range) => partitionsIn(range) ?? []))).toEqual(new Set(names))
+    expect(new Set(ranges.flatMap((range) => parsePartitionRanges(range) ?? []))).toEqual(new Set(names))
   })
 
   const ended = async (every: boolean, acceptLoss: readonly string[]) => {
-    const here = room('hall')
-    const grants: Grants = { allow: ['lose-data'], confirm: 'simulated', acceptLoss }
-    const at = stage(here, inTime(givingUp(here, every), proof()), { approver: grantApprover(grants, 'simulated') })
-    return { result: await startRun(at.deps), thrown: here.thrown.length }
+    const room = createRoom('hall')
+    const grants: ApprovalGrants = { allow: ['lose-data'], confirm: 'simulated', acceptLoss }
+    const at = prepareLampRun(room, inTime(givingUp(room, every), proof()), { approver: createGrantApprover(grants, 'simulated') })
+    return { result: await startRun(at.deps), thrown: room.switched.length }
   }
 
   it.each([
@@ -63,8 +63,8 @@ describe('partitions of a loss', () => {
   })
 
   it('still want the figure typed', async () => {
-    const here = room('hall')
-    const at = stage(here, inTime(givingUp(here, true), proof()))
+    const room = createRoom('hall')
+    const at = prepareLampRun(room, inTime(givingUp(room, true), proof()))
     await startRun(at.deps)
     expect(at.asked).toMatchObject([
       { ask: 'type', challenge: '35', flags: ['--allow lose-data', '--confirm simulated', '--accept-loss all'], losses: ['orders:0-2', 'bills:0'] },
@@ -74,10 +74,10 @@ describe('partitions of a loss', () => {
 
 describe('a target in time', () => {
   const endedWith = async (window: Known<number>, accepted = true) => {
-    const here = room('hall')
+    const room = createRoom('hall')
     // Records that were written after a backup cannot be counted.
-    const parts = [accepted ? givingUp(here, true) : switchOn(here, 'hall'), proof(window, unknown('nobody counted them', 'toy'))]
-    const at = stage(here, inTime(...parts))
+    const parts = [accepted ? givingUp(room, true) : switchOn(room, 'hall'), proof(window, unknown('nobody counted them', 'toy'))]
+    const at = prepareLampRun(room, inTime(...parts))
     const result = await startRun(at.deps)
     return { result, finished: at.events.at(-1), started: at.events[0] }
   }
@@ -102,13 +102,13 @@ describe('a target in time', () => {
   })
 
   it('holds through a resume: who accepted what, and how much it was', async () => {
-    const here = room('hall')
-    const scenario = inTime(givingUp(here, true, known(minutes(35), 'toy')), verifyLight('hall'))
-    const first = stage(here, scenario)
+    const room = createRoom('hall')
+    const scenario = inTime(givingUp(room, true, known(minutes(35), 'toy')), verifyLight('hall'))
+    const first = prepareLampRun(room, scenario)
     // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, step.settled.
     first.simulation.crashAfterLine(6)
     await expect(startRun(first.deps)).rejects.toThrow('killed')
-    const again = stage(here, scenario, { simulation: first.simulation.reboot() })
+    const again = prepareLampRun(room, scenario, { simulation: first.simulation.reboot() })
     expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({ exit: 'ok', rpoSeconds: 2100, lossAccepted: ['all'] })
     expect(again.asked).toEqual([])
   })

@@ -1,18 +1,28 @@
 // People are called while a run goes on, and nothing waits for their phones.
 import { describe, expect, it } from 'vitest'
-import { foldOf, resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { loadRunState, resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { TransientError } from '../../../src/errors.ts'
-import type { Page } from '../../../src/model/escalation.ts'
-import type { Notifier } from '../../../src/ports/notifier.ts'
-import { type Direction, journalOf, type Room, room, type Stage, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
-import { keepRun, started } from '../../helpers/runs.ts'
+import type { PageMessage } from '../../../src/model/escalation.ts'
+import type { Notifier } from '../../../src/ports/services.ts'
+import {
+  createRoom,
+  type LampRoom,
+  type LampRun,
+  type LampRunOptions,
+  makeLampRunbook,
+  prepareLampRun,
+  readRunJournal,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
+import { makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 interface Sent {
   readonly role: string
-  readonly page: Page
+  readonly page: PageMessage
 }
 
-type Answer = (signal: AbortSignal, page: Page) => Promise<void>
+type Answer = (signal: AbortSignal, page: PageMessage) => Promise<void>
 const accepted: Answer = async () => {}
 /** Never answers. */
 const hanging: Answer = (signal) => new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
@@ -24,7 +34,7 @@ const phones = (answer: Answer, keepsAlerts = false): { readonly notifier: Notif
   const levels = ([50, 80, 100] as const).map((at) => ({ role: `level ${at}`, contacts: [], at, channels: ['phone'] }))
   const notifier: Notifier = {
     levels,
-    patience: 2000,
+    answerTimeout: 2000,
     keepsAlerts: () => keepsAlerts,
     send: (level, _, page, signal) => {
       sent.push({ role: levels[level]?.role ?? '', page })
@@ -34,16 +44,16 @@ const phones = (answer: Answer, keepsAlerts = false): { readonly notifier: Notif
   return { notifier, sent }
 }
 
-const slow = (here: Room, rto = 8000) => ({ ...scenarioOf(switchOn(here, 'hall'), verifyLight('hall')), objectives: { rto, rpoRecords: 0 } })
+const slow = (room: LampRoom, rto = 8000) => ({ ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), objectives: { rto, rpoRecords: 0 } })
 
 /** A lamp that needs 9 s to warm up: a target of 8 s is missed. */
-const warmsSlowly = (here: Room, at: () => Stage): void => {
-  here.acts.instead = (lamp) => {
-    here.lamps.set(lamp, 'warming')
+const warmsSlowly = (room: LampRoom, at: () => LampRun): void => {
+  room.hooks.instead = (lamp) => {
+    room.lamps.set(lamp, 'warming')
     void at()
       .simulation.clock.sleep(9000)
       .then(
-        () => here.lamps.set(lamp, 'on'),
+        () => room.lamps.set(lamp, 'on'),
         () => {},
       )
   }
@@ -55,14 +65,14 @@ const opened = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.alert 
 const resolved = (sent: readonly Sent[]) => sent.flatMap(({ page }) => page.resolves)
 
 it('calls each level at its share of the time, and all of them at the end', async () => {
-  const here = room('hall')
+  const room = createRoom('hall')
   const { notifier, sent } = phones(accepted)
-  const at: Stage = stage(here, slow(here))
-  warmsSlowly(here, () => at)
+  const at: LampRun = prepareLampRun(room, slow(room))
+  warmsSlowly(room, () => at)
   const { run } = await startRun({ ...at.deps, notifier })
   expect(called(sent)).toEqual(['level 50: time', 'level 80: time', 'level 100: time', 'level 50: over', 'level 80: over', 'level 100: over'])
   expect(sent[0]?.page).toMatchObject({ schema: 'kdr/page/1', run, percent: 50, by: 'ada@laptop', text: 'Lights out on simulated has used 50 % of its 8 s' })
-  const lines = journalOf(at, run)
+  const lines = readRunJournal(at, run)
   const begun = lines.findIndex(({ type }) => type === 'page.begun')
   expect(lines[begun]).toMatchObject({ role: 'level 50', by: 'phone' })
   expect(lines.slice(begun).find(({ type }) => type === 'page.ended')).toMatchObject({ delivered: true, why: null })
@@ -73,17 +83,17 @@ it.each([
   ['refuses the message', down, /^no such key$/],
   ['is overloaded', () => Promise.reject(overloaded()), /^answered 429/],
 ] as const)('delays a recovery by nothing if the service %s, and says so', async (_, answer, why) => {
-  const quiet = room('hall')
-  const alone: Stage = stage(quiet, slow(quiet))
+  const quiet = createRoom('hall')
+  const alone: LampRun = prepareLampRun(quiet, slow(quiet))
   warmsSlowly(quiet, () => alone)
   const without = await startRun(alone.deps)
 
-  const here = room('hall')
-  const at: Stage = stage(here, slow(here))
-  warmsSlowly(here, () => at)
+  const room = createRoom('hall')
+  const at: LampRun = prepareLampRun(room, slow(room))
+  warmsSlowly(room, () => at)
   const result = await startRun({ ...at.deps, notifier: phones(answer).notifier })
   expect(result).toMatchObject({ outcome: 'recovered', rtoSeconds: without.rtoSeconds })
-  const ended = journalOf(at, result.run).filter(({ type }) => type === 'page.ended')
+  const ended = readRunJournal(at, result.run).filter(({ type }) => type === 'page.ended')
   expect(ended).toHaveLength(6)
   for (const line of ended) expect(line).toMatchObject({ delivered: false, why: expect.stringMatching(why) })
 })
@@ -93,45 +103,45 @@ it('calls the first level where a question waits, and nobody where it is answere
     [2500, ['level 50: waiting', 'level 50: over']],
     [1000, []],
   ] as const) {
-    const here = room('hall')
+    const room = createRoom('hall')
     const { notifier, sent } = phones(accepted)
-    const at: Stage = stage(here, slow(here, 600_000), { answer: () => at.simulation.clock.sleep(patience).then(() => true) })
+    const at: LampRun = prepareLampRun(room, slow(room, 600_000), { answer: () => at.simulation.clock.sleep(patience).then(() => true) })
     await startRun({ ...at.deps, notifier })
     expect(called(sent)).toEqual(expected)
   }
 })
 
 it('calls the first level where the outcome is unknown', async () => {
-  const here = room('hall')
-  here.acts.instead = () => {
-    here.seen = false
+  const room = createRoom('hall')
+  room.hooks.instead = () => {
+    room.visible = false
   }
   const { notifier, sent } = phones(accepted)
-  await startRun({ ...stage(here, slow(here, 600_000)).deps, notifier })
+  await startRun({ ...prepareLampRun(room, slow(room, 600_000)).deps, notifier })
   expect(called(sent)).toEqual(['level 50: unknown'])
 })
 
 it('sends nothing in a drill, and shows what it would send', async () => {
-  const here = room('hall')
+  const room = createRoom('hall')
   const { notifier, sent } = phones(accepted)
-  const at: Stage = stage(here, slow(here))
-  warmsSlowly(here, () => at)
+  const at: LampRun = prepareLampRun(room, slow(room))
+  warmsSlowly(room, () => at)
   const { run } = await startRun({ ...at.deps, notifier, mode: 'drill' })
   expect(sent).toEqual([])
-  const notes = journalOf(at, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
+  const notes = readRunJournal(at, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
   expect(notes[0]).toBe('not sent in a drill: to level 50, phone: Lights out on simulated has used 50 % of its 8 s')
 })
 
 it('tells those whom an earlier process called that the run has ended', async () => {
-  const here = room('hall')
-  const first: Stage = stage(here, slow(here))
-  warmsSlowly(here, () => first)
+  const room = createRoom('hall')
+  const first: LampRun = prepareLampRun(room, slow(room))
+  warmsSlowly(room, () => first)
   // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, rto.used, page.begun, page.ended.
   first.simulation.crashAfterLine(8)
   await expect(startRun({ ...first.deps, notifier: phones(accepted).notifier })).rejects.toThrow('killed')
-  const again = stage(here, slow(here), { simulation: first.simulation.reboot() })
+  const again = prepareLampRun(room, slow(room), { simulation: first.simulation.reboot() })
   const [run = ''] = again.simulation.store.list()
-  here.lamps.set('hall', 'on')
+  room.lamps.set('hall', 'on')
   const { notifier, sent } = phones(accepted)
   await resumeRun({ ...again.deps, notifier }, run)
   expect(called(sent)).toContain('level 50: over')
@@ -139,79 +149,79 @@ it('tells those whom an earlier process called that the run has ended', async ()
 })
 
 /** A run whose first question waits until the first level is called. */
-const asking = (here: Room, answer: (at: Stage) => boolean, direction: Direction = {}): Stage => {
-  const at: Stage = stage(here, slow(here, 600_000), { ...direction, answer: () => at.simulation.clock.sleep(2500).then(() => answer(at)) })
+const asking = (room: LampRoom, answer: (at: LampRun) => boolean, direction: LampRunOptions = {}): LampRun => {
+  const at: LampRun = prepareLampRun(room, slow(room, 600_000), { ...direction, answer: () => at.simulation.clock.sleep(2500).then(() => answer(at)) })
   return at
 }
 
 describe('an incident', () => {
-  const interrupted = (at: Stage): boolean => {
+  const interrupted = (at: LampRun): boolean => {
     at.interrupt.abort()
     return false
   }
-  const staysWarm = (here: Room): void => {
-    here.acts.instead = (lamp) => here.lamps.set(lamp, 'warming')
+  const staysWarm = (room: LampRoom): void => {
+    room.hooks.instead = (lamp) => room.lamps.set(lamp, 'warming')
   }
 
   it.each([
-    ['stopped', (here: Room) => asking(here, interrupted)],
-    ['declined', (here: Room) => asking(here, () => false)],
+    ['stopped', (room: LampRoom) => asking(room, interrupted)],
+    ['declined', (room: LampRoom) => asking(room, () => false)],
     [
       'failed',
-      (here: Room) => {
-        staysWarm(here)
-        return asking(here, () => true)
+      (room: LampRoom) => {
+        staysWarm(room)
+        return asking(room, () => true)
       },
     ],
     [
       'unverified',
-      (here: Room) => {
-        staysWarm(here)
+      (room: LampRoom) => {
+        staysWarm(room)
         const skip = { choice: 'skip', reason: 'too slow' } as const
-        return asking(here, () => true, { choices: [skip, skip] })
+        return asking(room, () => true, { choices: [skip, skip] })
       },
     ],
   ])('stays open if the run ends as %s, and the people learn that', async (outcome, staged) => {
-    const at = staged(room('hall'))
+    const at = staged(createRoom('hall'))
     const { notifier, sent } = phones(accepted, true)
     const result = await startRun({ ...at.deps, notifier })
     expect(result.outcome).toBe(outcome)
     expect(called(sent)).toEqual(['level 50: waiting', 'level 50: unresolved'])
     expect(resolved(sent)).toEqual([])
     expect(sent[1]?.page).toMatchObject({ outcome, text: expect.stringContaining('without a verified recovery') })
-    expect(journalOf(at, result.run)).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('the incident stays open') }))
+    expect(readRunJournal(at, result.run)).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('the incident stays open') }))
   })
 
   it('stays open if the verification has examined nothing', async () => {
-    const here = room('hall')
-    const at = asking(here, () => true)
-    const scenario = scenarioOf(switchOn(here, 'hall'), { ...verifyLight('hall'), examined: () => null })
+    const room = createRoom('hall')
+    const at = asking(room, () => true)
+    const scenario = makeLampRunbook(switchOn(room, 'hall'), { ...verifyLight('hall'), examined: () => null })
     const { notifier, sent } = phones(accepted, true)
     expect(await startRun({ ...at.deps, scenario, notifier })).toMatchObject({ outcome: 'unverified', exit: 'failed' })
     expect(resolved(sent)).toEqual([])
   })
 
   it('has a key for each call, and a resumed run resolves each one by itself', async () => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const { notifier, sent } = phones(accepted, true)
-    const first = asking(here, interrupted)
+    const first = asking(room, interrupted)
     const { run } = await startRun({ ...first.deps, notifier })
-    const again = asking(here, () => true, { simulation: first.simulation })
+    const again = asking(room, () => true, { simulation: first.simulation })
     await resumeRun({ ...again.deps, notifier }, run)
     expect(opened(sent)).toEqual([1, 2, 3].map((number) => `kdr-${run}-${number}`))
     expect(sent.slice(3).map(({ page }) => page.resolves)).toEqual(opened(sent).map((key) => [key]))
   })
 
   it('of an older kdr, which had one key for a run, is resolved by that key', () => {
-    const at = stage(room('hall'), scenarioOf())
-    keepRun(at.simulation.store, 'old', [started('old'), { type: 'page.begun', role: 'On call', by: 'PagerDuty', cause: 'time', text: 'late' }])
-    expect(foldOf(at.simulation.store.find('old')).alerts).toEqual([{ key: 'kdr-old', role: 'On call' }])
+    const at = prepareLampRun(createRoom('hall'), makeLampRunbook())
+    writeRunJournal(at.simulation.store, 'old', [makeRunStarted('old'), { type: 'page.begun', role: 'On call', by: 'PagerDuty', cause: 'time', text: 'late' }])
+    expect(loadRunState(at.simulation.store.find('old')).alerts).toEqual([{ key: 'kdr-old', role: 'On call' }])
   })
 
   it('goes to the first level that kdr can call', async () => {
     const { notifier, sent } = phones(accepted)
     const levels = notifier.levels.map((level) => (level.at === 50 ? { ...level, channels: [] } : level))
-    await startRun({ ...asking(room('hall'), () => true).deps, notifier: { ...notifier, levels } })
+    await startRun({ ...asking(createRoom('hall'), () => true).deps, notifier: { ...notifier, levels } })
     expect(called(sent)).toEqual(['level 80: waiting', 'level 80: over'])
   })
 })
@@ -219,15 +229,15 @@ describe('an incident', () => {
 describe('a message that the service does not take', () => {
   /** The times of the attempts to open the alert, in seconds after the first one. */
   const attemptsOf = async (errors: readonly Error[], answerAfter: number) => {
-    const here = room('hall')
-    const at: Stage = stage(here, slow(here, 6_000_000), { answer: () => at.simulation.clock.sleep(answerAfter).then(() => true) })
+    const room = createRoom('hall')
+    const at: LampRun = prepareLampRun(room, slow(room, 6_000_000), { answer: () => at.simulation.clock.sleep(answerAfter).then(() => true) })
     const times: number[] = []
     const { notifier, sent } = phones(async (_, { alert }) => {
       const error = alert === null ? undefined : errors[times.push(at.simulation.clock.now()) - 1]
       if (error !== undefined) throw error
     }, true)
     const { run } = await startRun({ ...at.deps, notifier })
-    const ended = journalOf(at, run).flatMap((line) => (line.type === 'page.ended' ? [line.why] : []))
+    const ended = readRunJournal(at, run).flatMap((line) => (line.type === 'page.ended' ? [line.why] : []))
     return { seconds: times.map((time) => (time - (times[0] ?? 0)) / 1000), ended, sent }
   }
 

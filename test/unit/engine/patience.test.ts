@@ -2,40 +2,40 @@
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../src/adapters/simulated/open.ts'
 import { startRun } from '../../../src/engine/runner.ts'
-import type { Progress } from '../../../src/engine/step.ts'
-import { waitUntil } from '../../../src/engine/wait.ts'
+import type { StepProgress } from '../../../src/engine/step.ts'
+import { waitUntilDone } from '../../../src/engine/wait.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { WriteWorld } from '../../../src/ports/world.ts'
 import { minutes, seconds } from '../../../src/units.ts'
-import { room, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 /** Waits with a deadline of 10 minutes; `at` tells the progress of each minute. Returns how it ended, and after how many minutes. */
-const waited = async (at: (minute: number) => Progress) => {
+const waited = async (at: (minute: number) => StepProgress) => {
   const { clock } = createSimulation({ seed: 7, mode: 'kraft' })
   const limits: number[] = []
   const minute = () => Math.round(clock.monotonic() / minutes(1))
-  const result = await waitUntil({
+  const result = await waitUntilDone({
     clock,
     deadline: minutes(10),
     poll: minutes(1),
     heartbeat: minutes(1),
-    look: async () => ({}) as Survey,
+    fullSurvey: async () => ({}) as Survey,
     done: () => at(minute()),
     show: (_, __, ___, limit) => void limits.push(limit / minutes(1)),
     signal: new AbortController().signal,
   })
   return { result, after: minute(), limits }
 }
-const under = (change: Partial<Progress>): Progress => ({ state: 'under-way', detail: 'copying', ...change })
-const counted = (done: number, total = 100): Partial<Progress> => ({ measure: { done, total, unit: 'partitions' } })
+const under = (change: Partial<StepProgress>): StepProgress => ({ state: 'under-way', detail: 'copying', ...change })
+const counted = (done: number, total = 100): Partial<StepProgress> => ({ measure: { done, total, unit: 'partitions' } })
 
 describe('a wait', () => {
   it('goes on past its deadline as long as less is left, however it is counted', async () => {
-    const done: Progress = { state: 'done', detail: 'copied' }
+    const done: StepProgress = { state: 'done', detail: 'copied' }
     for (const change of [
       (minute: number) => counted(Math.floor(minute / 9)),
       (minute: number) => ({ ...counted(0), left: 1000 - Math.floor(minute / 9) }),
-      (minute: number) => ({ sign: `segment ${Math.floor(minute / 9)}` }),
+      (minute: number) => ({ activity: `segment ${Math.floor(minute / 9)}` }),
     ])
       expect(await waited((minute) => (minute < 300 ? under(change(minute)) : done))).toMatchObject({ result: { result: 'done' }, after: 300 })
   })
@@ -60,37 +60,41 @@ describe('a wait', () => {
 
 describe('an act with a deadline of 10 s', () => {
   const lit = async (tell: (world: WriteWorld, at: number) => void) => {
-    const here = room('hall')
-    const step = switchOn(here, 'hall')
+    const room = createRoom('hall')
+    const step = switchOn(room, 'hall')
     const act = async (world: WriteWorld, _: unknown, signal: AbortSignal) => {
       for (let at = 0; at < 5; at += 1) {
         tell(world, at)
         await world.clock.sleep(seconds(8), signal)
       }
-      here.lamps.set('hall', 'on')
+      room.lamps.set('hall', 'on')
     }
-    return startRun(stage(here, scenarioOf({ ...step, act } as typeof step, verifyLight('hall'))).deps)
+    return startRun(prepareLampRun(room, makeLampRunbook({ ...step, act } as typeof step, verifyLight('hall'))).deps)
   }
 
   it('may take 40 s while it tells that it gets nearer, and not without', async () => {
-    expect(await lit((world, at) => world.tell({ detail: 'warming', measure: { done: at, total: 5, unit: 'lamps' } }))).toMatchObject({ outcome: 'recovered' })
-    expect(await lit((world) => world.tell({ detail: 'warming', measure: { done: 1, total: 5, unit: 'lamps' } }))).toMatchObject({ outcome: 'unknown' })
-    expect(await lit((world, at) => world.tell({ detail: `still ${at}` }))).toMatchObject({ outcome: 'unknown' })
+    expect(await lit((world, at) => world.reportProgress({ detail: 'warming', measure: { done: at, total: 5, unit: 'lamps' } }))).toMatchObject({
+      outcome: 'recovered',
+    })
+    expect(await lit((world) => world.reportProgress({ detail: 'warming', measure: { done: 1, total: 5, unit: 'lamps' } }))).toMatchObject({
+      outcome: 'unknown',
+    })
+    expect(await lit((world, at) => world.reportProgress({ detail: `still ${at}` }))).toMatchObject({ outcome: 'unknown' })
   })
 
   it('names the whole deadline when it is given up, also after progress', async () => {
-    const stalled = await lit((world, at) => world.tell({ detail: 'warming', measure: { done: Math.min(at, 2), total: 5, unit: 'lamps' } }))
+    const stalled = await lit((world, at) => world.reportProgress({ detail: 'warming', measure: { done: Math.min(at, 2), total: 5, unit: 'lamps' } }))
     expect(stalled.why).toContain('no progress for 10 s')
     const silent = await lit(() => {})
     expect(silent.why).toContain('no answer within 10 s')
   })
 
   it('takes longer where its target asks for it', async () => {
-    const here = room('hall')
-    here.acts.instead = () => here.lamps.set('hall', 'warming')
-    const step = switchOn(here, 'hall')
-    const at = stage(here, scenarioOf({ ...step, takes: () => seconds(60) } as typeof step, verifyLight('hall')))
-    const lighting = at.simulation.clock.sleep(seconds(50)).then(() => here.lamps.set('hall', 'on'))
+    const room = createRoom('hall')
+    room.hooks.instead = () => room.lamps.set('hall', 'warming')
+    const step = switchOn(room, 'hall')
+    const at = prepareLampRun(room, makeLampRunbook({ ...step, minTimeout: () => seconds(60) } as typeof step, verifyLight('hall')))
+    const lighting = at.simulation.clock.sleep(seconds(50)).then(() => room.lamps.set('hall', 'on'))
     expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered' })
     await lighting
   })

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { mapStrings } from '../../../src/engine/codec.ts'
-import { createRedactor, REDACTED, secretsOf } from '../../../src/engine/redact.ts'
+import { mapStrings } from '../../../src/engine/journal-values.ts'
+import { createRedactor, findEnvSecrets, REDACTED } from '../../../src/engine/redact.ts'
 
 const none = createRedactor([])
 
@@ -114,7 +114,7 @@ describe('patterns', () => {
 
 describe('the environment', () => {
   it('gives away values by the names of their variables', () => {
-    const found = secretsOf({
+    const found = findEnvSecrets({
       KDR_PASSWORD: 'one-one',
       GH_TOKEN: 'two-two',
       MY_API_KEY: 'three',

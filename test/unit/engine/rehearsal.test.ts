@@ -3,12 +3,12 @@ import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { choose } from '../../../src/engine/step.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { room, scenarioOf, stage, stateOf, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createRoom, getLampState, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 describe('a rehearsal', () => {
   it('walks to the last step on what each step expects', async () => {
-    const here = room('hall', 'stairs')
-    const at = stage(here, scenarioOf(switchOn(here, 'hall'), switchOn(here, 'stairs', { effect: 'stop' }), verifyLight('stairs')))
+    const room = createRoom('hall', 'stairs')
+    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs', { effect: 'stop' }), verifyLight('stairs')))
     const result = await rehearse(at.deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(result.gates.map(({ effect }) => effect)).toEqual(['restart', 'stop'])
@@ -18,49 +18,49 @@ describe('a rehearsal', () => {
       'verify',
     ])
     expect(at.events.find((event) => event.type === 'step.withheld' && event.key === 'verify')).toMatchObject({ evaluated: false })
-    expect(here.thrown).toEqual([])
+    expect(room.switched).toEqual([])
     expect(at.simulation.store.list()).toEqual([])
   })
 
   it('shows a refusal and goes on: exit 5', async () => {
-    const here = room('hall', 'stairs')
+    const room = createRoom('hall', 'stairs')
     const refusing = { name: 'G5' as const, check: () => ({ guard: 'G5' as const, because: 'no', protects: ['hall'], force: null }) }
-    const at = stage(here, scenarioOf(switchOn(here, 'hall', { guards: [refusing] }), switchOn(here, 'stairs')))
+    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [refusing] }), switchOn(room, 'stairs')))
     expect(await rehearse(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused' })
     expect(at.events.at(-2)).toMatchObject({ type: 'step.withheld', key: 'switch-stairs' })
   })
 
   it('ends as unknown if important values could not be read: exit 7', async () => {
-    const here = room('hall')
-    here.seen = false
-    expect(await rehearse(stage(here, scenarioOf(switchOn(here, 'hall'))).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    const room = createRoom('hall')
+    room.visible = false
+    expect(await rehearse(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
   })
 
   it('hears an interrupt while a step looks, however long that takes', async () => {
-    const here = room('hall')
+    const room = createRoom('hall')
     const controller = new AbortController()
-    const slow = { ...switchOn(here, 'hall'), resolve: () => new Promise<never>(() => queueMicrotask(() => controller.abort(terminated))) }
+    const slow = { ...switchOn(room, 'hall'), resolve: () => new Promise<never>(() => queueMicrotask(() => controller.abort(terminated))) }
     const terminated = new KdrError('terminated', { code: 'interrupted', exit: 'terminated' })
-    const at = stage(here, scenarioOf(slow))
+    const at = prepareLampRun(room, makeLampRunbook(slow))
     await expect(rehearse({ ...at.deps, interrupt: { signal: controller.signal, cause: () => 'SIGTERM' } })).rejects.toBe(terminated)
-    expect(here.thrown).toEqual([])
+    expect(room.switched).toEqual([])
   })
 
   it('previews every branch once the facts are projected, and only the taken one before', async () => {
-    const here = room('hall', 'a', 'b')
+    const room = createRoom('hall', 'a', 'b')
     const which = choose({
       id: 'which',
       title: 'Which',
-      pick: (now) => ({ branch: stateOf(now, 'hall') === 'on' ? 'a' : 'b', because: 'so' }),
+      pick: (now) => ({ branch: getLampState(now, 'hall') === 'on' ? 'a' : 'b', because: 'so' }),
       branches: [
-        { id: 'a', when: 'lit', parts: [switchOn(here, 'a')] },
-        { id: 'b', when: 'dark', parts: [switchOn(here, 'b')] },
+        { id: 'a', when: 'lit', parts: [switchOn(room, 'a')] },
+        { id: 'b', when: 'dark', parts: [switchOn(room, 'b')] },
       ],
     })
-    const live = stage(here, scenarioOf(which))
+    const live = prepareLampRun(room, makeLampRunbook(which))
     await rehearse(live.deps)
     expect(live.events.filter(({ type }) => type === 'choice.previewed')).toHaveLength(1)
-    const projected = stage(here, scenarioOf(switchOn(here, 'hall'), which))
+    const projected = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), which))
     await rehearse(projected.deps)
     expect(projected.events.filter(({ type }) => type === 'choice.previewed')).toHaveLength(2)
   })

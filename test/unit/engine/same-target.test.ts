@@ -1,26 +1,26 @@
 // A run acts only on the target that it began with. Quick surveys keep the last known target while the platform is silent.
 import { expect, it } from 'vitest'
-import type { Observe } from '../../../src/engine/interaction.ts'
+import type { SurveyTaker } from '../../../src/engine/interaction.ts'
 import { startRun } from '../../../src/engine/runner.ts'
-import { room, type SwitchOptions, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createRoom, makeLampRunbook, prepareLampRun, type SwitchOnOptions, switchOn, verifyLight } from '../../helpers/lamps.ts'
 
 /** The platform is silent from the question on. */
-const unseenAfterGate = async (options: SwitchOptions) => {
-  const here = room('hall')
-  const { deps, asked } = stage(here, scenarioOf(switchOn(here, 'hall', options), verifyLight('hall')))
-  let first: Awaited<ReturnType<Observe>>['target'] | undefined
-  const observe: Observe = async (aspects, base, ...rest) => {
+const unseenAfterGate = async (options: SwitchOnOptions) => {
+  const room = createRoom('hall')
+  const { deps, asked } = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', options), verifyLight('hall')))
+  let first: Awaited<ReturnType<SurveyTaker>>['target'] | undefined
+  const observe: SurveyTaker = async (aspects, base, ...rest) => {
     const now = await deps.observe(aspects, base, ...rest)
     first ??= now.target
     return asked.length === 0 ? now : { ...now, target: base === null ? { ...first, identity: '' } : first }
   }
   const { why } = await startRun({ ...deps, observe })
-  return { why, thrown: here.thrown }
+  return { why, thrown: room.switched }
 }
 
 it.each(['stop', 'delete'] as const)('does not %s on a target that it only remembers, even without a guard', async (effect) => {
-  const { why, thrown } = await unseenAfterGate({ effect })
-  expect(thrown).toEqual([])
+  const { why, thrown: error } = await unseenAfterGate({ effect })
+  expect(error).toEqual([])
   expect(why).toContain('cannot tell whether this is still the target')
 })
 

@@ -1,19 +1,19 @@
 // What a run journals about partitions and consumers: each change that its own surveys show, and no more lines than a report can draw.
 import { describe, expect, it } from 'vitest'
+import { type ClusterSampler, createSampler } from '../../../src/engine/context.ts'
 import type { JournalEntry } from '../../../src/engine/events.ts'
-import { type Sampler, sampler } from '../../../src/engine/samples.ts'
-import { PartitionMap } from '../../../src/model/partition-map.ts'
+import { PartitionMap } from '../../../src/model/partitions.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import { hours, seconds } from '../../../src/units.ts'
-import { blind, changeRows, dead, healthy, seen } from '../../helpers/survey.ts'
+import { asKnown, changeRows, makeHealthySurvey, UNKNOWN_VALUE, withDeadBroker } from '../../helpers/survey.ts'
 
 const START = 1_768_440_000_000
 
 const sampling = (record?: (entry: JournalEntry) => void) => {
   const entries: JournalEntry[] = []
   let now = START
-  const clock = { now: () => now } as Parameters<typeof sampler>[0]
-  const samples: Sampler = sampler(clock, START, record ?? ((entry) => void entries.push(entry)))
+  const clock = { now: () => now } as Parameters<typeof createSampler>[0]
+  const samples: ClusterSampler = createSampler(clock, START, record ?? ((entry) => void entries.push(entry)))
   const after = (length: number, survey: Survey): void => {
     now += length
     samples.take(survey)
@@ -26,7 +26,14 @@ const counts = (entries: readonly JournalEntry[]) => entries.map((entry) => (ent
 describe('a run', () => {
   it('journals each change once', () => {
     const { entries, after } = sampling()
-    for (const survey of [healthy(), healthy(), dead(healthy(), 2), dead(healthy(), 2), healthy()]) after(seconds(5), survey)
+    for (const survey of [
+      makeHealthySurvey(),
+      makeHealthySurvey(),
+      withDeadBroker(makeHealthySurvey(), 2),
+      withDeadBroker(makeHealthySurvey(), 2),
+      makeHealthySurvey(),
+    ])
+      after(seconds(5), survey)
     expect(entries).toEqual([
       { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 0, leaderless: 0, consumerLag: null },
       { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 9, leaderless: 0, consumerLag: null },
@@ -36,24 +43,24 @@ describe('a run', () => {
 
   it('says that it no longer sees the partitions, instead of keeping the old number', () => {
     const { entries, after } = sampling()
-    after(seconds(5), dead(healthy(), 2))
-    after(seconds(5), { ...healthy(), partitions: blind })
+    after(seconds(5), withDeadBroker(makeHealthySurvey(), 2))
+    after(seconds(5), { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE })
     expect(counts(entries)).toEqual([9, null])
   })
 
   it('ends with the last numbers, however soon they came', () => {
     const { entries, samples, after } = sampling()
-    after(0, dead(healthy(), 2))
-    after(10, healthy())
+    after(0, withDeadBroker(makeHealthySurvey(), 2))
+    after(10, makeHealthySurvey())
     expect(counts(entries)).toEqual([9])
-    samples.last()
-    samples.last()
+    samples.flush()
+    samples.flush()
     expect(counts(entries)).toEqual([9, 0])
   })
 
   it('writes at most 450 lines in a day, though the numbers change every half second', () => {
     const { entries, after } = sampling()
-    const surveys = [healthy(), dead(healthy(), 2), dead(healthy(), 3)].map((survey, at) =>
+    const surveys = [makeHealthySurvey(), withDeadBroker(makeHealthySurvey(), 2), withDeadBroker(makeHealthySurvey(), 3)].map((survey, at) =>
       changeRows(survey, (row) => (at > 0 && row.partition === 0 ? { ...row, isr: row.replicas } : row)),
     )
     for (let at = 0; at < hours(24) / 500; at += 1) after(500, surveys[at % 2] as Survey)
@@ -65,17 +72,17 @@ describe('a run', () => {
     const { after } = sampling(() => {
       throw new Error('ENOSPC')
     })
-    expect(() => after(0, healthy())).not.toThrow()
+    expect(() => after(0, makeHealthySurvey())).not.toThrow()
   })
 })
 
 describe('the lag of consumers', () => {
-  const extent = (end: bigint) => seen({ start: 0n, end })
-  const contents = seen({
+  const extent = (end: bigint) => asKnown({ start: 0n, end })
+  const contents = asKnown({
     brokers: 3,
-    topics: new Map([['app-events', { partitions: [extent(100n), extent(50n)], replicationFactor: 3, overrides: seen(new Map()) }]]),
-    complete: seen(true as const),
-    defaults: seen(new Map()),
+    topics: new Map([['app-events', { partitions: [extent(100n), extent(50n)], replicationFactor: 3, overrides: asKnown(new Map()) }]]),
+    complete: asKnown(true as const),
+    defaults: asKnown(new Map()),
   })
   const rights = (...offsets: readonly (readonly [topic: string, partition: number, offset: bigint])[]) => {
     const group = {
@@ -87,11 +94,17 @@ describe('the lag of consumers', () => {
         ]),
       ),
     }
-    return seen({ acls: blind, quotas: blind, users: blind, settings: blind, groups: seen(new Map([['billing', group]])) })
+    return asKnown({
+      acls: UNKNOWN_VALUE,
+      quotas: UNKNOWN_VALUE,
+      users: UNKNOWN_VALUE,
+      settings: UNKNOWN_VALUE,
+      groups: asKnown(new Map([['billing', group]])),
+    })
   }
   const lagIn = (change: Partial<Survey>) => {
     const { entries, after } = sampling()
-    after(0, { ...healthy(), ...change })
+    after(0, { ...makeHealthySurvey(), ...change })
     return entries[0]
   }
 

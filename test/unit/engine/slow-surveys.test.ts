@@ -1,28 +1,27 @@
 // Deadlines of steps where surveys are slow, the cluster is large, or the operator gives more time.
-
 import { expect, it } from 'vitest'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { startRun } from '../../../src/engine/runner.ts'
 import type { Step } from '../../../src/engine/step.ts'
-import { DEFAULT_THRESHOLDS } from '../../../src/judgement/health/check.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
-import { canaryRoundTrip } from '../../../src/steps/checks/canary.ts'
-import { uncountable } from '../../../src/steps/checks/loss-meter.ts'
+import { sendCanaryRecords } from '../../../src/steps/checks/canary.ts'
+import { createUnknownLossMeter } from '../../../src/steps/checks/loss-meter.ts'
 import { verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
 import { type Millis, minutes, seconds } from '../../../src/units.ts'
-import { room, scenarioOf, stage, switchOn, verifyLight } from '../../helpers/lamps.ts'
-import { compose, open } from '../../simulated/stage.ts'
+import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { composeRun, openSimulation } from '../../simulated/harness.ts'
 
 /** Each survey takes 2 min. The step has 10 s, and waits for `pause` after the survey of its resolution. */
 const surveyedSlowly = (pause: Millis) => {
-  const here = room('hall')
-  const step = switchOn(here, 'hall')
+  const room = createRoom('hall')
+  const step = switchOn(room, 'hall')
   const resolve = async (world: ReadWorld) => {
     const found = await step.resolve(world)
     await world.clock.sleep(pause)
     return found
   }
-  const { deps, simulation } = stage(here, scenarioOf({ ...step, resolve } as Step, verifyLight('hall')))
+  const { deps, simulation } = prepareLampRun(room, makeLampRunbook({ ...step, resolve } as Step, verifyLight('hall')))
   return startRun({ ...deps, observe: (...asked) => simulation.clock.sleep(minutes(2)).then(() => deps.observe(...asked)) })
 }
 
@@ -34,7 +33,7 @@ it('still gives up a step that is too slow after its survey', async () => {
   expect((await surveyedSlowly(seconds(11))).why).toContain('no answer within 10 s')
 })
 
-const PROOF = { through: () => [1], before: () => null, loss: uncountable('not measured here', 'test'), thresholds: DEFAULT_THRESHOLDS }
+const PROOF = { through: () => [1], before: () => null, loss: createUnknownLossMeter('not measured here', 'test'), thresholds: DEFAULT_HEALTH_THRESHOLDS }
 const SIZES = [
   { name: 'a small cluster', partitions: 3, given: {}, waits: false },
   { name: 'a small cluster with a timeout of 2 min', partitions: 3, given: { timeout: minutes(2) }, waits: true },
@@ -51,22 +50,22 @@ const sized =
   }
 
 it.each(SIZES)('waits 130 s for canary records in $name: $waits', async ({ partitions, given, waits }) => {
-  const simulation = open()
+  const simulation = openSimulation()
   const { clock, kafka } = simulation.ports
   const end = clock.monotonic() + seconds(130)
   const fetch: typeof kafka.fetch = async (at, next, ...rest) => (clock.monotonic() < end ? { records: [], next } : kafka.fetch(at, next, ...rest))
-  const { deps, events } = compose(simulation, given)
-  const scenario = { ...deps.scenario, steps: () => [canaryRoundTrip(PROOF)] }
+  const { deps, events } = composeRun(simulation, given)
+  const scenario = { ...deps.scenario, steps: () => [sendCanaryRecords(PROOF)] }
   await startRun({ ...deps, scenario, observe: sized(deps.observe, partitions), ports: { ...deps.ports, kafka: { ...kafka, fetch } } })
   expect(events.some(({ type }) => type === 'step.settled')).toBe(waits)
 })
 
 it.each(SIZES)('waits 6 min for the verification in $name: $waits', async ({ partitions, given, waits }) => {
-  const simulation = open()
+  const simulation = openSimulation()
   const end = simulation.clock.monotonic() + minutes(6)
   const done = () => ({ state: simulation.clock.monotonic() < end ? 'under-way' : 'done', detail: 'checking' })
-  const { deps, events } = compose(simulation, { ...given, pace: { poll: seconds(10), heartbeat: minutes(1) } })
-  const scenario = { ...deps.scenario, steps: () => [canaryRoundTrip(PROOF), { ...verifyRecovery(PROOF), done } as Step] }
+  const { deps, events } = composeRun(simulation, { ...given, pace: { poll: seconds(10), heartbeat: minutes(1) } })
+  const scenario = { ...deps.scenario, steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Step] }
   await startRun({ ...deps, scenario, observe: sized(deps.observe, partitions) })
   expect(events.some((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toBe(waits)
 })

@@ -8,8 +8,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { manifestsFor } from '../../../src/lab/kubernetes/manifests.ts'
-import { namespaceUp } from '../../../src/lab/kubernetes/up.ts'
+import { buildLabManifests, startNamespaceLab } from '../../../src/lab/kubernetes/up.ts'
 
 describe('the namespace of a drill', () => {
   let folder = ''
@@ -52,7 +51,7 @@ describe('the namespace of a drill', () => {
   })
 
   const up = () =>
-    namespaceUp({
+    startNamespaceLab({
       env: { KUBECONFIG: path.join(folder, 'config') },
       kafka: '4',
       images: [],
@@ -105,7 +104,7 @@ describe('the namespace of a drill', () => {
 
 describe('the manifests of a drill', () => {
   const wanted = (kafka: '3.5' | '3.9' | '4', images: readonly string[] = []) =>
-    manifestsFor({ kafka, namespace: 'kdr-drill-1', images, services: ['schema-registry'] })
+    buildLabManifests({ kafka, namespace: 'kdr-drill-1', images, services: ['schema-registry'] })
   const imagesOf = (...request: Parameters<typeof wanted>) =>
     wanted(...request)
       .filter(({ kind }) => kind === 'StatefulSet' || kind === 'Deployment')

@@ -1,30 +1,29 @@
 import { describe, expect, it } from 'vitest'
-import { parseProperties } from '../../../src/adapters/process/volume.ts'
-import { belongsTo } from '../../../src/lab/down.ts'
-import { parseJavaVersion } from '../../../src/lab/java.ts'
-import { labFolder } from '../../../src/lab/labs.ts'
-import { type LabPlan, planLab } from '../../../src/lab/plan.ts'
-import { PROFILES, releaseOf } from '../../../src/lab/profiles.ts'
-import { type Controllers, portOffsets, type Services } from '../../../src/lab/properties.ts'
-import { parseLabVersion, RELEASES, toolClasses } from '../../../src/lab/versions.ts'
+import { parseServerProperties } from '../../../src/adapters/process/volumes.ts'
+import { parseJavaVersion } from '../../../src/lab/kafka-runtime.ts'
+import { resolveLabFolder } from '../../../src/lab/labs.ts'
+import { isLabProcess } from '../../../src/lab/lifecycle.ts'
+import { type ProcessLabPlan, planProcessLab } from '../../../src/lab/plan.ts'
+import { type LabControllerMode, type LabServiceFlags, listLabPortOffsets } from '../../../src/lab/properties.ts'
+import { getKafkaRelease, getToolClasses, KAFKA_RELEASES, LAB_PROFILE_SPECS, parseLabVersion } from '../../../src/lab/versions.ts'
 import type { LabProfile, LabVersion } from '../../../src/model/lab.ts'
 
 const ALL = { registries: true, application: true }
 const FOLDER = "/home/o'neil/labs/lab"
 const plan = (
   kafka: LabVersion,
-  controllers: Controllers = 'own',
-  services: Services = {},
+  controllers: LabControllerMode = 'own',
+  services: LabServiceFlags = {},
   classArchive: string | null = null,
   profile: LabProfile = 'tidy',
-): LabPlan =>
-  planLab({
+): ProcessLabPlan =>
+  planProcessLab({
     name: 'lab',
     id: 'id-1',
     folder: FOLDER,
-    release: releaseOf(kafka, profile),
+    release: getKafkaRelease(kafka, profile),
     controllers,
-    profile: PROFILES[profile],
+    profile: LAB_PROFILE_SPECS[profile],
     services,
     java: '/usr/bin/java',
     jars: '/cache/kafka',
@@ -33,7 +32,7 @@ const plan = (
     clusterId: 'AAAAAAAAAAAAAAAAAAAAAA',
     settingUp: null,
   })
-const SHAPES: readonly (readonly [LabVersion, Controllers, LabProfile])[] = [
+const SHAPES: readonly (readonly [LabVersion, LabControllerMode, LabProfile])[] = [
   ['3.5', 'own', 'tidy'],
   ['3.9', 'own', 'tidy'],
   ['4', 'own', 'tidy'],
@@ -42,11 +41,12 @@ const SHAPES: readonly (readonly [LabVersion, Controllers, LabProfile])[] = [
   ['3.9', 'own', 'messy'],
   ['4', 'combined', 'messy'],
 ]
-const propertiesOf = ({ files, state }: LabPlan, name: string) => parseProperties(files.get(state.nodes.find((node) => node.name === name)?.file ?? '') ?? '')
+const propertiesOf = ({ files, state }: ProcessLabPlan, name: string) =>
+  parseServerProperties(files.get(state.nodes.find((node) => node.name === name)?.file ?? '') ?? '')
 
 it('starts every JVM with the class archive if it exists', () => {
   const [without, own] = [plan('4'), plan('4', 'own', {}, '/cache/4.jsa')]
-  const flags = (made: LabPlan) =>
+  const flags = (made: ProcessLabPlan) =>
     [...made.state.nodes.map(({ argv }) => argv), ...made.formats.map(({ argv }) => argv)].map((argv) => argv.filter((word) => word.includes('Shared')))
   expect(flags(own)).toEqual(flags(without).map(() => ['-XX:SharedArchiveFile=/cache/4.jsa']))
   expect(flags(without).flat()).toEqual([])
@@ -62,8 +62,8 @@ it('adds two Schema Registries on request, which are found and removed like ever
   expect(made.state.ports).toEqual(expect.arrayContaining([19_046, 19_047]))
   for (const node of registries) {
     expect(propertiesOf(made, node.name).get('listeners')).toBe(`http://${node.listeners[0]}`)
-    expect(belongsTo({ pid: 1, start: '1', startedAt: 0, state: 'S', args: node.argv, command: '' }, FOLDER)).toBe(true)
-    expect(belongsTo({ pid: 1, start: '1', startedAt: 0, state: 'S', args: ['node', 'bin/kdr.js', node.file], command: '' }, FOLDER)).toBe(false)
+    expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: node.argv, command: '' }, FOLDER)).toBe(true)
+    expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: ['node', 'bin/kdr.js', node.file], command: '' }, FOLDER)).toBe(false)
   }
 })
 
@@ -72,7 +72,7 @@ it('adds an application on request, with the address of every broker', () => {
   const app = made.state.nodes.find(({ name }) => name === 'app1')
   expect(app).toMatchObject({ roles: ['service'], dataDirs: [], listeners: ['127.0.0.1:19049'] })
   expect(propertiesOf(made, 'app1').get('bootstrap.servers')).toBe('127.0.0.1:19001,127.0.0.1:19002,127.0.0.1:19003')
-  expect(belongsTo({ pid: 1, start: '1', startedAt: 0, state: 'S', args: app?.argv ?? [], command: '' }, FOLDER)).toBe(true)
+  expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: app?.argv ?? [], command: '' }, FOLDER)).toBe(true)
 })
 
 describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controllers, profile) => {
@@ -80,8 +80,8 @@ describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controlle
 
   it('uses loopback only, and only its own ports', () => {
     const { ports } = made.state
-    const shape = { release: releaseOf(kafka, profile), controllers, profile: PROFILES[profile] }
-    expect(ports).toEqual(portOffsets(shape, ALL).map((offset) => 19_000 + offset))
+    const shape = { release: getKafkaRelease(kafka, profile), controllers, profile: LAB_PROFILE_SPECS[profile] }
+    expect(ports).toEqual(listLabPortOffsets(shape, ALL).map((offset) => 19_000 + offset))
     expect(new Set(ports).size).toBe(ports.length)
     for (const node of made.state.nodes) {
       const text = made.files.get(node.file) ?? ''
@@ -131,7 +131,7 @@ it('has separate controllers, unless combined nodes are requested', () => {
 
 it('has the leftovers of an old production cluster with the messy profile', () => {
   const [old, combined] = [plan('3.9', 'own', {}, null, 'messy'), plan('4', 'combined', {}, null, 'messy')]
-  const of = (made: LabPlan, key: string) =>
+  const of = (made: ProcessLabPlan, key: string) =>
     made.state.nodes.filter(({ roles }) => roles.includes('broker')).map(({ name }) => propertiesOf(made, name).get(key))
   expect(of(old, 'broker.id')).toEqual(['101', '102', '103', '104', '105'])
   expect(of(combined, 'node.id')).toEqual(['101', '102', '103', '104', '105'])
@@ -157,7 +157,7 @@ it('writes tools that work in a folder with any name', () => {
   const script = plan('3.5').files.get(`${FOLDER}/bin/zookeeper-shell`) ?? ''
   expect(script).toContain(`o'\\''neil`)
   expect(script).toMatch(/ org\.apache\.zookeeper\.ZooKeeperMain -server "\$@"\n$/)
-  expect(Object.keys(toolClasses(RELEASES['4']))).not.toContain('zookeeper-shell')
+  expect(Object.keys(getToolClasses(KAFKA_RELEASES['4']))).not.toContain('zookeeper-shell')
 })
 
 describe('versions and names', () => {
@@ -176,7 +176,7 @@ describe('versions and names', () => {
   })
 
   it.each(['', '.', '..', '../x', 'a/b', '.hidden', '-x', 'a b', 'x'.repeat(64)])('refuses the lab name %j', (name) => {
-    expect(() => labFolder(name, '/labs')).toThrow(expect.objectContaining({ code: 'bad-lab-name', exit: 'usage' }))
+    expect(() => resolveLabFolder(name, '/labs')).toThrow(expect.objectContaining({ code: 'bad-lab-name', exit: 'usage' }))
   })
 })
 
@@ -189,8 +189,8 @@ describe('the processes of a lab', () => {
       ['java', '-Dkdr.lab=x', 'kafka.tools.StorageTool', 'format', '--config', file],
       ['/bin/sh', '/labs/lab/kafka1/start.sh'],
     ]) {
-      expect(belongsTo(row(...args), '/labs/lab')).toBe(true)
-      expect(belongsTo({ ...row(...args), args: null }, '/labs/lab')).toBe(true)
+      expect(isLabProcess(row(...args), '/labs/lab')).toBe(true)
+      expect(isLabProcess({ ...row(...args), args: null }, '/labs/lab')).toBe(true)
     }
   })
   it.each([
@@ -202,6 +202,6 @@ describe('the processes of a lab', () => {
     [['bash', '/labs/start.sh']],
     [['tail', '/labs/lab/kafka1/start.sh']],
   ])('do not include %j', (args) => {
-    expect(belongsTo(row(...args), '/labs/lab')).toBe(false)
+    expect(isLabProcess(row(...args), '/labs/lab')).toBe(false)
   })
 })

@@ -3,7 +3,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { claimPorts, releasePorts } from '../../../src/lab/ports.ts'
+import { claimLabPorts, releaseLabPorts } from '../../../src/lab/setup-claims.ts'
 
 let temporary: string
 const before = process.env.TMPDIR
@@ -24,22 +24,22 @@ const lab = (name: string) => {
 }
 
 it('gives each lab its own block of ports, also at the same time, and reuses a released block', async () => {
-  const bases = await Promise.all(['a', 'b', 'c'].map((name) => claimPorts(lab(name), [1, 2])))
+  const bases = await Promise.all(['a', 'b', 'c'].map((name) => claimLabPorts(lab(name), [1, 2])))
   expect(new Set(bases).size).toBe(3)
   for (const base of bases) expect((base - 19_000) % 50).toBe(0)
-  releasePorts(lab('a'))
-  expect(await claimPorts(lab('d'), [1, 2])).toBe(bases[0])
-  for (const name of ['b', 'c', 'd']) releasePorts(lab(name))
+  releaseLabPorts(lab('a'))
+  expect(await claimLabPorts(lab('d'), [1, 2])).toBe(bases[0])
+  for (const name of ['b', 'c', 'd']) releaseLabPorts(lab(name))
   expect(existsSync(join(temporary, `kdr-ports-${process.getuid?.()}`))).toBe(false)
 })
 
 it('skips a block with a port in use', async () => {
-  const first = await claimPorts(lab('a'), [3])
-  releasePorts(lab('a'))
+  const first = await claimLabPorts(lab('a'), [3])
+  releaseLabPorts(lab('a'))
   const server = createServer()
   await new Promise<void>((resolve) => server.listen(first + 3, '127.0.0.1', resolve))
   try {
-    expect(await claimPorts(lab('b'), [1, 3])).toBeGreaterThan(first)
+    expect(await claimLabPorts(lab('b'), [1, 3])).toBeGreaterThan(first)
   } finally {
     await new Promise((resolve) => server.close(resolve))
   }

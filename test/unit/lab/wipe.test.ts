@@ -2,21 +2,21 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { killNode, lookUp, startNode } from '../../../src/adapters/process/control.ts'
-import { membersOf } from '../../../src/adapters/process/members.ts'
-import { type ProcessNode, type ProcessState, writeState } from '../../../src/adapters/process/state-file.ts'
-import { openFaults } from '../../../src/lab/faults.ts'
-import { canMount, giveOwnDisks } from '../../../src/lab/own-disk.ts'
-import { type Fixture, fixture } from '../../helpers/process-fixture.ts'
+import { killNodeProcess, readNodeProcess, startNodeProcess } from '../../../src/adapters/process/control.ts'
+import { listProcessNodes } from '../../../src/adapters/process/nodes.ts'
+import { type ProcessNode, type ProcessState, writeProcessState } from '../../../src/adapters/process/state-file.ts'
+import { canMountTmpfs, mountLabDisks } from '../../../src/lab/disk-faults.ts'
+import { openLabFaults } from '../../../src/lab/faults.ts'
+import { createProcessFixture, type ProcessFixture } from '../../helpers/process-fixture.ts'
 
 const never = new AbortController().signal
 
 describe('lose-everything', () => {
-  let one: Fixture
+  let one: ProcessFixture
   let nodes: readonly ProcessNode[] = []
   const open = (more: Partial<ProcessState>) => {
-    writeState(one.stateFile, { ...one.state, ...more, nodes: [...nodes] })
-    return openFaults(one.stateFile)
+    writeProcessState(one.stateFile, { ...one.state, ...more, nodes: [...nodes] })
+    return openLabFaults(one.stateFile)
   }
   const nodeNamed = (name: string, roles: ProcessNode['roles']): ProcessNode => {
     const home = join(one.folder, name)
@@ -27,29 +27,29 @@ describe('lose-everything', () => {
     return { ...one.node, name, roles, home, file, dataDirs: roles.includes('service') ? [] : [data], argv: [...one.node.argv.slice(0, -1), file] }
   }
   beforeEach(async () => {
-    one = fixture()
+    one = createProcessFixture()
     nodes = [nodeNamed('zk1', ['zookeeper']), nodeNamed('kafka1', ['broker']), nodeNamed('app1', ['service'])]
-    await Promise.all(nodes.map((node) => startNode(node, { name: node.name, uid: null }, never)))
+    await Promise.all(nodes.map((node) => startNodeProcess(node, { name: node.name, uid: null }, never)))
   })
   afterEach(async () => {
-    await Promise.all(nodes.map((node) => killNode(node, never)))
+    await Promise.all(nodes.map((node) => killNodeProcess(node, never)))
     one.remove()
   })
 
   it('kills every node at once and removes every disk with its ids; the application keeps running', async () => {
     expect(await open({ disks: 'folders' }).inject('lose-everything', {}, never)).toEqual(['zk1', 'kafka1'])
-    const running = await Promise.all(nodes.map(async (node) => (await lookUp(node)) !== null))
+    const running = await Promise.all(nodes.map(async (node) => (await readNodeProcess(node)) !== null))
     expect(running).toEqual([false, false, true])
     expect(nodes.map(({ home }) => existsSync(join(home, 'data')))).toEqual([false, false, true])
-    const members = await membersOf({ ...one.state, disks: 'folders', nodes: [...nodes] })
+    const members = await listProcessNodes({ ...one.state, disks: 'folders', nodes: [...nodes] })
     expect(members.map(({ volumes }) => volumes.map(({ state }) => state.known && state.value))).toEqual([['gone'], ['gone'], []])
   })
 
-  it.skipIf(!canMount())('also removes a disk that a fault has mounted and filled', async () => {
+  it.skipIf(!canMountTmpfs())('also removes a disk that a fault has mounted and filled', async () => {
     const [, broker] = nodes
     if (broker === undefined) return
-    await killNode(broker, never)
-    await giveOwnDisks(broker.name, broker.dataDirs)
+    await killNodeProcess(broker, never)
+    await mountLabDisks(broker.name, broker.dataDirs)
     await open({ disks: 'folders' }).inject('lose-everything', {}, never)
     expect(broker.dataDirs.map((path) => existsSync(path))).toEqual([false])
     expect(readFileSync('/proc/self/mounts', 'utf8')).not.toContain(one.folder)

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { below, clustersIn, parseConnect } from '../../../src/model/chroot.ts'
+import { findKafkaChroots, parseZooKeeperConnect, selectChroot } from '../../../src/model/zookeeper-data.ts'
 
 describe('zookeeper.connect', () => {
   it.each([
@@ -9,7 +9,7 @@ describe('zookeeper.connect', () => {
     ['[::1]:2181/', ['[::1]:2181'], ''],
     ['', [], ''],
   ])('%j', (text, servers, chroot) => {
-    expect(parseConnect(text)).toEqual({ servers, chroot })
+    expect(parseZooKeeperConnect(text)).toEqual({ servers, chroot })
   })
 })
 
@@ -23,14 +23,14 @@ describe('a copy of an ensemble', () => {
   ])
 
   it('names every cluster in it', () => {
-    expect(clustersIn(data)).toEqual([
+    expect(findKafkaChroots(data)).toEqual([
       { chroot: '/kafka', clusterId: 'a' },
       { chroot: '/kafka-2', clusterId: 'b' },
     ])
   })
 
   it("gives one cluster's part with Kafka's own paths", () => {
-    expect([...below(data, '/kafka').keys()]).toEqual(['/cluster/id', '/brokers/topics/orders'])
-    expect(below(data, '')).toBe(data)
+    expect([...selectChroot(data, '/kafka').keys()]).toEqual(['/cluster/id', '/brokers/topics/orders'])
+    expect(selectChroot(data, '')).toBe(data)
   })
 })

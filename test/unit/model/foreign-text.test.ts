@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { marked } from 'marked'
 import { describe, expect, it } from 'vitest'
-import { inHtml, inMarkdown, visible } from '../../../src/model/foreign-text.ts'
+import { escapeControlChars, escapeHtml, escapeMarkdown } from '../../../src/model/escaping.ts'
 
 /** The text of the tokens, and the kinds of all tokens that are more than text. */
 const readOf = (markdown: string): { readonly text: string; readonly marks: readonly string[] } => {
@@ -43,25 +43,25 @@ const CASES = [
 
 describe('Markdown', () => {
   it.each(CASES)('shows %s as it is', (text) => {
-    const read = readOf(`Found: ${inMarkdown(text)}`)
+    const read = readOf(`Found: ${escapeMarkdown(text)}`)
     expect(read).toEqual({ text: `Found: ${text}`, marks: [] })
-    expect(readOf(inMarkdown(text).trim()).marks).toEqual([])
+    expect(readOf(escapeMarkdown(text).trim()).marks).toEqual([])
   })
 
   it('keeps every text in its cell of a table', () => {
     const letters = fc.constantFrom(...'ab1 \\`*_{}[]<>()#+-.!|~&;:/@="\'\n\r\u001b')
     const property = fc.property(fc.string({ unit: letters, maxLength: 20 }), (text) => {
-      const [table] = marked.lexer(`| a | b |\n| --- | --- |\n| ${inMarkdown(text)} | end |\n`, { gfm: true })
+      const [table] = marked.lexer(`| a | b |\n| --- | --- |\n| ${escapeMarkdown(text)} | end |\n`, { gfm: true })
       if (table?.type !== 'table') throw new Error('no table')
       const [cell, end] = (table as { rows: { tokens: { type: string; text?: string }[]; text: string }[][] }).rows[0] ?? []
       expect(end?.text).toBe('end')
       expect(cell?.tokens.filter(({ type }) => type !== 'text' && type !== 'escape')).toEqual([])
-      expect(cell?.tokens.map((token) => token.text).join('')).toBe(visible(text).trim())
+      expect(cell?.tokens.map((token) => token.text).join('')).toBe(escapeControlChars(text).trim())
     })
     fc.assert(property, { numRuns: 3000 })
   })
 })
 
 it('leaves no character that begins an element, an entity or a new line in HTML', () => {
-  expect(inHtml('<a href="x" title=\'y\'>&amp;\n\u202e')).toBe('&lt;a href=&quot;x&quot; title=&#39;y&#39;&gt;&amp;amp; \\u202e')
+  expect(escapeHtml('<a href="x" title=\'y\'>&amp;\n\u202e')).toBe('&lt;a href=&quot;x&quot; title=&#39;y&#39;&gt;&amp;amp; \\u202e')
 })

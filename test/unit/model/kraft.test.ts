@@ -3,18 +3,18 @@ import { describe, expect, it } from 'vitest'
 import { createSimulation, type Simulation } from '../../../src/adapters/simulated/open.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { known, unknown } from '../../../src/model/known.ts'
-import { type QuorumView, takesPart, type Voter } from '../../../src/model/kraft.ts'
+import { isVoterActive, type KraftView, type QuorumVoter } from '../../../src/model/quorum.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { QuorumState } from '../../../src/ports/kafka.ts'
 import { readKraft } from '../../../src/survey/kraft.ts'
-import type { Looking } from '../../../src/survey/looking.ts'
-import { healthy } from '../../helpers/survey.ts'
+import type { SurveyContext } from '../../../src/survey/requests.ts'
+import { makeHealthySurvey } from '../../helpers/survey.ts'
 
 const never = new AbortController().signal
 
 interface Staged {
   readonly sim: Simulation
-  readonly look: (quorum: () => Promise<QuorumState | null>, base?: Survey) => Promise<QuorumView>
+  readonly look: (quorum: () => Promise<QuorumState | null>, base?: Survey) => Promise<KraftView>
 }
 
 const stage = (): Staged => {
@@ -22,17 +22,17 @@ const stage = (): Staged => {
   const look: Staged['look'] = async (quorum, base) => {
     const { clock } = sim.ports
     const start = clock.monotonic()
-    const looking: Looking = {
+    const looking: SurveyContext = {
       clock,
-      outer: never,
+      surveySignal: never,
       ports: { ...sim.ports, kafka: { ...sim.ports.kafka, quorum } },
       settings: { endpoints: sim.endpoints, zookeeper: [], deadline: 10_000 },
-      asked: () => true,
+      wants: () => true,
       quick: false,
-      gained: () => async () => 0,
+      extension: () => async () => 0,
       base: base ?? null,
-      learn: () => {},
-      left: () => 6000 - (clock.monotonic() - start),
+      setPartitionCount: () => {},
+      timeLeft: () => 6000 - (clock.monotonic() - start),
     }
     const seen = await readKraft(
       looking,
@@ -45,7 +45,7 @@ const stage = (): Staged => {
   return { sim, look }
 }
 
-const voter = (id: number, lastFetchAgo: number | null): Voter => ({ id, logEndOffset: 9n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo })
+const voter = (id: number, lastFetchAgo: number | null): QuorumVoter => ({ id, logEndOffset: 9n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo })
 const state = (leaderEpoch: number, ...fetches: readonly (number | null)[]): QuorumState => ({
   leaderId: 101,
   leaderEpoch,
@@ -53,7 +53,7 @@ const state = (leaderEpoch: number, ...fetches: readonly (number | null)[]): Quo
   highWatermark: 9n,
   voters: fetches.map((ago, at) => voter(101 + at, ago)),
 })
-const lives = (view: QuorumView): readonly (boolean | null)[] => (view.voters.known ? view.voters.value.map((each) => takesPart(view, each)) : [])
+const lives = (view: KraftView): readonly (boolean | null)[] => (view.voters.known ? view.voters.value.map((each) => isVoterActive(view, each)) : [])
 
 describe('a voter of which its leader has heard nothing', () => {
   it('is asked about again right after an election, and then takes part', async () => {
@@ -74,7 +74,7 @@ describe('a voter of which its leader has heard nothing', () => {
   it('is told at once where the survey before was of the same epoch', async () => {
     const { sim, look } = stage()
     const before: Survey = {
-      ...healthy('kraft'),
+      ...makeHealthySurvey('kraft'),
       takenAt: sim.clock.now() - 5000,
       coordination: known({ ...(await look(async () => state(7, 0, 20, 20))) }, 'test'),
     }

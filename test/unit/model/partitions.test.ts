@@ -1,9 +1,8 @@
 // The columns give back what was put into them, and the ISR on record is what KIP-966 makes of it.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { isrOnRecord } from '../../../src/model/may-lead.ts'
-import { type PartitionRow, PartitionTable } from '../../../src/model/partitions.ts'
-import { row, topic } from '../../helpers/survey.ts'
+import { getLastKnownIsr, type PartitionRow, PartitionTable } from '../../../src/model/partitions.ts'
+import { makeRow, makeTopic } from '../../helpers/survey.ts'
 
 const ids = fc.uniqueArray(fc.integer({ min: 0, max: 2_147_483_647 }), { maxLength: 6 })
 const some = fc.record({
@@ -22,7 +21,7 @@ const rowsOf = fc
     all.map(({ name, elr, lastKnownElr, ...rest }): PartitionRow => ({ ...rest, topic: name, elr, lastKnownElr: elr === null ? null : lastKnownElr })),
   )
 const order = (a: PartitionRow, b: PartitionRow) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1)
-const topicsOf = (rows: readonly PartitionRow[]) => [...new Set(rows.map((one) => one.topic))].map((name) => topic(name))
+const topicsOf = (rows: readonly PartitionRow[]) => [...new Set(rows.map((one) => one.topic))].map((name) => makeTopic(name))
 
 describe('PartitionTable', () => {
   it('gives back every row, in order', () => {
@@ -39,7 +38,7 @@ describe('PartitionTable', () => {
   it('finds each partition, the rows of each topic, and every broker with a replica', () => {
     fc.assert(
       fc.property(rowsOf, (rows) => {
-        const table = PartitionTable.of([...topicsOf(rows), topic('a topic without partitions')], rows)
+        const table = PartitionTable.of([...topicsOf(rows), makeTopic('a topic without partitions')], rows)
         for (const one of rows) {
           expect(table.find(one)).toEqual(one)
           expect([...table.rowsOf(one.topic)]).toEqual(rows.filter((other) => other.topic === one.topic).sort(order))
@@ -53,7 +52,7 @@ describe('PartitionTable', () => {
   })
 
   it('stores equal lists of brokers once', () => {
-    const table = PartitionTable.of([topic('t')], [row('t', 0, [1, 2, 3]), row('t', 1, [1, 2, 3]), row('t', 2, [1, 2])])
+    const table = PartitionTable.of([makeTopic('t')], [makeRow('t', 0, [1, 2, 3]), makeRow('t', 1, [1, 2, 3]), makeRow('t', 2, [1, 2])])
     expect(table.row(0).replicas).toBe(table.row(1).isr)
     expect(table.row(2).replicas).toEqual([1, 2])
     expect(table.map((one) => one)).toBe(table)
@@ -61,7 +60,7 @@ describe('PartitionTable', () => {
 })
 
 describe('isrOnRecord', () => {
-  const of = (change: Partial<PartitionRow>) => isrOnRecord(row('t', 0, [1, 2, 3], change))
+  const of = (change: Partial<PartitionRow>) => getLastKnownIsr(makeRow('t', 0, [1, 2, 3], change))
   it.each([
     ['the ISR', { isr: [1, 2] }, [1, 2]],
     ['ISR ∪ ELR', { isr: [1], elr: [2] }, [1, 2]],

@@ -1,21 +1,21 @@
 // What file names in ZooKeeper's version-2 say: whether there is data, and how far it reaches at least.
 import { describe, expect, it } from 'vitest'
-import { kafkaDisks, lastZxid, mayBeUnmounted, zooKeeperContent } from '../../../src/model/quorum-disk.ts'
+import { classifyKafkaDirs, classifyZooKeeperFiles, findLastZxid, mayBeUnmounted } from '../../../src/model/disks.ts'
 
 describe("ZooKeeper's version-2", () => {
   it('reaches at least the highest transaction in a file name, for any order and length', () => {
-    expect(lastZxid(['log.fffffffff', 'snapshot.1000000000', 'log.200', 'acceptedEpoch'])).toBe(0x1000000000n)
-    expect(lastZxid(['snapshot.0'])).toBe(0n)
-    expect(lastZxid(['snapshot.1a.gz', 'log.2'])).toBe(0x1an)
-    expect(lastZxid(['acceptedEpoch', 'currentEpoch', 'log.xyz', 'log.'])).toBeNull()
-    expect(lastZxid([])).toBeNull()
+    expect(findLastZxid(['log.fffffffff', 'snapshot.1000000000', 'log.200', 'acceptedEpoch'])).toBe(0x1000000000n)
+    expect(findLastZxid(['snapshot.0'])).toBe(0n)
+    expect(findLastZxid(['snapshot.1a.gz', 'log.2'])).toBe(0x1an)
+    expect(findLastZxid(['acceptedEpoch', 'currentEpoch', 'log.xyz', 'log.'])).toBeNull()
+    expect(findLastZxid([])).toBeNull()
   })
 
   it('holds data only where a server took part', () => {
-    expect(zooKeeperContent(null)).toBe('nothing')
-    expect(zooKeeperContent(['acceptedEpoch'])).toBe('nothing')
-    expect(zooKeeperContent(['snapshot.0'])).toBe('begun')
-    expect(zooKeeperContent(['snapshot.0', 'log.100000001'])).toBe('data')
+    expect(classifyZooKeeperFiles(null)).toBe('nothing')
+    expect(classifyZooKeeperFiles(['acceptedEpoch'])).toBe('nothing')
+    expect(classifyZooKeeperFiles(['snapshot.0'])).toBe('begun')
+    expect(classifyZooKeeperFiles(['snapshot.0', 'log.100000001'])).toBe('data')
   })
 })
 
@@ -25,7 +25,7 @@ describe("a Kafka node's directories", () => {
   type Names = readonly string[] | null
   const dir = (path: string, names: Names, own = false) => ({ path, names, own })
   const judged = (roles: readonly ('broker' | 'controller')[], dirs: ReturnType<typeof dir>[], metadataDir: string | null = null) =>
-    kafkaDisks({ roles, metadataDir }, dirs, 'test').map(({ state, metadata }) => [
+    classifyKafkaDirs({ roles, metadataDir }, dirs, 'test').map(({ state, metadata }) => [
       state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown',
       ...(metadata === undefined ? [] : [metadata]),
     ])

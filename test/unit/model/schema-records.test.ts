@@ -1,6 +1,6 @@
 // What the records of a registry's topic mean together, as its own cache has it after a restart.
 import { expect, it } from 'vitest'
-import { SchemaFold } from '../../../src/model/schema-records.ts'
+import { SchemasTopicState } from '../../../src/model/schema-records.ts'
 
 const bytes = (value: object): Buffer => Buffer.from(JSON.stringify(value))
 const schema = (subject: string, id: number, deleted: boolean) => ({
@@ -14,7 +14,7 @@ it.each([
   [':.shop:', ['orders', 'people']],
   ['people', [':.shop:gone', 'orders']],
 ] as const)('clearing %s takes its soft-deleted versions, and no others', (subject, left) => {
-  const fold = new SchemaFold()
-  for (const record of [schema('orders', 1, false), schema('people', 2, true), schema(':.shop:gone', 3, true), cleared(subject)]) fold.take(record)
-  expect(fold.set().versions.map((version) => version.subject)).toEqual(left)
+  const fold = new SchemasTopicState()
+  for (const record of [schema('orders', 1, false), schema('people', 2, true), schema(':.shop:gone', 3, true), cleared(subject)]) fold.apply(record)
+  expect(fold.toSchemaSet().versions.map((version) => version.subject)).toEqual(left)
 })

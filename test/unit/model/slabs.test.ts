@@ -1,11 +1,11 @@
 // Memory that is used again: never by two at once, and never more of it kept than was said.
 import { expect, test } from 'vitest'
-import { giveBack, Slabs } from '../../../src/model/slabs.ts'
+import { freeBuffer, SlabPool } from '../../../src/model/memory.ts'
 
 const MIB = 1024 * 1024
 
 test('what was given back is lent again, what was not is not', () => {
-  const slabs = new Slabs(64 * MIB)
+  const slabs = new SlabPool(64 * MIB)
   const first = slabs.take(MIB - 1)
   const second = slabs.take(MIB)
   expect(second.bytes === first.bytes).toBe(false)
@@ -18,7 +18,7 @@ test('what was given back is lent again, what was not is not', () => {
 })
 
 test('no more is kept than was said', () => {
-  const slabs = new Slabs(MIB)
+  const slabs = new SlabPool(MIB)
   const [one, two] = [slabs.take(1), slabs.take(1)]
   one.release()
   two.release()
@@ -28,8 +28,8 @@ test('no more is kept than was said', () => {
 
 test('frees a large Buffer at once, and leaves small ones alone, which share their memory', () => {
   const [small, large] = [Buffer.from('small'), Buffer.alloc(MIB)]
-  giveBack(small)
-  giveBack(large)
+  freeBuffer(small)
+  freeBuffer(large)
   expect(small.toString()).toBe('small')
   expect(large.length).toBe(0)
 })

@@ -2,15 +2,15 @@
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../src/errors.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
-import type { Member } from '../../../src/model/member.ts'
-import { inSync } from '../../../src/model/zookeeper.ts'
-import type { CoordinationReader, ZNodes } from '../../../src/ports/coordination.ts'
-import { readZnodeTable } from '../../../src/survey/znode-table.ts'
-import { readZooKeeper, zooKeeperAddresses, zooKeeperView } from '../../../src/survey/zookeeper.ts'
-import { member, seen } from '../../helpers/survey.ts'
+import type { ClusterNode } from '../../../src/model/node.ts'
+import { isEnsembleInSync } from '../../../src/model/quorum.ts'
+import type { ZNodeReader, ZooKeeperReader } from '../../../src/ports/services.ts'
+import { readZnodePartitionTable } from '../../../src/survey/partitions.ts'
+import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from '../../../src/survey/zookeeper.ts'
+import { asKnown, makeNode } from '../../helpers/survey.ts'
 
 const never = new AbortController().signal
-const stage = { clock: { monotonic: () => 0, deadline: (_: number, outer: AbortSignal) => outer } as never, outer: never }
+const stage = { clock: { monotonic: () => 0, deadline: (_: number, outer: AbortSignal) => outer } as never, surveySignal: never }
 const SERVERS = ['zk1:2181', 'zk2:2181', 'zk3:2181']
 
 const cluster = (chroot: string, id: string): Record<string, string> => ({
@@ -26,9 +26,9 @@ const refused = (path: string) => new KdrError(`ZooKeeper does not let kdr read 
 const zooKeeper = (
   data: Readonly<Record<string, string>>,
   { chroot = null as string | null, hidden = /^$/, srvr = ['leader', 'follower', 'follower'] as readonly (string | null)[] } = {},
-): CoordinationReader => {
+): ZooKeeperReader => {
   const paths = Object.keys({ ...data, '/zookeeper/quota': '' })
-  const all: ZNodes = {
+  const all: ZNodeReader = {
     get: async (path) => {
       if (hidden.test(path)) throw refused(path)
       const text = data[path]
@@ -50,7 +50,8 @@ const zooKeeper = (
     ]),
   )
   return {
-    word: async (word) => (word === 'srvr' ? words : new Map(SERVERS.map((server) => [server, unknown('mntr is not in its 4lw.commands.whitelist', server)]))),
+    fourLetterWord: async (word) =>
+      word === 'srvr' ? words : new Map(SERVERS.map((server) => [server, unknown('mntr is not in its 4lw.commands.whitelist', server)])),
     get: (path, signal) => all.get(`${root ?? ''}${path}`, signal),
     children: (path, signal) => all.children(`${root ?? ''}${path}`, signal),
     ensemble: {
@@ -58,7 +59,7 @@ const zooKeeper = (
       get chroot() {
         return root
       },
-      settle: (found) => {
+      setChroot: (found) => {
         root = found
       },
     },
@@ -66,12 +67,12 @@ const zooKeeper = (
   }
 }
 
-const zookeepers = [1, 2, 3].map((id) => member(`zk${id}`, ['zookeeper'], id, { addresses: [`zk${id}:2181`] }))
-const broker = (more: Partial<Member> = {}): Member => member('kafka1', ['broker'], 1, { volumes: [], ...more })
+const zookeepers = [1, 2, 3].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { addresses: [`zk${id}:2181`] }))
+const broker = (more: Partial<ClusterNode> = {}): ClusterNode => makeNode('kafka1', ['broker'], 1, { volumes: [], ...more })
 
-const look = async (zk: CoordinationReader, answered: string | null, members: readonly Member[] = [...zookeepers, broker()]) => {
-  const read = await readZooKeeper(stage, zk, SERVERS, 1000, { members: seen(members), clusterId: Promise.resolve(answered) })
-  return zooKeeperView(read, SERVERS, seen(members))
+const look = async (zk: ZooKeeperReader, answered: string | null, members: readonly ClusterNode[] = [...zookeepers, broker()]) => {
+  const read = await readZooKeeper(stage, zk, SERVERS, 1000, { members: asKnown(members), clusterId: Promise.resolve(answered) })
+  return buildZooKeeperView(read, SERVERS, asKnown(members))
 }
 
 describe('a cluster below a chroot', () => {
@@ -127,28 +128,28 @@ describe('a broker that registered an IPv6 address', () => {
 describe('ZooKeepers', () => {
   it('are those that the brokers use, where neither the file nor the platform names any', () => {
     const members = [broker({ zookeeperConnect: 'a:2181,b/kafka' })]
-    expect(zooKeeperAddresses([], seen(members))).toEqual(['a:2181', 'b:2181'])
-    expect(zooKeeperAddresses([], seen([...zookeepers, ...members]))).toEqual(SERVERS)
-    expect(zooKeeperAddresses(['zk1:2281'], seen(zookeepers))).toEqual(['zk1:2281'])
+    expect(resolveZooKeeperAddresses([], asKnown(members))).toEqual(['a:2181', 'b:2181'])
+    expect(resolveZooKeeperAddresses([], asKnown([...zookeepers, ...members]))).toEqual(SERVERS)
+    expect(resolveZooKeeperAddresses(['zk1:2281'], asKnown(zookeepers))).toEqual(['zk1:2281'])
   })
 
   it('of the same set are all asked where the configuration names one of them, and those of another set are not', () => {
     const set = (name: string) =>
-      seen({ kind: 'StatefulSet', name, version: '1', replicas: 3, first: 0, ordered: true, deletesClaims: { whenScaled: false, whenDeleted: false } })
+      asKnown({ kind: 'StatefulSet', name, version: '1', replicas: 3, first: 0, ordered: true, deletesClaims: { whenScaled: false, whenDeleted: false } })
     const own = zookeepers.map((each) => ({ ...each, workload: set('zk') }))
-    const other = member('solr-zk-0', ['zookeeper'], 1, { addresses: ['solr-zk-0:2181'], workload: set('solr-zk') })
-    expect(zooKeeperAddresses(['zk2:2281'], seen([...own, other]))).toEqual(['zk2:2281', 'zk1:2281', 'zk3:2281'])
-    expect(zooKeeperAddresses(SERVERS, seen([...own, other]))).toEqual(SERVERS)
+    const other = makeNode('solr-zk-0', ['zookeeper'], 1, { addresses: ['solr-zk-0:2181'], workload: set('solr-zk') })
+    expect(resolveZooKeeperAddresses(['zk2:2281'], asKnown([...own, other]))).toEqual(['zk2:2281', 'zk1:2281', 'zk3:2281'])
+    expect(resolveZooKeeperAddresses(SERVERS, asKnown([...own, other]))).toEqual(SERVERS)
   })
 
   it('are in sync by srvr alone', async () => {
     const view = await look(zooKeeper(cluster('', 'mine')), 'mine')
     expect(view.servers[0]?.syncedFollowers.known).toBe(false)
-    expect(inSync(view)).toMatchObject({ known: true, value: true })
+    expect(isEnsembleInSync(view)).toMatchObject({ known: true, value: true })
   })
 
   it('are not known to be in sync where the leader did not say so', async () => {
-    expect(inSync(await look(zooKeeper(cluster('', 'mine'), { srvr: [null, 'follower', 'follower'] }), 'mine')).known).toBe(false)
+    expect(isEnsembleInSync(await look(zooKeeper(cluster('', 'mine'), { srvr: [null, 'follower', 'follower'] }), 'mine')).known).toBe(false)
   })
 
   const config = (more = '') => ({
@@ -167,32 +168,32 @@ describe('ZooKeepers', () => {
     const words = (texts: readonly string[]) => new Map(SERVERS.map((server, at) => [server, known(texts[at] ?? '', server)]))
     const nothing = unknown('not read', 'ZooKeeper')
     const read = (texts: readonly string[]) => ({
-      words: seen({ srvr: words(texts), mntr: words([]) }),
+      words: asKnown({ srvr: words(texts), mntr: words([]) }),
       ...{ registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing },
     })
-    expect(zooKeeperView(read([out, out, 'Mode: leader']), SERVERS, seen(zookeepers)).quorum.known).toBe(false)
-    expect(zooKeeperView(read([out, out, out]), SERVERS, seen(zookeepers)).quorum).toMatchObject({ known: true, value: false })
+    expect(buildZooKeeperView(read([out, out, 'Mode: leader']), SERVERS, asKnown(zookeepers)).quorum.known).toBe(false)
+    expect(buildZooKeeperView(read([out, out, out]), SERVERS, asKnown(zookeepers)).quorum).toMatchObject({ known: true, value: false })
   })
 
   it('behind a single name hold their quorum as long as it serves', async () => {
     const one = ['zk.example.internal:2181']
     const zk = zooKeeper(config())
-    const word = async () => new Map(one.map((server) => [server, known('Mode: follower\n', server)]))
-    const read = await readZooKeeper(stage, { ...zk, word }, one, 1000)
-    expect(zooKeeperView(read, one, seen([broker()])).quorum).toMatchObject({ known: true, value: true })
+    const fourLetterWord = async () => new Map(one.map((server) => [server, known('Mode: follower\n', server)]))
+    const read = await readZooKeeper(stage, { ...zk, fourLetterWord }, one, 1000)
+    expect(buildZooKeeperView(read, one, asKnown([broker()])).quorum).toMatchObject({ known: true, value: true })
     const out = async () => new Map(one.map((server) => [server, known('This ZooKeeper instance is not currently serving requests', server)]))
-    const lost = { ...(await readZooKeeper(stage, { ...zk, word: out }, one, 1000)), votes: unknown('no session', 'ZooKeeper') }
-    expect(zooKeeperView(lost, one, seen([broker()])).quorum).toMatchObject({ known: true, value: false })
+    const lost = { ...(await readZooKeeper(stage, { ...zk, fourLetterWord: out }, one, 1000)), votes: unknown('no session', 'ZooKeeper') }
+    expect(buildZooKeeperView(lost, one, asKnown([broker()])).quorum).toMatchObject({ known: true, value: false })
   })
 
   it('have their configured number of votes before 3.5, for any volume claims that were left behind', async () => {
     const servers = SERVERS.map((_, at) => `zk${at + 1}:2888:3888`).join(';')
-    const told = zookeepers.map((each) => ({ ...each, configured: seen({ servers }) }))
-    const claims = ['old-3', 'old-4'].map((name) => ({ ...(told[0] as Member), name, addresses: [`${name}:2181`], state: seen('stopped' as const) }))
+    const told = zookeepers.map((each) => ({ ...each, configured: asKnown({ servers }) }))
+    const claims = ['old-3', 'old-4'].map((name) => ({ ...(told[0] as ClusterNode), name, addresses: [`${name}:2181`], state: asKnown('stopped' as const) }))
     const all = [...SERVERS, ...claims.flatMap(({ addresses }) => addresses)]
     const read = await readZooKeeper(stage, zooKeeper(cluster('', 'mine')), SERVERS, 1000)
-    expect(zooKeeperView(read, all, seen([...told, ...claims]))).toMatchObject({ majority: { value: 2 }, votes: { value: 3 }, quorum: { value: true } })
-    expect(zooKeeperView(read, all, seen([...zookeepers, ...claims]))).toMatchObject({ majority: { value: 3 }, votes: { known: false } })
+    expect(buildZooKeeperView(read, all, asKnown([...told, ...claims]))).toMatchObject({ majority: { value: 2 }, votes: { value: 3 }, quorum: { value: true } })
+    expect(buildZooKeeperView(read, all, asKnown([...zookeepers, ...claims]))).toMatchObject({ majority: { value: 3 }, votes: { known: false } })
   })
 
   it('with weights or groups have no majority that can be counted', async () => {
@@ -205,9 +206,9 @@ describe('the record of a cluster with zookeeper.set.acl', () => {
   const secured = zooKeeper(cluster('', 'mine'), { hidden: /^\/config\/(?:brokers|users)/ })
 
   it("lacks the brokers' dynamic defaults, and nothing else", async () => {
-    const members = seen([...zookeepers, broker({ configured: seen({}) })])
+    const members = asKnown([...zookeepers, broker({ configured: asKnown({}) })])
     const read = await readZooKeeper(stage, secured, SERVERS, 1000, { members, clusterId: Promise.resolve('mine') })
-    const table = await readZnodeTable(stage, secured, read, members, 1000)
+    const table = await readZnodePartitionTable(stage, secured, read, members, 1000)
     expect(table.known && [...table.value.rows()]).toMatchObject([{ topic: 'orders', isr: [1], leader: 1 }])
     expect(table.known && table.value.topics[0]?.uncleanElection).toMatchObject({ known: false, why: expect.stringContaining('/config/brokers') })
   })

@@ -2,38 +2,38 @@
 import { realpathSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { fileLock } from '../../../src/adapters/system/lock.ts'
-import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
+import { createFileLock } from '../../../src/adapters/system/file-lock.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import type { JournalEntry } from '../../../src/engine/events.ts'
 import type { Handover } from '../../../src/report/handover.ts'
 import { writeDeadCluster } from '../../helpers/dead-cluster.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
-import { finished, keepRun, started } from '../../helpers/runs.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 const OPEN = '20261224-021855-single-broker-aaaaaa'
 const DONE = '20261224-011855-single-broker-bbbbbb'
 const LONG = 'a reason that nobody can read on one line of a terminal, '.repeat(20)
 
-let kdr: Kdr
+let kdr: KdrRunner
 let target: { platform: 'process'; cluster: string; identity: string }
 const at = { step: 'start-broker', key: 'start-broker' }
 const preview = { sentence: 'start kafka2 (broker 2) on its own disk', changes: [], commands: [] }
 
 beforeAll(() => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   writeDeadCluster(kdr.home, 9)
   writeFileSync(
     path.join(kdr.home, 'kdr.yaml'),
     JSON.stringify({ clusters: { mine: { platform: { process: { state: 'lab.json' } }, kafka: { bootstrap: ['127.0.0.1:9'] } } } }),
   )
   target = { platform: 'process', cluster: 'mine', identity: `${realpathSync(path.join(kdr.home, 'lab.json'))}#abc` }
-  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
   const begun: readonly JournalEntry[] = [
     { type: 'phase.started', phase: 'restore', title: 'Bring the broker back' },
     { type: 'step.intent', ...at, effect: 'restart', target: {}, preview },
   ]
-  keepRun(store, DONE, [started(DONE, target), finished(DONE, { why: LONG, hint: null })])
-  keepRun(store, OPEN, [started(OPEN, target), ...begun])
+  writeRunJournal(store, DONE, [makeRunStarted(DONE, target), makeRunFinished(DONE, { why: LONG, hint: null })])
+  writeRunJournal(store, OPEN, [makeRunStarted(OPEN, target), ...begun])
 })
 afterAll(() => kdr.remove())
 
@@ -53,7 +53,7 @@ it('hands over the unfinished run, what it has begun, and the way to go on', asy
 })
 
 it('says who works on it, and warns of a second recovery', async () => {
-  const lock = await fileLock(path.join(kdr.home, 'state', 'kdr')).acquire(target, OPEN, null)
+  const lock = await createFileLock(path.join(kdr.home, 'state', 'kdr')).acquire(target, OPEN, null)
   try {
     const now = await handover()
     expect(now).toMatchObject({ state: 'working', lock: { run: OPEN, pid: process.pid, alive: true } })

@@ -3,28 +3,28 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
 import { startRun } from '../../../src/engine/runner.ts'
-import { markdownOf } from '../../../src/report/markdown.ts'
-import { reportOf } from '../../../src/report/report.ts'
-import type { Report } from '../../../src/report/types.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
-import { memoryStore } from '../../helpers/memory-store.ts'
-import { finished, keepRun, started } from '../../helpers/runs.ts'
-import { type Released, UNFINISHED as UNFINISHED_OF, unpackReleased } from '../../released/released.ts'
-import { backUp, restoring, source } from '../../simulated/restores.ts'
-import { compose, open } from '../../simulated/stage.ts'
+import { renderMarkdownReport } from '../../../src/report/page.ts'
+import { buildIncidentReport } from '../../../src/report/report.ts'
+import type { IncidentReport } from '../../../src/report/report-data.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
+import { type ReleasedSamples, UNFINISHED_RUNS, unpackReleasedSamples } from '../../released/release-samples.ts'
+import { composeRun, openSimulation } from '../../simulated/harness.ts'
+import { backUpSimulation, composeRestore, openSourceCluster } from '../../simulated/restore-setup.ts'
 
 const RECOVERED = '20261218-151130-single-broker-e63796'
-const UNFINISHED = UNFINISHED_OF['246e94d'].run
+const UNFINISHED = UNFINISHED_RUNS['246e94d'].run
 
-let kdr: Kdr
-let released: Released
+let kdr: KdrRunner
+let released: ReleasedSamples
 beforeAll(() => {
-  kdr = kdrIn()
-  released = unpackReleased('246e94d')
-  const runs = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  kdr = createKdrRunner()
+  released = unpackReleasedSamples('246e94d')
+  const runs = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
   for (const run of [RECOVERED, UNFINISHED]) {
     const text = readFileSync(path.join(released.folder, 'runs', run, 'journal.ndjson'))
     writeFileSync(path.join(runs.create(run).path, 'journal.ndjson'), text)
@@ -35,10 +35,10 @@ afterAll(() => {
   released.remove()
 })
 
-const reportOn = async (...args: readonly string[]): Promise<Report> => {
+const reportOn = async (...args: readonly string[]): Promise<IncidentReport> => {
   const { out, err } = await kdr(['runs', 'report', ...args, '--output', 'json'])
   expect(err).toBe('')
-  return JSON.parse(out) as Report
+  return JSON.parse(out) as IncidentReport
 }
 
 describe('a run of an old version', () => {
@@ -76,8 +76,13 @@ describe('a run of an old version', () => {
 })
 
 it('shows a damaged journal up to the damage, and ends with exit 21', async () => {
-  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
-  const folder = keepRun(store, 'damaged', [started('damaged'), { type: 'note', text: 'before' }, { type: 'note', text: 'changed' }, finished('damaged')])
+  const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  const folder = writeRunJournal(store, 'damaged', [
+    makeRunStarted('damaged'),
+    { type: 'note', text: 'before' },
+    { type: 'note', text: 'changed' },
+    makeRunFinished('damaged'),
+  ])
   const file = path.join(folder, 'journal.ndjson')
   writeFileSync(file, readFileSync(file, 'utf8').replace('changed', 'altered'))
   const { code, out } = await kdr(['runs', 'report', 'damaged'])
@@ -88,8 +93,8 @@ it('shows a damaged journal up to the damage, and ends with exit 21', async () =
 })
 
 it('tells of a run without a first line that its beginning is missing', async () => {
-  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
-  keepRun(store, 'headless', [{ type: 'note', text: 'alone' }])
+  const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  writeRunJournal(store, 'headless', [{ type: 'note', text: 'alone' }])
   const { code, out } = await kdr(['runs', 'report', 'headless'])
   expect([code, out.includes('The beginning of the journal is missing.')]).toEqual([0, true])
 })
@@ -99,15 +104,15 @@ it('tells a change once, and again when it was tried again', async () => {
   const title = 'Start the failed broker'
   const preview = { sentence: 'start kafka2', changes: [], commands: [] }
   const canary = { step: 'canary', key: 'canary' }
-  keepRun(fileRunStore(path.join(kdr.home, 'state', 'kdr')), 'twice', [
-    started('twice'),
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'twice', [
+    makeRunStarted('twice'),
     { type: 'step.intent', ...at, effect: 'restart', target: {}, preview },
     { type: 'step.failed', ...at, title, why: 'it exited again', hint: null, kind: 'failed' },
     { type: 'failure.answered', ...at, choice: 'retry', by: 'operator' },
     { type: 'step.settled', ...at, title, effect: 'restart', target: {}, detail: 'it is registered again', seconds: 3, proves: null },
     { type: 'step.intent', ...canary, effect: 'probe', target: {}, preview: { ...preview, sentence: 'send records' } },
     { type: 'step.failed', ...canary, title: 'Send records', why: 'none came back', hint: null, kind: 'failed' },
-    finished('twice', { outcome: 'failed', exitCode: 1, rtoSeconds: null, why: 'none came back' }),
+    makeRunFinished('twice', { outcome: 'failed', exitCode: 1, rtoSeconds: null, why: 'none came back' }),
   ])
   const { timeline, decisions } = await reportOn('twice')
   expect(timeline.map(({ text }) => text)).toEqual([
@@ -121,8 +126,8 @@ it('tells a change once, and again when it was tried again', async () => {
 })
 
 it('keeps secrets hidden that only this machine knows', async () => {
-  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
-  keepRun(store, 'secret', [started('secret'), { type: 'note', text: 'login with <hunter2&co> failed' }])
+  const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  writeRunJournal(store, 'secret', [makeRunStarted('secret'), { type: 'note', text: 'login with <hunter2&co> failed' }])
   for (const format of [[], ['--output', 'json'], ['--html', 'secret.html']]) {
     const { out } = await kdr(['runs', 'report', 'secret', ...format], { KAFKA_PASSWORD: '<hunter2&co>' })
     const text = out + (format[0] === '--html' ? readFileSync(path.join(kdr.home, 'secret.html'), 'utf8') : '')
@@ -133,13 +138,13 @@ it('keeps secrets hidden that only this machine knows', async () => {
 
 it('draws the partitions of a drill from what the engine journalled', async () => {
   const home = mkdtempSync(path.join(tmpdir(), 'kdr-report-'))
-  const simulation = open()
+  const simulation = openSimulation()
   await simulation.faults.inject('kill-broker', {}, new AbortController().signal)
-  const store = fileRunStore(home)
-  const { run } = await startRun(compose(simulation, { store }).deps)
+  const store = createFileRunStore(home)
+  const { run } = await startRun(composeRun(simulation, { store }).deps)
   const { lines, torn, broken } = readJournal(store.find(run))
   const end = lines.at(-1)
-  const report = reportOf({
+  const report = buildIncidentReport({
     lines,
     torn,
     broken,
@@ -153,24 +158,24 @@ it('draws the partitions of a drill from what the engine journalled', async () =
   rmSync(home, { recursive: true, force: true })
   expect(Math.max(...report.samples.map(({ underReplicated }) => underReplicated ?? 0))).toBeGreaterThan(0)
   expect(report.samples.at(-1)).toMatchObject({ underReplicated: 0, consumerLag: null })
-  expect(markdownOf(report)).toContainEqual(expect.stringMatching(/Up to \d+ partitions lacked replicas.*This run did not look at consumer lag\./))
+  expect(renderMarkdownReport(report)).toContainEqual(expect.stringMatching(/Up to \d+ partitions lacked replicas.*This run did not look at consumer lag\./))
 })
 
 it('draws the lag of consumer groups that a restore has looked at', async () => {
-  const store = memoryStore()
-  const name = await backUp(await source(), store)
-  const { deps, events } = restoring(open({ topics: [] }), store, { name })
+  const store = createMemoryStore()
+  const name = await backUpSimulation(await openSourceCluster(), store)
+  const { deps, events } = composeRestore(openSimulation({ topics: [] }), store, { name })
   const { run } = await startRun(deps)
   const { lines, torn, broken } = readJournal(deps.store.find(run))
-  const report = reportOf({ lines, torn, broken, run, unreadable: null, finished: null, detected: null, earlier: null, next: null })
+  const report = buildIncidentReport({ lines, torn, broken, run, unreadable: null, finished: null, detected: null, earlier: null, next: null })
   expect(events.at(-1)).toMatchObject({ outcome: 'recovered' })
   // Offsets 55 to 57 are committed, and the partitions end at 100, 120 and 140.
   expect(report.samples.at(-1)).toMatchObject({ consumerLag: 192 })
-  expect(markdownOf(report).join()).toContain('Consumer groups were up to 192 records behind.')
+  expect(renderMarkdownReport(report).join()).toContain('Consumer groups were up to 192 records behind.')
 })
 
 it('names the run that a copied folder belongs to', async () => {
-  keepRun(fileRunStore(path.join(kdr.home, 'state', 'kdr')), 'copy', [started('original'), finished('original')])
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'copy', [makeRunStarted('original'), makeRunFinished('original')])
   const { missing, state } = await reportOn('copy')
   expect({ missing, state }).toEqual({ missing: ['kdr does not go by this journal: it holds the journal of run original'], state: 'unreadable' })
 })

@@ -2,44 +2,48 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { fileRunStore } from '../../../src/adapters/system/run-store.ts'
-import type { StoredEntry } from '../../../src/engine/events.ts'
-import { peakOf } from '../../../src/report/samples.ts'
-import type { Sample } from '../../../src/report/types.ts'
-import { type Kdr, kdrIn } from '../../helpers/kdr.ts'
-import { finished, keepRun, started } from '../../helpers/runs.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
+import type { StoredJournalEntry } from '../../../src/engine/events.ts'
+import { summarizeSamples } from '../../../src/report/page.ts'
+import type { ReportSample } from '../../../src/report/report-data.ts'
+import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 const preview = { sentence: 'start kafka2', changes: [], commands: [] }
-const intent: StoredEntry = { type: 'step.intent', step: 'start-broker', key: 'start-broker', effect: 'restart', target: {}, preview }
+const intent: StoredJournalEntry = { type: 'step.intent', step: 'start-broker', key: 'start-broker', effect: 'restart', target: {}, preview }
 const inStore = { platform: 'store', rtoTargetSeconds: 0 } as const
 const untimed = { rtoSeconds: null, rpoRecords: null }
 const inTime = { scenario: 'complete-loss', rpoTargetRecords: null, rpoTargetSeconds: 3600 }
 
 /** Oldest first. Tests, prunes and Jobs are as an older kdr wrote them, with the outcome `recovered`. */
-const RUNS: Readonly<Record<string, (run: string) => readonly StoredEntry[]>> = {
-  '000001': (run) => [started(run), finished(run)],
+const RUNS: Readonly<Record<string, (run: string) => readonly StoredJournalEntry[]>> = {
+  '000001': (run) => [makeRunStarted(run), makeRunFinished(run)],
   '000002': (run) => [
-    started(run, { mode: 'drill' }),
-    finished(run),
+    makeRunStarted(run, { mode: 'drill' }),
+    makeRunFinished(run),
     { type: 'drill.scored', acknowledged: 90, lost: 4, problems: ['4 of 90 acknowledged records were lost'] },
   ],
-  '000003': (run) => [started(run, inTime), intent, finished(run, { outcome: 'stopped', exitCode: 6, rpoSeconds: 30, why: 'stopped by SIGINT part-way' })],
-  '000004': (run) => [started(run, inTime), finished(run, { rpoRecords: null, rpoSeconds: 30, lossAccepted: ['all'] })],
-  '000005': (run) => [started(run, { scenario: 'verify' }), finished(run)],
-  '000006': (run) => [
-    started(run, { scenario: 'escalate', ...inStore }),
-    { type: 'page.begun', role: 'On call', by: 'Slack', cause: 'test', text: 'a test' },
-    finished(run, untimed),
+  '000003': (run) => [
+    makeRunStarted(run, inTime),
+    intent,
+    makeRunFinished(run, { outcome: 'stopped', exitCode: 6, rpoSeconds: 30, why: 'stopped by SIGINT part-way' }),
   ],
-  '000007': (run) => [started(run, { scenario: 'prune-backups', ...inStore }), finished(run, untimed)],
-  '000008': (run) => [started(run, { scenario: 'run-in-pods', ...inStore }), finished(run, untimed)],
+  '000004': (run) => [makeRunStarted(run, inTime), makeRunFinished(run, { rpoRecords: null, rpoSeconds: 30, lossAccepted: ['all'] })],
+  '000005': (run) => [makeRunStarted(run, { scenario: 'verify' }), makeRunFinished(run)],
+  '000006': (run) => [
+    makeRunStarted(run, { scenario: 'escalate', ...inStore }),
+    { type: 'page.begun', role: 'On call', by: 'Slack', cause: 'test', text: 'a test' },
+    makeRunFinished(run, untimed),
+  ],
+  '000007': (run) => [makeRunStarted(run, { scenario: 'prune-backups', ...inStore }), makeRunFinished(run, untimed)],
+  '000008': (run) => [makeRunStarted(run, { scenario: 'run-in-pods', ...inStore }), makeRunFinished(run, untimed)],
 }
 
-let kdr: Kdr
+let kdr: KdrRunner
 beforeAll(() => {
-  kdr = kdrIn()
-  const store = fileRunStore(path.join(kdr.home, 'state', 'kdr'))
-  for (const [id, entries] of Object.entries(RUNS)) keepRun(store, `20261224-${id}-run-${id}`, entries(`20261224-${id}-run-${id}`))
+  kdr = createKdrRunner()
+  const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
+  for (const [id, entries] of Object.entries(RUNS)) writeRunJournal(store, `20261224-${id}-run-${id}`, entries(`20261224-${id}-run-${id}`))
 })
 afterAll(() => kdr.remove())
 
@@ -104,18 +108,18 @@ it('takes no figures from a drill that failed', async () => {
 })
 
 describe('the sentence about partitions', () => {
-  const sample = (seconds: number, partitions: number | null, leaderless = 0): Sample => {
+  const sample = (seconds: number, partitions: number | null, leaderless = 0): ReportSample => {
     const counts = partitions === null ? { underReplicated: null, leaderless: null } : { underReplicated: 0, leaderless }
     return { at: '', seconds, partitions, ...counts, consumerLag: null }
   }
 
   it('names the time in which the run saw none', () => {
-    expect(peakOf([sample(0, null), sample(80, 24)])).toContain(
+    expect(summarizeSamples([sample(0, null), sample(80, 24)])).toContain(
       'The run saw no partition from its start until 1 min 20 s after the start: they may all have been offline. Of the 24 partitions that the run saw at other times, none lacked replicas.',
     )
   })
 
   it('names partitions that have every replica in their ISR but no leader', () => {
-    expect(peakOf([sample(0, 24, 3)])).toContain('Up to 3 partitions had no leader.')
+    expect(summarizeSamples([sample(0, 24, 3)])).toContain('Up to 3 partitions had no leader.')
   })
 })

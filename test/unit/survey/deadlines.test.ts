@@ -1,21 +1,21 @@
 // The deadline of a survey grows with the cluster and while brokers answer pings, unless the operator chose it. Time is virtual.
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../src/adapters/simulated/open.ts'
-import { ALL_ASPECTS } from '../../../src/model/survey.ts'
+import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import type { ReadPorts } from '../../../src/ports/world.ts'
-import { limitsOf, type ObserverSettings } from '../../../src/survey/looking.ts'
-import { observer } from '../../../src/survey/observe.ts'
+import { createSurveyTaker } from '../../../src/survey/observe.ts'
+import { createTimeBudget, type SurveySettings } from '../../../src/survey/requests.ts'
 import { type Millis, seconds } from '../../../src/units.ts'
-import { slowed } from '../../helpers/slowed.ts'
+import { withKafkaDelays } from '../../helpers/slow-ports.ts'
 
 const never = new AbortController().signal
 /** 4,000 partitions add 2 s to the deadline of 1 s. */
 const [LARGE, DEADLINE] = [4000, seconds(1)]
 
-const stage = (partitions: number, delays: Readonly<Record<string, Millis>>, more: Partial<ObserverSettings> = {}) => {
+const stage = (partitions: number, delays: Readonly<Record<string, Millis>>, more: Partial<SurveySettings> = {}) => {
   const simulation = createSimulation({ seed: 1, mode: 'kraft', topics: [{ name: 'orders', partitions, configs: {} }], groups: [] })
-  const ports: ReadPorts = slowed(simulation.ports, delays)
-  return { simulation, observe: observer(ports, { endpoints: simulation.endpoints, zookeeper: [], deadline: DEADLINE, ...more }) }
+  const ports: ReadPorts = withKafkaDelays(simulation.ports, delays)
+  return { simulation, observe: createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: [], deadline: DEADLINE, ...more }) }
 }
 
 describe('the limits of a survey', () => {
@@ -23,25 +23,25 @@ describe('the limits of a survey', () => {
   const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
 
   it('grow with the partitions of the last survey, and with those that Metadata lists', () => {
-    expect(limitsOf(clock, settings, 0).left('first')).toBeCloseTo(4400)
-    const limits = limitsOf(clock, settings, 4000)
-    expect(limits.left('first')).toBeCloseTo(5500)
-    limits.learn(24_000)
-    expect(limits.left('first')).toBeCloseTo(11_000)
+    expect(createTimeBudget(clock, settings, 0).timeLeft('first')).toBeCloseTo(4400)
+    const limits = createTimeBudget(clock, settings, 4000)
+    expect(limits.timeLeft('first')).toBeCloseTo(5500)
+    limits.setPartitionCount(24_000)
+    expect(limits.timeLeft('first')).toBeCloseTo(11_000)
   })
 
   it('give back the time that Metadata was late, also after a second answer', async () => {
-    const limits = limitsOf(clock, settings, 0)
+    const limits = createTimeBudget(clock, settings, 0)
     await clock.sleep(seconds(30))
-    limits.learn(0)
-    limits.learn(0)
-    expect(limits.left('second')).toBeCloseTo(2000)
+    limits.setPartitionCount(0)
+    limits.setPartitionCount(0)
+    expect(limits.timeLeft('second')).toBeCloseTo(2000)
   })
 
   it('do not grow with --timeout', () => {
-    const limits = limitsOf(clock, { ...settings, fixed: true }, 50_000)
-    limits.learn(50_000)
-    expect(limits.left('first')).toBeCloseTo(4400)
+    const limits = createTimeBudget(clock, { ...settings, fixed: true }, 50_000)
+    limits.setPartitionCount(50_000)
+    expect(limits.timeLeft('first')).toBeCloseTo(4400)
   })
 })
 
@@ -73,13 +73,13 @@ describe('a whole survey', () => {
     ['of a small cluster gets no more time', 3, false],
   ])('%s', async (_, partitions, known) => {
     const { observe } = stage(partitions, { reassigning: seconds(1) })
-    await observe(ALL_ASPECTS, null, never)
-    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(known)
+    await observe(STANDARD_ASPECTS, null, never)
+    expect((await observe(STANDARD_ASPECTS, null, never)).reassigning.known).toBe(known)
   })
 
   it('gets the first deadline only once', async () => {
     const { observe } = stage(3, { reassigning: 300 }, { firstDeadline: 400 })
-    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(false)
-    expect((await observe(ALL_ASPECTS, null, never)).reassigning.known).toBe(true)
+    expect((await observe(STANDARD_ASPECTS, null, never)).reassigning.known).toBe(false)
+    expect((await observe(STANDARD_ASPECTS, null, never)).reassigning.known).toBe(true)
   })
 })

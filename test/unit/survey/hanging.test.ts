@@ -1,14 +1,14 @@
 // Whether a transaction hangs is told per partition, in one look that what ends meanwhile does not mislead.
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../src/errors.ts'
-import { hangingTransactions } from '../../../src/judgement/health/transactions.ts'
+import { listHangingTransactions } from '../../../src/judgement/diagnosis/table.ts'
 import { known, unknown } from '../../../src/model/known.ts'
 import type { KafkaReader, MetadataView, TopicPartition } from '../../../src/ports/kafka.ts'
-import { readOpenTransactions } from '../../../src/survey/offsets-and-transactions.ts'
-import { BY, healthy, NOW, seen } from '../../helpers/survey.ts'
+import { readOpenTransactions } from '../../../src/survey/replica-details.ts'
+import { asKnown, makeHealthySurvey, SURVEY_TIME, TEST_SOURCE } from '../../helpers/survey.ts'
 
 const never = new AbortController().signal
-const { partitions } = healthy()
+const { partitions } = makeHealthySurvey()
 const view = { brokers: [{ id: 1, endpoint: 'a:1', rack: null }], partitions: partitions.known ? partitions.value : null } as unknown as MetadataView
 
 interface World {
@@ -26,18 +26,18 @@ const reader = ({
   openFor = 9,
   coordinator,
   authorizer = '',
-  lastTimestamp = NOW,
+  lastTimestamp = SURVEY_TIME,
   longest = '900000',
 }: World): { kafka: KafkaReader; asked: (readonly TopicPartition[])[] } => {
   const asked: (readonly TopicPartition[])[] = []
   const held = ({ topic, partition }: TopicPartition) => topic === 'orders' && partition === 3
   const kafka = {
     offsets: async ({ ask }: { ask: string }, rows: readonly TopicPartition[]) =>
-      rows.map((at) => ({ ...at, offset: known(ask === 'last-stable' && held(at) ? 10n : 20n, BY), leaderEpoch: 0 })),
+      rows.map((at) => ({ ...at, offset: known(ask === 'last-stable' && held(at) ? 10n : 20n, TEST_SOURCE), leaderEpoch: 0 })),
     producers: async (rows: readonly TopicPartition[]) => {
       asked.push(rows)
       const open = { producerId: 7n, producerEpoch: 0, lastTimestamp, openSince: 10n }
-      return rows.map((at) => ({ ...at, producers: known(held(at) && asked.length <= openFor ? [open] : [], BY) }))
+      return rows.map((at) => ({ ...at, producers: known(held(at) && asked.length <= openFor ? [open] : [], TEST_SOURCE) }))
     },
     transactions: async () => (coordinator === undefined ? [] : [{ transactionalId: 'shop', producerId: 7n, ...coordinator }]),
     configs: async () => {
@@ -45,7 +45,7 @@ const reader = ({
         ['authorizer.class.name', authorizer],
         ['transaction.max.timeout.ms', longest],
       ])
-      return new Map([['1', authorizer === 'hidden' ? unknown('CLUSTER_AUTHORIZATION_FAILED', BY) : known(values, BY)]])
+      return new Map([['1', authorizer === 'hidden' ? unknown('CLUSTER_AUTHORIZATION_FAILED', TEST_SOURCE) : known(values, TEST_SOURCE)]])
     },
   }
   return { kafka: kafka as unknown as KafkaReader, asked }
@@ -53,8 +53,8 @@ const reader = ({
 
 const look = async (world: World) => {
   const { kafka, asked } = reader(world)
-  const found = await readOpenTransactions(kafka, view, { now: () => NOW }, never)
-  return { found, asked, hanging: hangingTransactions({ ...healthy(), transactions: seen(found) }).map(({ partition }) => partition) }
+  const found = await readOpenTransactions(kafka, view, { now: () => SURVEY_TIME }, never)
+  return { found, asked, hanging: listHangingTransactions({ ...makeHealthySurvey(), transactions: asKnown(found) }).map(({ partition }) => partition) }
 }
 
 describe('an open transaction', () => {
@@ -74,7 +74,7 @@ describe('an open transaction', () => {
   it('is unclear if an authorizer may hide its coordinator, for any timestamp of its records', async () => {
     const secured = { authorizer: 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
     expect((await look(secured)).found).toMatchObject([{ hangs: 'unclear' }])
-    const old = { lastTimestamp: NOW - 16 * 60_000 }
+    const old = { lastTimestamp: SURVEY_TIME - 16 * 60_000 }
     expect((await look({ ...secured, ...old })).found).toMatchObject([{ hangs: 'unclear' }])
     expect((await look({ authorizer: 'hidden', ...old })).found).toMatchObject([{ hangs: 'unclear' }])
   })
@@ -84,17 +84,17 @@ describe('an open transaction', () => {
     [16, '900000', 'unclear'],
     [16, '3600000', false],
   ])('before Kafka 3.0, where no coordinator lists it, is judged by its age alone: %i min', async (age, longest, hangs) => {
-    const { kafka } = reader({ lastTimestamp: NOW - age * 60_000, longest })
+    const { kafka } = reader({ lastTimestamp: SURVEY_TIME - age * 60_000, longest })
     const old = { ...kafka, transactions: async () => Promise.reject(new KdrError('too old', { code: 'api-not-offered' })) }
-    expect(await readOpenTransactions(old, view, { now: () => NOW }, never)).toMatchObject([{ hangs }])
+    expect(await readOpenTransactions(old, view, { now: () => SURVEY_TIME }, never)).toMatchObject([{ hangs }])
   })
 
   it('is unknown, and says why, where a leader does not tell its producers', async () => {
     const { kafka } = reader({})
     const denied = {
       ...kafka,
-      producers: async (rows: readonly TopicPartition[]) => rows.map((at) => ({ ...at, producers: unknown('TOPIC_AUTHORIZATION_FAILED', BY) })),
+      producers: async (rows: readonly TopicPartition[]) => rows.map((at) => ({ ...at, producers: unknown('TOPIC_AUTHORIZATION_FAILED', TEST_SOURCE) })),
     }
-    await expect(readOpenTransactions(denied, view, { now: () => NOW }, never)).rejects.toThrow('orders-3: TOPIC_AUTHORIZATION_FAILED')
+    await expect(readOpenTransactions(denied, view, { now: () => SURVEY_TIME }, never)).rejects.toThrow('orders-3: TOPIC_AUTHORIZATION_FAILED')
   })
 })

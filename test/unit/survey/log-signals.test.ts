@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { LogSignal } from '../../../src/model/member.ts'
-import { recognise } from '../../../src/survey/log-signals.ts'
+import type { LogSignal } from '../../../src/model/node.ts'
+import { parseLogSignals } from '../../../src/survey/log-signals.ts'
 
 const read = (name: string): readonly string[] => readFileSync(new URL(`logs/${name}.txt`, import.meta.url), 'utf8').split('\n')
-const kinds = (lines: readonly string[]): readonly LogSignal['kind'][] => recognise(lines).map((signal) => signal.kind)
+const kinds = (lines: readonly string[]): readonly LogSignal['kind'][] => parseLogSignals(lines).map((signal) => signal.kind)
 const distinct = (lines: readonly string[]): readonly string[] => [...new Set(kinds(lines))].sort()
 
 describe('logs of real brokers', () => {
@@ -35,7 +35,7 @@ describe('logs of real brokers', () => {
     const lines = read('3.5.2-nodeexists')
     const over = lines.findIndex((line) => /Loaded \d+ logs in/.test(line))
     expect(over).toBeGreaterThan(0)
-    const during = recognise(lines.slice(0, over))
+    const during = parseLogSignals(lines.slice(0, over))
     expect(during.map((signal) => signal.kind)).toEqual(['log-recovery'])
     expect(during[0]?.line).toMatch(/Recovering unflushed segment/)
     expect(kinds(lines.slice(0, over + 1))).toEqual([])
@@ -49,7 +49,7 @@ describe('logs of real brokers', () => {
       'Caused by: java.security.UnrecoverableKeyException: Password verification failed',
       '[..] INFO java.lang.Exception: said later, of something else',
     ]
-    expect(recognise(lines).at(-1)).toEqual({ kind: 'fatal', line: lines[3] })
+    expect(parseLogSignals(lines).at(-1)).toEqual({ kind: 'fatal', line: lines[3] })
     for (const line of [
       'Error: LinkageError occurred while loading main class kafka.Kafka',
       'Error: Could not find or load main class kafka.Kafka',
@@ -95,7 +95,7 @@ describe('any text', () => {
     const noise = fc.oneof(fc.string({ unit: 'binary', maxLength: 600 }), fc.constantFrom(...read('3.5.2-nodeexists'), ...read('4.3.1-port')))
     fc.assert(
       fc.property(fc.array(noise, { maxLength: 80 }), (lines) => {
-        const signals = recognise(lines)
+        const signals = parseLogSignals(lines)
         expect(signals.length).toBeLessThanOrEqual(lines.length)
         for (const signal of signals) expect(signal.line.length).toBeLessThanOrEqual(400)
       }),
@@ -103,6 +103,6 @@ describe('any text', () => {
   })
   it('takes no more time for a hostile line', () => {
     const hostile = `Recovering 1 logs from ${'a'.repeat(2_000_000)}`
-    expect(recognise([hostile, 'all log dirs in '.repeat(200_000)])).toEqual([])
+    expect(parseLogSignals([hostile, 'all log dirs in '.repeat(200_000)])).toEqual([])
   })
 })

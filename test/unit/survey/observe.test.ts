@@ -2,19 +2,20 @@
 import { describe, expect, it } from 'vitest'
 import { createSimulation, type Simulation } from '../../../src/adapters/simulated/open.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { brokerStatus } from '../../../src/judgement/diagnosis/status.ts'
-import { isrOnRecord } from '../../../src/model/may-lead.ts'
-import { ALL_ASPECTS, brokerOf, memberOf, type Survey } from '../../../src/model/survey.ts'
+import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
+import { getLastKnownIsr } from '../../../src/model/partitions.ts'
+import { findBrokerById, findNodeByName, STANDARD_ASPECTS, type Survey } from '../../../src/model/survey.ts'
 import type { ReadPorts } from '../../../src/ports/world.ts'
-import { diagnose } from '../../../src/scenarios/diagnose.ts'
-import { observer } from '../../../src/survey/observe.ts'
+import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { createSurveyTaker } from '../../../src/survey/observe.ts'
 
 const never = new AbortController().signal
 const DEADLINE = 6000
 const MODES = ['zookeeper', 'kraft'] as const
 const settings = (simulation: Simulation) => ({ endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: DEADLINE })
 const open = (mode: (typeof MODES)[number]): Simulation => createSimulation({ seed: 7, mode })
-const look = (simulation: Simulation, ports: ReadPorts = simulation.ports): Promise<Survey> => observer(ports, settings(simulation))(ALL_ASPECTS, null, never)
+const look = (simulation: Simulation, ports: ReadPorts = simulation.ports): Promise<Survey> =>
+  createSurveyTaker(ports, settings(simulation))(STANDARD_ASPECTS, null, never)
 
 /** The same ports, some of whose methods never answer or always fail. */
 const broken = (ports: ReadPorts, names: readonly string[], how: 'hang' | 'fail'): ReadPorts => {
@@ -27,23 +28,23 @@ describe('ZooKeeper servers that are configured with ports that no node advertis
   it('are asked where their members listen, so that one which does not answer has a second witness', async () => {
     const simulation = open('zookeeper')
     await simulation.faults.inject('stop-zookeeper', {}, never)
-    const survey = await observer(simulation.ports, { ...settings(simulation), zookeeper: ['10.0.0.1:2181', '10.0.0.2:2181', '10.0.0.3:2181'] })(
-      ALL_ASPECTS,
+    const survey = await createSurveyTaker(simulation.ports, { ...settings(simulation), zookeeper: ['10.0.0.1:2181', '10.0.0.2:2181', '10.0.0.3:2181'] })(
+      STANDARD_ASPECTS,
       null,
       never,
     )
-    expect(diagnose(survey)).toMatchObject({ verdict: 'zookeeper' })
+    expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'zookeeper' })
   })
 })
 
 describe.each(MODES)('a simulated %s cluster', (mode) => {
   it('is healthy, with nothing unknown that a diagnosis needs', async () => {
     const survey = await look(open(mode))
-    expect(diagnose(survey)).toMatchObject({ verdict: 'healthy' })
+    expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'healthy' })
     expect(survey.clusterId.known).toBe(true)
     expect(survey.reassigning).toMatchObject({ known: true, value: [] })
     for (const id of [1, 2, 3]) {
-      const broker = brokerOf(survey, id)
+      const broker = findBrokerById(survey, id)
       expect(broker).toMatchObject({
         member: { known: true, value: `kafka${id}` },
         registered: { known: true, value: true },
@@ -58,12 +59,12 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     const simulation = open(mode)
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     const at = await look(simulation)
-    expect(diagnose(at)).toMatchObject({ verdict: 'single-broker', brokers: [2] })
-    expect(memberOf(at, 'kafka2')?.signals.known).toBe(true)
+    expect(diagnoseCluster(at)).toMatchObject({ verdict: 'single-broker', brokers: [2] })
+    expect(findNodeByName(at, 'kafka2')?.signals.known).toBe(true)
     await simulation.clock.sleep(60_000)
     const later = await look(simulation)
-    expect(brokerOf(later, 2)).toMatchObject({ registered: { known: true, value: false }, incarnation: { known: false } })
-    expect(diagnose(later)).toMatchObject({ verdict: 'single-broker', brokers: [2] })
+    expect(findBrokerById(later, 2)).toMatchObject({ registered: { known: true, value: false }, incarnation: { known: false } })
+    expect(diagnoseCluster(later)).toMatchObject({ verdict: 'single-broker', brokers: [2] })
   })
 
   it('shows a hung broker within its deadline, again and again', async () => {
@@ -73,8 +74,8 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
       const start = simulation.clock.monotonic()
       const survey = await look(simulation)
       expect(simulation.clock.monotonic() - start).toBeLessThanOrEqual(DEADLINE)
-      expect(brokerStatus(survey, 3).status).toBe('hung')
-      expect(diagnose(survey)).toMatchObject({ verdict: 'single-broker', brokers: [3] })
+      expect(getBrokerStatus(survey, 3).status).toBe('hung')
+      expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'single-broker', brokers: [3] })
     }
   })
 
@@ -82,7 +83,7 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     const simulation = open(mode)
     const names = await simulation.faults.inject('kill-two', {}, never)
     expect(names).toHaveLength(2)
-    expect(diagnose(await look(simulation))).toMatchObject({ verdict: 'multi-broker' })
+    expect(diagnoseCluster(await look(simulation))).toMatchObject({ verdict: 'multi-broker' })
   })
 
   it('distrusts Metadata when the quorum is lost', async () => {
@@ -90,8 +91,8 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     await simulation.faults.inject(mode === 'zookeeper' ? 'stop-zookeeper' : 'stop-controllers', {}, never)
     const survey = await look(simulation)
     expect(survey.partitions.known).toBe(false)
-    for (const id of [1, 2, 3]) expect(brokerOf(survey, id)?.registered.known).toBe(false)
-    expect(diagnose(survey)).toMatchObject({ verdict: 'zookeeper', brokers: [] })
+    for (const id of [1, 2, 3]) expect(findBrokerById(survey, id)?.registered.known).toBe(false)
+    expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'zookeeper', brokers: [] })
   })
 
   const METHODS = ['identity', 'members', 'logs', 'metadata', 'ping', 'quorum', 'logDirs', 'reassigning', 'word', 'get', 'children'] as const
@@ -99,7 +100,7 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     const simulation = open(mode)
     const survey = await look(simulation, broken(simulation.ports, [method], 'fail'))
     const needed = ['members', 'metadata', 'ping', 'logDirs', ...(mode === 'zookeeper' ? ['word', 'get', 'children'] : ['quorum'])]
-    expect(diagnose(survey).verdict).toBe(needed.includes(method) ? 'unknown' : 'healthy')
+    expect(diagnoseCluster(survey).verdict).toBe(needed.includes(method) ? 'unknown' : 'healthy')
   })
 
   it('outlives ports that all hang, within its deadline', async () => {
@@ -109,7 +110,7 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     const survey = await Promise.race([looking, simulation.clock.sleep(DEADLINE + 500).then(() => null)])
     expect(survey).not.toBeNull()
     expect(simulation.clock.monotonic() - start).toBeLessThanOrEqual(DEADLINE + 500)
-    expect(survey === null ? null : diagnose(survey).verdict).toBe('unknown')
+    expect(survey === null ? null : diagnoseCluster(survey).verdict).toBe('unknown')
   })
 
   it('reads only the aspects asked for, and carries the rest over', async () => {
@@ -117,22 +118,22 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     const base = await look(simulation)
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(60_000)
-    const members = await observer(simulation.ports, settings(simulation))(['members'], base, never)
-    expect(memberOf(members, 'kafka2')?.state).toMatchObject({ known: true, value: 'stopped' })
+    const members = await createSurveyTaker(simulation.ports, settings(simulation))(['members'], base, never)
+    expect(findNodeByName(members, 'kafka2')?.state).toMatchObject({ known: true, value: 'stopped' })
     expect(members.brokers).toBe(base.brokers)
     expect(members.partitions).toBe(base.partitions)
-    const brokers = await observer(simulation.ports, settings(simulation))(['brokers'], members, never)
-    expect(brokerOf(brokers, 2)).toMatchObject({ registered: { known: true, value: false }, logDirs: { known: true } })
+    const brokers = await createSurveyTaker(simulation.ports, settings(simulation))(['brokers'], members, never)
+    expect(findBrokerById(brokers, 2)).toMatchObject({ registered: { known: true, value: false }, logDirs: { known: true } })
     expect(brokers.members).toEqual(members.members)
     expect(brokers.clusterId).toEqual(base.clusterId)
-    const nothing = await observer(simulation.ports, settings(simulation))(['members'], null, never)
+    const nothing = await createSurveyTaker(simulation.ports, settings(simulation))(['members'], null, never)
     expect([nothing.brokers.known, nothing.partitions.known, nothing.coordination.known]).toEqual([false, false, false])
   })
 
   it('throws the reason of an aborted signal, and nothing else', async () => {
     const simulation = open(mode)
     const reason = new Error('Ctrl-C')
-    await expect(observer(simulation.ports, settings(simulation))(ALL_ASPECTS, null, AbortSignal.abort(reason))).rejects.toBe(reason)
+    await expect(createSurveyTaker(simulation.ports, settings(simulation))(STANDARD_ASPECTS, null, AbortSignal.abort(reason))).rejects.toBe(reason)
   })
 })
 
@@ -156,9 +157,9 @@ describe('ZooKeeper', () => {
     await simulation.clock.sleep(60_000)
     const { partitions } = await look(simulation)
     const leaderless = partitions.known ? [...partitions.value.rows()].filter((row) => row.leader < 0) : []
-    expect(leaderless.map(isrOnRecord)).toEqual([[2]])
+    expect(leaderless.map(getLastKnownIsr)).toEqual([[2]])
     const unread = await look(simulation, broken(simulation.ports, ['get'], 'fail'))
     const rows = unread.partitions.known ? [...unread.partitions.value.rows()].filter((row) => row.leader < 0) : []
-    expect(rows.map(isrOnRecord)).toEqual([null])
+    expect(rows.map(getLastKnownIsr)).toEqual([null])
   })
 })

@@ -1,14 +1,14 @@
 // Which node a registry's URL belongs to, however either of them spells the address.
 import { describe, expect, it } from 'vitest'
-import type { Member } from '../../../src/model/member.ts'
-import { diagnose } from '../../../src/scenarios/diagnose.ts'
-import { DEFAULT_REGISTRY, readRegistry } from '../../../src/survey/registry.ts'
-import { healthy, member, seen } from '../../helpers/survey.ts'
+import type { ClusterNode } from '../../../src/model/node.ts'
+import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { DEFAULT_REGISTRY_SURVEY, readRegistryView } from '../../../src/survey/schema-registry.ts'
+import { asKnown, makeHealthySurvey, makeNode } from '../../helpers/survey.ts'
 
 const clock = { deadline: (_: number, outer: AbortSignal) => outer } as never
 
 /** `host` leads the group. Every request to any URL is answered and recorded. */
-const look = async (urls: readonly string[], addresses: readonly string[], host = 'elsewhere', more: Partial<Member> = {}) => {
+const look = async (urls: readonly string[], addresses: readonly string[], host = 'elsewhere', more: Partial<ClusterNode> = {}) => {
   const asked: string[] = []
   const identity = { host, port: 8081, scheme: 'http', master_eligibility: true }
   const bytes = (value: object) => Buffer.from(JSON.stringify(value))
@@ -24,9 +24,9 @@ const look = async (urls: readonly string[], addresses: readonly string[], host 
       describeGroup: async () => ({ state: 'Stable', members: [{ metadata: bytes(identity), assignment: bytes({ error: 0, master_identity: identity }) }] }),
     },
   } as never
-  const members: readonly Member[] = addresses.map((address, at) => member(`registry-${at}`, ['schema-registry'], at, { addresses: [address], ...more }))
-  const stage = { clock, outer: new AbortController().signal, length: 1000, deep: false }
-  const found = await readRegistry({ ...stage, ports, settings: { ...DEFAULT_REGISTRY, urls } }, seen(members))
+  const members: readonly ClusterNode[] = addresses.map((address, at) => makeNode(`registry-${at}`, ['schema-registry'], at, { addresses: [address], ...more }))
+  const stage = { clock, surveySignal: new AbortController().signal, timeout: 1000, readsSchemas: false }
+  const found = await readRegistryView({ ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY, urls } }, asKnown(members))
   if (!found.known || found.value === null) throw new Error('no registry was seen')
   const { instances, leader } = found.value
   return { nodes: instances.map((instance) => instance.member), leader: leader.known ? leader.value?.url : leader.why, asked, view: found.value }
@@ -50,7 +50,7 @@ describe('the URL of a Schema Registry', () => {
 })
 
 it('is looked for in the topic and the group that its instances are configured with', async () => {
-  const settings = seen({ 'kafkastore.topic': 'Prod_schemas', 'schema.registry.group.id': 'prod' })
+  const settings = asKnown({ 'kafkastore.topic': 'Prod_schemas', 'schema.registry.group.id': 'prod' })
   expect((await look([], ['registry:8081'], 'registry', { configured: settings })).view).toMatchObject({ topic: 'Prod_schemas', group: 'prod' })
   expect((await look([], ['registry:8081'])).view).toMatchObject({ topic: '_schemas', group: 'schema-registry' })
 })
@@ -61,13 +61,13 @@ describe('Apicurio behind the API of Confluent', () => {
   it('is well where it answers, without a group that elects a leader and without a topic', async () => {
     const found = await look(urls, [])
     expect(found.leader).toBe(urls[0])
-    expect(diagnose({ ...healthy(), registry: seen(found.view) }).verdict).toBe('healthy')
+    expect(diagnoseCluster({ ...makeHealthySurvey(), registry: asKnown(found.view) }).verdict).toBe('healthy')
   })
 
   it('is restarted as an application where it does not', async () => {
     const { view } = await look(urls, [])
-    const down = { ...view, instances: view.instances.map((instance) => ({ ...instance, reads: seen(false) })) }
-    expect(diagnose({ ...healthy(), registry: seen(down) })).toMatchObject({
+    const down = { ...view, instances: view.instances.map((instance) => ({ ...instance, reads: asKnown(false) })) }
+    expect(diagnoseCluster({ ...makeHealthySurvey(), registry: asKnown(down) })).toMatchObject({
       verdict: 'schema-registry',
       next: [],
       instead: expect.stringContaining('restart it like your applications'),

@@ -1,18 +1,18 @@
 // kdr asks for the offsets of a large cluster in parts. A silent broker must not cost its time-out in each part.
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../src/adapters/simulated/open.ts'
-import { readEnds } from '../../../src/backup/create/ends.ts'
+import { planPartitionReads } from '../../../src/backup/create/end-offsets.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import type { KafkaReader, TopicPartition } from '../../../src/ports/kafka.ts'
-import type { BackupTopic } from '../../../src/ports/kafka-backup.ts'
-import { readContents } from '../../../src/survey/contents.ts'
+import type { TopicMetadata } from '../../../src/ports/kafka-backup.ts'
+import { readClusterContents } from '../../../src/survey/contents.ts'
 
 const never = new AbortController().signal
 const SILENT = unknown<bigint>('broker 2 did not answer in time', 'ListOffsets from broker 2')
 const leaderOf = (partition: number): number => partition % 4
 
 /** Six parts. Broker 2 leads a quarter of each. */
-const TOPICS: readonly BackupTopic[] = Array.from({ length: 6 }, (_, at) => ({
+const TOPICS: readonly TopicMetadata[] = Array.from({ length: 6 }, (_, at) => ({
   name: `topic-${at}`,
   id: null,
   internal: false,
@@ -36,7 +36,7 @@ const stage = (trouble: (at: TopicPartition, times: number) => Known<bigint> | n
 
 describe('the contents', () => {
   const extentsOf = async ({ ports }: ReturnType<typeof stage>) =>
-    [...(await readContents(ports, null, never, () => {})).topics.values()].flatMap(({ partitions }) => partitions)
+    [...(await readClusterContents(ports, null, never, () => {})).topics.values()].flatMap(({ partitions }) => partitions)
 
   it('ask a silent broker once, and all its partitions are unknown', async () => {
     const staged = stage(() => SILENT)
@@ -58,19 +58,19 @@ describe('the contents', () => {
 describe('the plans of a backup', () => {
   it('ask a silent broker once, and three times at the end', async () => {
     const { ports, asked } = stage(() => SILENT)
-    const plans = await readEnds(ports, TOPICS, never)
+    const plans = await planPartitionReads(ports, TOPICS, never)
     expect(asked).toEqual({ 'last-stable': 4, 'high-watermark': 4 })
     expect(plans.filter(({ problem }) => problem === 'broker 2 did not answer in time')).toHaveLength(7500)
     expect(plans.filter(({ problem }) => problem === null)).toHaveLength(22_500)
   })
 
   it('are whole if a busy broker misses every other question', async () => {
-    const plans = await readEnds(stage((_, times) => (times % 2 === 1 ? SILENT : null)).ports, TOPICS, never)
+    const plans = await planPartitionReads(stage((_, times) => (times % 2 === 1 ? SILENT : null)).ports, TOPICS, never)
     expect(plans.filter(({ problem }) => problem === null)).toHaveLength(30_000)
   })
 
   it('are whole and in order if the broker answers only the third time', async () => {
-    const plans = await readEnds(stage((_, times) => (times < 3 ? SILENT : null)).ports, TOPICS, never)
+    const plans = await planPartitionReads(stage((_, times) => (times < 3 ? SILENT : null)).ports, TOPICS, never)
     const right = plans.filter(
       ({ topic, partition, start, end }, at) =>
         topic === `topic-${Math.floor(at / 5000)}` && partition === at % 5000 && start === 1n && end === BigInt(partition + 1),

@@ -1,22 +1,22 @@
 // Configuration: DescribeConfigs v4 returns effective values. IncrementalAlterConfigs v1 changes only
 // the given keys; the old AlterConfigs replaces all of them, and could drop `compact` from a topic.
-import type { Message } from '../message.ts'
-import type { WireReader } from '../wire.ts'
+import type { WireMessage } from '../protocol/message.ts'
+import type { WireReader } from '../protocol/wire.ts'
 
-const RESOURCE = { topic: 2, broker: 4 } as const
-export type ResourceType = keyof typeof RESOURCE
+const RESOURCE_TYPE_CODES = { topic: 2, broker: 4 } as const
+export type ConfigResourceType = keyof typeof RESOURCE_TYPE_CODES
 
-interface Answered {
+interface ConfigResourceResult {
   readonly error: number
   readonly message: string | null
   readonly name: string
 }
 
-export interface ConfigsAnswer extends Answered {
+export interface EffectiveConfigsResult extends ConfigResourceResult {
   readonly values: ReadonlyMap<string, string | null>
 }
 
-interface OwnConfigsAnswer extends Answered {
+interface ConfigOverridesResult extends ConfigResourceResult {
   readonly own: ReadonlyMap<string, string | null>
 }
 
@@ -25,16 +25,16 @@ const DYNAMIC_BROKER_CONFIG = 2
 const DYNAMIC_DEFAULT_BROKER_CONFIG = 3
 
 /** Sources of the settings that were changed on the resource itself at run time. An empty name stands for all brokers. */
-const ownSource = (type: number, name: string): number =>
-  type === RESOURCE.topic ? DYNAMIC_TOPIC_CONFIG : name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
+const getOverrideSource = (type: number, name: string): number =>
+  type === RESOURCE_TYPE_CODES.topic ? DYNAMIC_TOPIC_CONFIG : name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
 
-/** Reads the settings for which `wants` holds, by their source. */
-const readConfigs = (reader: WireReader, wants: (source: number) => boolean): ReadonlyMap<string, string | null> => {
+/** Reads only the settings of the given sources. */
+const readConfigEntries = (reader: WireReader, includesSource: (source: number) => boolean): ReadonlyMap<string, string | null> => {
   const found = new Map<string, string | null>()
   reader.array((each) => {
     const [key, value] = [each.skipString(), each.skipString()]
     each.bool() // read-only
-    if (wants(each.i8())) found.set(each.stringAt(key) ?? '', each.stringAt(value))
+    if (includesSource(each.i8())) found.set(each.stringAt(key) ?? '', each.stringAt(value))
     each.bool() // sensitive
     each.array((synonym) => {
       synonym.skipString()
@@ -49,20 +49,20 @@ const readConfigs = (reader: WireReader, wants: (source: number) => boolean): Re
   return found
 }
 
-const readResource = (reader: WireReader): { readonly answered: Answered; readonly type: number } => {
+const readResourceResult = (reader: WireReader): { readonly answered: ConfigResourceResult; readonly type: number } => {
   const refusal = { error: reader.i16(), message: reader.nullableString() }
   const type = reader.i8()
   return { answered: { ...refusal, name: reader.string() }, type }
 }
 
-interface Question {
-  readonly type: ResourceType
+interface DescribeConfigsRequest {
+  readonly type: ConfigResourceType
   readonly names: readonly string[]
   /** null: all keys. */
   readonly keys: readonly string[] | null
 }
 
-const asked: Pick<Message<Question, never>, 'name' | 'key' | 'version' | 'flexible' | 'encode'> = {
+const DESCRIBE_CONFIGS_BASE: Pick<WireMessage<DescribeConfigsRequest, never>, 'name' | 'key' | 'version' | 'flexible' | 'encode'> = {
   name: 'DescribeConfigs',
   key: 32,
   version: 4,
@@ -70,7 +70,7 @@ const asked: Pick<Message<Question, never>, 'name' | 'key' | 'version' | 'flexib
   encode: (writer, { type, names, keys }) => {
     writer.array(names, (each, name) =>
       each
-        .i8(RESOURCE[type])
+        .i8(RESOURCE_TYPE_CODES[type])
         .string(name)
         .array(keys, (list, key) => list.string(key))
         .tags(),
@@ -80,13 +80,13 @@ const asked: Pick<Message<Question, never>, 'name' | 'key' | 'version' | 'flexib
 }
 
 /** Effective values of `keys` for each resource. */
-export const DescribeConfigs: Message<Question, readonly ConfigsAnswer[]> = {
-  ...asked,
+export const DescribeConfigs: WireMessage<DescribeConfigsRequest, readonly EffectiveConfigsResult[]> = {
+  ...DESCRIBE_CONFIGS_BASE,
   decode: (reader) => {
     reader.i32() // throttle time
     return reader.array((each) => {
-      const { answered } = readResource(each)
-      const answer = { ...answered, values: readConfigs(each, () => true) }
+      const { answered } = readResourceResult(each)
+      const answer = { ...answered, values: readConfigEntries(each, () => true) }
       each.tags()
       return answer
     })
@@ -94,33 +94,33 @@ export const DescribeConfigs: Message<Question, readonly ConfigsAnswer[]> = {
 }
 
 /** Only values that were set on the topic or the broker itself at run time. Brokers answer with every key. */
-export const DescribeOwnConfigs: Message<Question, readonly OwnConfigsAnswer[]> = {
-  ...asked,
+export const DescribeConfigOverrides: WireMessage<DescribeConfigsRequest, readonly ConfigOverridesResult[]> = {
+  ...DESCRIBE_CONFIGS_BASE,
   decode: (reader) => {
     reader.i32() // throttle time
     return reader.array((each) => {
-      const { answered, type } = readResource(each)
-      const wanted = ownSource(type, answered.name)
-      const answer = { ...answered, own: readConfigs(each, (source) => source === wanted) }
+      const { answered, type } = readResourceResult(each)
+      const overrideSource = getOverrideSource(type, answered.name)
+      const answer = { ...answered, own: readConfigEntries(each, (source) => source === overrideSource) }
       each.tags()
       return answer
     })
   },
 }
 
-const SET = 0
-const DELETE = 1
+const OPERATION_SET = 0
+const OPERATION_DELETE = 1
 
-export interface ConfigChange {
-  readonly type: ResourceType
+export interface ResourceConfigChange {
+  readonly type: ConfigResourceType
   readonly name: string
   /** null deletes the override. */
   readonly changes: Readonly<Record<string, string | null>>
 }
 
 /** Each resource is changed completely or not at all, whatever happens to the others. */
-export const IncrementalAlterConfigs: Message<
-  readonly ConfigChange[],
+export const IncrementalAlterConfigs: WireMessage<
+  readonly ResourceConfigChange[],
   readonly { readonly name: string; readonly error: number; readonly message: string | null }[]
 > = {
   name: 'IncrementalAlterConfigs',
@@ -130,12 +130,12 @@ export const IncrementalAlterConfigs: Message<
   encode: (writer, resources) => {
     writer.array(resources, (each, { type, name, changes }) =>
       each
-        .i8(RESOURCE[type])
+        .i8(RESOURCE_TYPE_CODES[type])
         .string(name)
         .array(Object.entries(changes), (list, [key, value]) =>
           list
             .string(key)
-            .i8(value === null ? DELETE : SET)
+            .i8(value === null ? OPERATION_DELETE : OPERATION_SET)
             .string(value)
             .tags(),
         )

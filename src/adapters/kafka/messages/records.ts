@@ -1,14 +1,111 @@
+// Messages about the log of a partition: its offsets and its records.
+import { KdrError } from '../../../errors.ts'
+import type { EpochEndResult, TopicPartition } from '../../../ports/kafka.ts'
+import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
+import { groupRowsByTopic, readPartitionRows, type WireMessage, writePartitionRows } from '../protocol/message.ts'
+import { type WireReader, WireWriter } from '../protocol/wire.ts'
+
+// Where logs start and end: ListOffsets v7 and OffsetForLeaderEpoch v4.
+
+/** Only the leader answers a consumer (-1). Any replica answers a debugging consumer (-2), for its own log. */
+export const CONSUMER_REPLICA_ID = -1
+export const DEBUGGING_REPLICA_ID = -2
+export const LATEST_TIMESTAMP = -1n
+export const EARLIEST_TIMESTAMP = -2n
+/** The record with the latest timestamp (KIP-734). */
+export const MAX_TIMESTAMP = -3n
+export const READ_UNCOMMITTED = 0
+export const READ_COMMITTED = 1
+
+export interface ListOffsetsRow extends TopicPartition {
+  readonly error: number
+  /** The found record's timestamp; -1 where none was requested or found. */
+  readonly timestamp: bigint
+  readonly offset: bigint
+  readonly leaderEpoch: number
+}
+
+interface ListOffsetsRequest {
+  readonly replica: number
+  readonly isolation: number
+  readonly timestamp: bigint
+  /** With its own timestamp, where that differs from the common one. */
+  readonly partitions: readonly (TopicPartition & { readonly timestamp?: bigint })[]
+}
+
+const ListOffsetsV7: WireMessage<ListOffsetsRequest, readonly ListOffsetsRow[]> = {
+  name: 'ListOffsets',
+  key: 2,
+  version: 7,
+  flexible: true,
+  encode: (writer, { replica, isolation, timestamp, partitions }) => {
+    writer.i32(replica).i8(isolation)
+    writePartitionRows(writer, partitions, (list, row) =>
+      list
+        .i32(row.partition)
+        .i32(-1)
+        .i64(row.timestamp ?? timestamp)
+        .tags(),
+    )
+    writer.tags()
+  },
+  decode: (reader) => {
+    reader.i32() // throttle time
+    return readPartitionRows(reader, (row, topic): ListOffsetsRow => {
+      const partition = row.i32()
+      const error = row.i16()
+      return { topic, partition, error, timestamp: row.i64(), offset: row.i64(), leaderEpoch: row.i32() }
+    })
+  },
+}
+
+export const ListOffsets: typeof ListOffsetsV7 = {
+  ...ListOffsetsV7,
+  older: {
+    ...ListOffsetsV7,
+    version: 6,
+    splitting: {
+      split: (request) => {
+        // 2.8 would take this for a timestamp and return the first record.
+        if (request.timestamp === MAX_TIMESTAMP)
+          throw new KdrError('Kafka before 3.0 does not tell the latest record of a replica', { code: 'api-not-offered' })
+        return [request]
+      },
+      join: (_, answers) => answers.flat(),
+    },
+  },
+}
+
+interface EpochEndOffsetRow extends TopicPartition {
+  readonly error: number
+  readonly epoch: EpochEndResult['epoch']
+  readonly endOffset: bigint
+}
+
+/** Only leaders answer. For an unknown epoch, the answer is the next lower one and its end (-1 where there is none). */
+export const OffsetForLeaderEpoch: WireMessage<readonly (TopicPartition & { readonly epoch: number })[], readonly EpochEndOffsetRow[]> = {
+  name: 'OffsetForLeaderEpoch',
+  key: 23,
+  version: 4,
+  flexible: true,
+  encode: (writer, partitions) => {
+    writer.i32(CONSUMER_REPLICA_ID)
+    writePartitionRows(writer, partitions, (list, row) => list.i32(row.partition).i32(-1).i32(row.epoch).tags())
+    writer.tags()
+  },
+  decode: (reader) => {
+    reader.i32() // throttle time
+    return readPartitionRows(
+      reader,
+      (row, topic): EpochEndOffsetRow => ({ topic, error: row.i16(), partition: row.i32(), epoch: row.i32(), endOffset: row.i64() }),
+    )
+  },
+}
+
 // Fetch v11 and Produce v9. Fetch v11 is the last version with topic names that every supported broker
 // accepts. Produce v9 is the first whose errors have a message.
 
-import type { TopicPartition } from '../../../ports/kafka.ts'
-import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
-import { byTopic, type Message, readRows } from '../message.ts'
-import type { WireReader } from '../wire.ts'
-import { WireWriter } from '../wire-writer.ts'
-import { CLIENT, READ_COMMITTED } from './offsets.ts'
-
-export interface FetchQuestion extends TopicPartition {
+export interface FetchRequest extends TopicPartition {
   readonly offset: bigint
   readonly maxBytes: number
   /** In ms: how long the broker may wait for records. */
@@ -19,7 +116,7 @@ export interface FetchQuestion extends TopicPartition {
   readonly rack?: string | null
 }
 
-export interface FetchAnswer {
+export interface FetchResponse {
   readonly error: number
   readonly throttle: number
   readonly logStart: bigint
@@ -32,9 +129,9 @@ export interface FetchAnswer {
   readonly batches: Buffer
 }
 
-const EMPTY = Buffer.alloc(0)
+const NO_BATCHES = Buffer.alloc(0)
 
-const readFetched = (row: WireReader, throttle: number): FetchAnswer => {
+const readFetchPartition = (row: WireReader, throttle: number): FetchResponse => {
   row.i32() // partition
   return {
     throttle,
@@ -49,13 +146,13 @@ const readFetched = (row: WireReader, throttle: number): FetchAnswer => {
 }
 
 /** For one partition. The first batch is complete even if it is larger than `maxBytes`. */
-export const Fetch: Message<FetchQuestion, FetchAnswer> = {
+export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
   name: 'Fetch',
   key: 1,
   version: 11,
   flexible: false,
   encode: (writer, { topic, partition, offset, maxBytes, maxWait, leaderEpoch, rack }) => {
-    writer.i32(CLIENT).i32(maxWait).i32(1).i32(maxBytes).i8(READ_COMMITTED)
+    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes).i8(READ_COMMITTED)
     writer.i32(0).i32(-1) // no fetch session
     writer.oldArray([topic], (each, name) =>
       each.oldString(name).oldArray([partition], (list, index) =>
@@ -73,38 +170,38 @@ export const Fetch: Message<FetchQuestion, FetchAnswer> = {
     const throttle = reader.i32()
     const error = reader.i16()
     reader.i32() // session
-    const none = { error, throttle, logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], preferredReplica: -1, batches: EMPTY }
+    const none = { error, throttle, logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], preferredReplica: -1, batches: NO_BATCHES }
     if (error !== 0) return none
     const topics = reader.oldArray((each) => {
       each.oldString()
-      return each.oldArray((row) => readFetched(row, throttle))
+      return each.oldArray((row) => readFetchPartition(row, throttle))
     })
     // Over a quota, the answer has no topics at all (FetchContext.getThrottledResponse): the caller asks again later.
     return topics.flat()[0] ?? { ...none, error: throttle > 0 ? 0 : -1 }
   },
 }
 
-export interface ProduceRow extends TopicPartition {
+interface ProduceRequestRow extends TopicPartition {
   readonly batch: Buffer
 }
 
-interface ProduceAnswer extends TopicPartition {
+interface ProduceResponseRow extends TopicPartition {
   readonly error: number
   readonly message: string | null
   readonly baseOffset: bigint
 }
 
-export interface ProduceAnswers {
+export interface ProduceResponse {
   readonly throttle: number
-  readonly rows: readonly ProduceAnswer[]
+  readonly rows: readonly ProduceResponseRow[]
 }
 
 const ACKS_ALL = -1
 
-/** The body of Produce in parts. The batches are parts of their own, so that they need no copy. */
-export const producePieces = (rows: readonly ProduceRow[], timeout: number): readonly Buffer[] => {
-  const pieces: Buffer[] = []
-  const topics = byTopic(rows)
+/** The body of Produce as a list of buffers. Each batch is a buffer of its own, so that it needs no copy. */
+export const encodeProduceBuffers = (rows: readonly ProduceRequestRow[], timeout: number): readonly Buffer[] => {
+  const buffers: Buffer[] = []
+  const topics = groupRowsByTopic(rows)
   let writer = new WireWriter(64)
   writer.string(null).i16(ACKS_ALL).i32(timeout)
   writer.uvarint(topics.length + 1)
@@ -112,16 +209,16 @@ export const producePieces = (rows: readonly ProduceRow[], timeout: number): rea
     writer.string(topic).uvarint(partitions.length + 1)
     for (const { partition, batch } of partitions) {
       writer.i32(partition).uvarint(batch.length + 1)
-      pieces.push(writer.finish(), batch)
+      buffers.push(writer.finish(), batch)
       writer = new WireWriter(64).tags()
     }
     writer.tags()
   }
-  pieces.push(writer.tags().finish())
-  return pieces
+  buffers.push(writer.tags().finish())
+  return buffers
 }
 
-const readProduced = (row: WireReader, topic: string): ProduceAnswer => {
+const readProducePartition = (row: WireReader, topic: string): ProduceResponseRow => {
   const partition = row.i32()
   const error = row.i16()
   const baseOffset = row.i64()
@@ -129,25 +226,25 @@ const readProduced = (row: WireReader, topic: string): ProduceAnswer => {
   row.i64() // log start
   const perRecord = row.array((one) => {
     one.i32()
-    const words = one.nullableString()
+    const text = one.nullableString()
     one.tags()
-    return words
+    return text
   })
   const message = row.nullableString()
-  return { topic, partition, error, baseOffset, message: perRecord.find((words) => words !== null) ?? message }
+  return { topic, partition, error, baseOffset, message: perRecord.find((text) => text !== null) ?? message }
 }
 
 /** With acks=all, one batch for each of several partitions. `timeout`, in ms: how long the leader waits for its followers. */
-export const Produce: Message<{ readonly rows: readonly ProduceRow[]; readonly timeout: number }, ProduceAnswers> = {
+export const Produce: WireMessage<{ readonly rows: readonly ProduceRequestRow[]; readonly timeout: number }, ProduceResponse> = {
   name: 'Produce',
   key: 0,
   version: 9,
   flexible: true,
   encode: (writer, { rows, timeout }) => {
-    for (const piece of producePieces(rows, timeout)) writer.raw(piece)
+    for (const piece of encodeProduceBuffers(rows, timeout)) writer.raw(piece)
   },
   decode: (reader) => {
-    const rows = readRows(reader, readProduced)
+    const rows = readPartitionRows(reader, readProducePartition)
     return { rows, throttle: reader.i32() }
   },
 }

@@ -1,10 +1,10 @@
 // Producers by the partition leaders, and transactions by their coordinators (KIP-664):
 // DescribeProducers, ListTransactions and DescribeTransactions, each v0. And InitProducerId v4, for a producer of kdr's own.
 import type { ProducerState, TopicPartition, TransactionState } from '../../../ports/kafka.ts'
-import { type Message, readRows, writeRows } from '../message.ts'
-import type { WireReader } from '../wire.ts'
+import { readPartitionRows, type WireMessage, writePartitionRows } from '../protocol/message.ts'
+import type { WireReader } from '../protocol/wire.ts'
 
-export interface ProducersRow extends TopicPartition {
+export interface DescribeProducersRow extends TopicPartition {
   readonly error: number
   readonly message: string | null
   readonly producers: readonly ProducerState[]
@@ -21,26 +21,32 @@ const readProducer = (reader: WireReader): ProducerState => {
   return { producerId, producerEpoch, lastTimestamp, openSince: start < 0n ? null : start }
 }
 
-export const DescribeProducers: Message<readonly TopicPartition[], readonly ProducersRow[]> = {
+export const DescribeProducers: WireMessage<readonly TopicPartition[], readonly DescribeProducersRow[]> = {
   name: 'DescribeProducers',
   key: 61,
   version: 0,
   flexible: true,
   encode: (writer, partitions) => {
-    writeRows(writer, partitions, (list, row) => list.i32(row.partition))
+    writePartitionRows(writer, partitions, (list, row) => list.i32(row.partition))
     writer.tags()
   },
   decode: (reader) => {
     reader.i32() // throttle time
-    return readRows(
+    return readPartitionRows(
       reader,
-      (row, topic): ProducersRow => ({ topic, partition: row.i32(), error: row.i16(), message: row.nullableString(), producers: row.array(readProducer) }),
+      (row, topic): DescribeProducersRow => ({
+        topic,
+        partition: row.i32(),
+        error: row.i16(),
+        message: row.nullableString(),
+        producers: row.array(readProducer),
+      }),
     )
   },
 }
 
 /** All transactional ids of this coordinator, in any state. */
-export const ListTransactions: Message<null, { readonly error: number; readonly transactions: readonly TransactionState[] }> = {
+export const ListTransactions: WireMessage<null, { readonly error: number; readonly transactions: readonly TransactionState[] }> = {
   name: 'ListTransactions',
   key: 66,
   version: 0,
@@ -64,14 +70,14 @@ export const ListTransactions: Message<null, { readonly error: number; readonly 
   },
 }
 
-export interface TransactionRow {
+export interface DescribeTransactionsRow {
   readonly error: number
   readonly transactionalId: string
   readonly partitions: readonly TopicPartition[]
 }
 
 /** The partitions of each of the coordinator's transactions, without topics that this principal may not describe. */
-export const DescribeTransactions: Message<readonly string[], readonly TransactionRow[]> = {
+export const DescribeTransactions: WireMessage<readonly string[], readonly DescribeTransactionsRow[]> = {
   name: 'DescribeTransactions',
   key: 65,
   version: 0,
@@ -81,7 +87,7 @@ export const DescribeTransactions: Message<readonly string[], readonly Transacti
   },
   decode: (reader) => {
     reader.i32() // throttle time
-    return reader.array((each): TransactionRow => {
+    return reader.array((each): DescribeTransactionsRow => {
       const error = each.i16()
       const transactionalId = each.string()
       each.string() // state
@@ -101,22 +107,22 @@ export const DescribeTransactions: Message<readonly string[], readonly Transacti
   },
 }
 
-interface ProducerIdAnswer {
+interface InitProducerIdResponse {
   readonly error: number
   readonly id: bigint
   readonly epoch: number
 }
 
 /** Without a transactional id, there is no timeout. */
-const NO_TIMEOUT = 0x7fffffff
+const NO_TRANSACTION_TIMEOUT = 0x7fffffff
 
 /** The identity of an idempotent producer. One is enough for all partitions. */
-export const InitProducerId: Message<null, ProducerIdAnswer> = {
+export const InitProducerId: WireMessage<null, InitProducerIdResponse> = {
   name: 'InitProducerId',
   key: 22,
   version: 4,
   flexible: true,
-  encode: (writer) => writer.string(null).i32(NO_TIMEOUT).i64(-1n).i16(-1).tags(),
+  encode: (writer) => writer.string(null).i32(NO_TRANSACTION_TIMEOUT).i64(-1n).i16(-1).tags(),
   decode: (reader) => {
     reader.i32() // throttle time
     return { error: reader.i16(), id: reader.i64(), epoch: reader.i16() }

@@ -1,85 +1,332 @@
-// The volume claims of a node, and the volumes behind them. A claim that is gone may have left a volume with its data.
+// Volume claims: their size, growing them, and binding a Released volume to its claim again. Whether a claim can grow
+// depends on its StorageClass, and on who sets its size.
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import { KdrError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { VolumeClaimSize } from '../../../ports/platform.ts'
+import { formatDuration, type Millis } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { readKubeObject } from '../objects.ts'
+import { buildClaimName } from '../read/roster.ts'
+import { listObjectEvents } from '../read/snapshot.ts'
 
-import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
-import { known } from '../../../model/known.ts'
-import type { Backing, Volume } from '../../../model/member.ts'
-import { ordinalOf } from '../../../model/stateful-sets.ts'
-import { claimName, type Entry } from '../read/roster.ts'
-import type { Snapshot } from '../read/snapshot.ts'
-
-export interface Mount {
-  readonly name: string
-  readonly path: string
-  /** null: the volume ends with the pod, or is a folder of the Kubernetes node. */
-  readonly claim: string | null
+const QUANTITY_UNITS: Readonly<Record<string, number>> = {
+  '': 1,
+  k: 1e3,
+  M: 1e6,
+  G: 1e9,
+  T: 1e12,
+  P: 1e15,
+  Ki: 2 ** 10,
+  Mi: 2 ** 20,
+  Gi: 2 ** 30,
+  Ti: 2 ** 40,
+  Pi: 2 ** 50,
 }
 
-const claimOf = (volume: V1Volume, pod: string): string | null =>
-  volume.persistentVolumeClaim?.claimName ?? (volume.ephemeral === undefined ? null : `${pod}-${volume.name}`)
-
-/** Kinds of volume that may hold a node's data; all others are configuration. */
-const mayHoldData = (volume: V1Volume, pod: string): boolean => claimOf(volume, pod) !== null || volume.emptyDir !== undefined || volume.hostPath !== undefined
-
-/** Where the main container mounts which claim; for a missing pod, as its StatefulSet would create it. */
-export const mountsOf = ({ name, pod, container, set }: Entry): readonly Mount[] => {
-  const volumes = pod?.spec?.volumes ?? set?.spec?.template?.spec?.volumes ?? []
-  const templates = (set?.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => metadata?.name ?? '')
-  return (container?.volumeMounts ?? []).flatMap(({ name: volume, mountPath: path, readOnly }: V1VolumeMount): Mount[] => {
-    if (readOnly === true) return []
-    const found = volumes.find((candidate) => candidate.name === volume)
-    if (pod === null && templates.includes(volume)) return [{ name: volume, path, claim: claimName(volume, set?.metadata?.name ?? '', ordinalOf(name)) }]
-    return found !== undefined && mayHoldData(found, name) ? [{ name: volume, path, claim: claimOf(found, name) }] : []
-  })
+/** `10Gi`, `1500M`, `1e9`; null: no such quantity. */
+export const parseKubeQuantity = (quantity: string): number | null => {
+  const [, count, unit = ''] = /^(\d+(?:\.\d+)?(?:e\d+)?)([kMGTP]i?|Ki)?$/.exec(quantity) ?? []
+  const factor = QUANTITY_UNITS[unit]
+  return count === undefined || factor === undefined ? null : Number(count) * factor
 }
 
-/** Local and zonal disks name their Kubernetes node in the node affinity, by host name or by node name. */
-const nodeOf = (volume: V1PersistentVolume | undefined, { nodes }: Snapshot): string | null => {
-  const terms = volume?.spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
-  const [host, ...others] = terms.flatMap(({ matchExpressions = [], matchFields = [] }) =>
-    [...matchExpressions, ...matchFields].flatMap(({ key, operator, values = [] }) =>
-      operator === 'In' && (key === 'kubernetes.io/hostname' || key === 'metadata.name') ? values : [],
-    ),
+/** Throws `claim-unreadable`. */
+const parseClaimBytes = (quantity: string | undefined, claim: string): number => {
+  const bytes = parseKubeQuantity(quantity ?? '')
+  if (bytes !== null) return bytes
+  throw new KdrError(`volume claim ${claim} has no size that kdr can read: ${quantity ?? 'none'}`, { code: 'claim-unreadable' })
+}
+
+/** Uses `list`, which kdr may do anyway. Throws `not-found`. */
+export const readVolumeClaim = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolumeClaim> => {
+  const { core, namespace } = client
+  const { items } = await client.call(signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (options) =>
+    core.listNamespacedPersistentVolumeClaim({ namespace, fieldSelector: `metadata.name=${name}` }, options),
   )
-  if (host === undefined || others.length > 0) return null
-  const named = nodes.known ? nodes.value.find(({ metadata }) => metadata?.labels?.['kubernetes.io/hostname'] === host) : undefined
-  return named?.metadata?.name ?? host
+  const claim = items.find(({ metadata }) => metadata?.name === name)
+  if (claim === undefined) throw new KdrError(`there is no volume claim ${name}`, { code: 'not-found' })
+  return claim
 }
 
-const phaseOf = (claim: V1PersistentVolumeClaim): string =>
-  claim.metadata?.deletionTimestamp === undefined ? (claim.status?.phase ?? 'Pending') : 'Terminating'
+/** The volume is larger already. Its file system grows when a pod mounts it. */
+const isResizePending = ({ status }: V1PersistentVolumeClaim): boolean =>
+  status?.conditions?.some(({ type, status: holds }) => type === 'FileSystemResizePending' && holds === 'True') === true
 
-const whenReleased = ({ status }: V1PersistentVolume): number => new Date(status?.lastPhaseTransitionTime ?? 0).getTime()
+export const getClaimSize = (claim: V1PersistentVolumeClaim): Pick<VolumeClaimSize, 'claim' | 'bytes' | 'wanted' | 'pending'> => {
+  const name = claim.metadata?.name ?? ''
+  const wanted = parseClaimBytes(claim.spec?.resources?.requests?.['storage'], name)
+  const pending = isResizePending(claim)
+  return { claim: name, wanted, pending, bytes: pending ? wanted : parseClaimBytes(claim.status?.capacity?.['storage'], name) }
+}
 
-/** A volume that is Available and still names a claim was released for that claim alone, so it counts, too. */
-const LEFT = ['Released', 'Available']
+/** Strimzi grows its claims itself, by the size in its own resource. */
+const checkStrimziManaged = ({ metadata }: V1PersistentVolumeClaim, namespace: string): string | null => {
+  const { 'strimzi.io/cluster': cluster, 'strimzi.io/pool-name': pool } = metadata?.labels ?? {}
+  if (cluster === undefined) return null
+  const resource = pool === undefined ? `kafka ${shellQuote(cluster)}` : `kafkanodepool ${shellQuote(pool)}`
+  return `Strimzi sets its size and grows it: raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}`
+}
 
-/** Volumes that once belonged to a claim of this name and were kept, the latest first: kdr may give their data back. */
-const releasedOf = (name: string, namespace: string, { volumes }: Snapshot): readonly V1PersistentVolume[] =>
-  (volumes.known ? volumes.value : [])
-    .filter(({ spec, status }) => LEFT.includes(status?.phase ?? '') && spec?.claimRef?.name === name && spec.claimRef.namespace === namespace)
-    .sort((a, b) => whenReleased(b) - whenReleased(a))
+interface KubeStorageClass {
+  readonly allowVolumeExpansion?: boolean
+}
 
-/** For a claim that is gone, this still names the volume that it left behind. */
-export const backingOf = (name: string, namespace: string, snapshot: Snapshot): Backing => {
-  const { claims, volumes } = snapshot
-  const claim = claims.known ? claims.value.find(({ metadata }) => metadata?.name === name) : undefined
-  const bound = volumes.known ? volumes.value.find(({ metadata }) => metadata?.name === claim?.spec?.volumeName) : undefined
-  const [left] = claim === undefined ? releasedOf(name, namespace, snapshot) : []
-  const volume = bound ?? left
-  const absent = !claims.known ? 'Unknown' : left === undefined ? 'Missing' : 'Released'
-  return {
-    claim: name,
-    phase: claim === undefined ? absent : phaseOf(claim),
-    volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
-    reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
-    node: nodeOf(volume, snapshot),
+const checkClassExpansion = async (client: KubeClient, { spec }: V1PersistentVolumeClaim, signal: AbortSignal): Promise<string | null> => {
+  const name = spec?.storageClassName ?? ''
+  if (name === '') return 'it has no StorageClass'
+  const found = await readKubeObject<KubeStorageClass>(client, { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } }, signal)
+  if (found.allowVolumeExpansion === true) return null
+  const allow = `kubectl patch storageclass ${shellQuote(name)} -p '{"allowVolumeExpansion":true}'`
+  return `StorageClass ${name} does not allow volume expansion. If its driver can grow volumes, allow it: ${allow}`
+}
+
+/** Only the claim grows. The template cannot be changed, so it keeps the old size. */
+const findClaimStatefulSet = async (client: KubeClient, name: string, signal: AbortSignal): Promise<string | null> => {
+  const { apps, namespace } = client
+  const { items } = await client.call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
+    apps.listNamespacedStatefulSet({ namespace }, options),
+  )
+  const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
+  const owner = items.find(({ metadata, spec }) =>
+    spec?.volumeClaimTemplates?.some((template) => buildClaimName(template.metadata?.name ?? '', metadata?.name ?? '', ordinal) === name),
+  )
+  return owner?.metadata?.name ?? null
+}
+
+/** Throws `not-found`, `claim-unreadable`, and what the API refuses. */
+export const readClaimSize = async (client: KubeClient, name: string, signal: AbortSignal): Promise<VolumeClaimSize> => {
+  const claim = await readVolumeClaim(client, name, signal)
+  const fixed = checkStrimziManaged(claim, client.namespace) ?? (await checkClassExpansion(client, claim, signal))
+  return { ...getClaimSize(claim), fixed, set: await findClaimStatefulSet(client, name, signal) }
+}
+
+// Grows a volume claim and waits for its volume. A driver that cannot grow it says so in the claim's status or in an event: then kdr waits
+// no longer.
+
+const GROW_POLL_INTERVAL_MS: Millis = 1000
+
+interface ClaimGrowTimeouts {
+  /** How long the kubelet may take to grow the file system of a volume that is mounted. After that, only a new pod does it. */
+  readonly mounted: Millis
+  /** After this, a failure in the events counts: the driver may have succeeded at its second try. */
+  readonly failing: Millis
+  readonly total: Millis
+}
+
+const DEFAULT_GROW_TIMEOUTS: ClaimGrowTimeouts = { mounted: 30_000, failing: 60_000, total: 300_000 }
+
+/** Why the driver or the kubelet has given up, from the claim's status; null: it has not. */
+const getResizeFailure = ({ status }: V1PersistentVolumeClaim): string | null => {
+  const failed = status?.conditions?.find(({ type, status: holds }) => /^(?:Controller|Node)ResizeError$/.test(type) && holds === 'True')
+  if (failed !== undefined) return failed.message ?? failed.type
+  const storage = status?.allocatedResourceStatuses?.['storage']
+  return /(?:Failed|Infeasible)$/.test(storage ?? '') ? `its driver cannot grow it to that size (${storage})` : null
+}
+
+const readLastResizeEvent = async (
+  client: KubeClient,
+  name: string,
+  signal: AbortSignal,
+): Promise<{ readonly words: string; readonly failed: boolean } | null> => {
+  const events = await listObjectEvents(client, signal, name)
+  const last = events.known ? events.value.findLast(({ reason }) => /Resiz|Expand/.test(reason ?? '')) : undefined
+  return last === undefined ? null : { words: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }
+}
+
+const notGrownError = (name: string, why: string): KdrError =>
+  new KdrError(`volume claim ${name} has not grown: ${why}`, {
+    code: 'not-grown',
+    hint: `kubectl describe pvc ${shellQuote(name)} shows more. kdr runs resume goes on once it has grown`,
+  })
+
+const waitForGrowth = async (client: KubeClient, name: string, targetBytes: number, timeouts: ClaimGrowTimeouts, signal: AbortSignal): Promise<void> => {
+  const begin = performance.now()
+  for (;;) {
+    const claim = await readVolumeClaim(client, name, signal)
+    const { bytes, pending } = getClaimSize(claim)
+    const waited = performance.now() - begin
+    if (bytes >= targetBytes && (!pending || waited >= timeouts.mounted)) return
+    const refused = getResizeFailure(claim)
+    if (refused !== null) throw notGrownError(name, refused)
+    if (waited >= timeouts.failing) {
+      const event = await readLastResizeEvent(client, name, signal)
+      if (event?.failed === true) throw notGrownError(name, event.words)
+      if (waited >= timeouts.total) throw notGrownError(name, `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.words}`}`)
+    }
+    await sleep(GROW_POLL_INTERVAL_MS, undefined, { signal }).catch(() => {
+      throw notGrownError(name, 'kdr has stopped waiting')
+    })
   }
 }
 
-/** Another volume that still names this claim may hold the data, so the state's text must mention it. */
-export const withReleased = (state: Volume['state'], backing: Backing | null, namespace: string, snapshot: Snapshot): Volume['state'] => {
-  if (backing === null) return state
-  const others = releasedOf(backing.claim, namespace, snapshot).flatMap(({ metadata }) => (metadata?.name === backing.volume ? [] : [metadata?.name]))
-  const words = others.map((name) => `; volume ${name}, Released, still names this claim`).join('')
-  return state.known ? known(state.value, `${state.by}${words}`) : { ...state, why: `${state.why}${words}` }
+const requestClaimSize = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, targetBytes: number, signal: AbortSignal): Promise<void> => {
+  const { core, namespace } = client
+  const name = metadata?.name ?? ''
+  const body = [
+    { op: 'test', path: '/metadata/resourceVersion', value: metadata?.resourceVersion },
+    { op: 'replace', path: '/spec/resources/requests/storage', value: String(targetBytes) },
+  ]
+  await client.call(signal, { verb: 'patch', resource: 'persistentvolumeclaims', name }, (options) =>
+    core.patchNamespacedPersistentVolumeClaim({ name, namespace, body, fieldManager: 'kdr' }, options),
+  )
+}
+
+/**
+ * If the claim already asks for as much, an earlier try or another user has changed it: kdr only waits for the volume. Throws
+ * `claim-changed`, `not-grown`, and what the API refuses, a quota for example.
+ */
+export const growVolumeClaim = async (
+  client: KubeClient,
+  checked: VolumeClaimSize,
+  targetBytes: number,
+  signal: AbortSignal,
+  timeouts: ClaimGrowTimeouts = DEFAULT_GROW_TIMEOUTS,
+): Promise<void> => {
+  const name = checked.claim
+  const claim = await readVolumeClaim(client, name, signal)
+  const { wanted } = getClaimSize(claim)
+  if (wanted !== checked.wanted && wanted < targetBytes)
+    throw new KdrError(`volume claim ${name} has changed since kdr checked it: it asks for ${wanted} bytes, not ${checked.wanted}`, {
+      code: 'claim-changed',
+      exit: 'refused',
+      hint: 'run the same command again',
+    })
+  if (wanted < targetBytes) await requestClaimSize(client, claim, targetBytes, signal)
+  await waitForGrowth(client, name, targetBytes, timeouts, signal)
+}
+
+// Binds a Released volume to its former claim again: only the claim was deleted, the data still exists.
+
+const BIND_POLL_INTERVAL_MS: Millis = 500
+const BIND_TIMEOUT_MS: Millis = 60_000
+
+const rebindRefusedError = (message: string, code: string, hint?: string): KdrError =>
+  new KdrError(message, { code, exit: 'refused', ...(hint === undefined ? {} : { hint }) })
+
+const readVolume = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolume> =>
+  client.call(signal, { verb: 'get', resource: 'persistentvolumes', name, namespace: null }, (options) => client.core.readPersistentVolume({ name }, options))
+
+const readClaimOrNull = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolumeClaim | null> => {
+  const { core, namespace } = client
+  try {
+    return await client.call(signal, { verb: 'get', resource: 'persistentvolumeclaims', name }, (options) =>
+      core.readNamespacedPersistentVolumeClaim({ name, namespace }, options),
+    )
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'not-found') return null
+    throw error
+  }
+}
+
+/** An earlier try may have come this far: then the volume waits for the claim that it names. */
+const isReservedForClaim = ({ spec, status }: V1PersistentVolume): boolean =>
+  status?.phase === 'Available' && spec?.claimRef !== undefined && spec.claimRef.uid === undefined
+
+/** Only its last claim gets the volume back: any other claim would get another node's data. */
+const assertVolumeReleased = (volume: V1PersistentVolume, claim: string, namespace: string): void => {
+  const { metadata, spec, status } = volume
+  const { name } = metadata ?? {}
+  const { claimRef, persistentVolumeReclaimPolicy: policy } = spec ?? {}
+  if (status?.phase !== 'Released' && !isReservedForClaim(volume))
+    throw rebindRefusedError(`volume ${name} is ${status?.phase}, not Released`, 'volume-not-released')
+  if (policy === 'Delete') throw rebindRefusedError(`volume ${name} is Released with reclaim policy Delete: it is being deleted`, 'volume-not-released')
+  if (claimRef?.name !== claim || claimRef.namespace !== namespace)
+    throw rebindRefusedError(
+      `volume ${name} belonged to volume claim ${claimRef?.namespace}/${claimRef?.name}, not to ${namespace}/${claim}`,
+      'volume-not-released',
+    )
+}
+
+const assertClaimFree = (claim: V1PersistentVolumeClaim, volume: string): void => {
+  const { metadata, spec } = claim
+  if (metadata?.deletionTimestamp !== undefined)
+    throw rebindRefusedError(`volume claim ${metadata.name} is being deleted`, 'claim-in-use', 'a pod still uses the claim: wait until that pod is gone')
+  if (spec?.volumeName !== undefined && spec.volumeName !== volume)
+    throw rebindRefusedError(
+      `volume claim ${metadata?.name} already has volume ${spec.volumeName}`,
+      'claim-in-use',
+      'if that volume is blank, stop its pod and delete the claim first',
+    )
+}
+
+/** Keeps the claim's name and namespace in the volume, so that no other claim can take the volume meanwhile. */
+const clearClaimUid = async (client: KubeClient, { metadata, spec }: V1PersistentVolume, signal: AbortSignal): Promise<void> => {
+  const { name = '', resourceVersion } = metadata ?? {}
+  const body = [
+    { op: 'test', path: '/metadata/resourceVersion', value: resourceVersion },
+    { op: 'remove', path: '/spec/claimRef/uid' },
+    ...(spec?.claimRef?.resourceVersion === undefined ? [] : [{ op: 'remove', path: '/spec/claimRef/resourceVersion' }]),
+  ]
+  await client.call(signal, { verb: 'patch', resource: 'persistentvolumes', name, namespace: null }, (options) =>
+    client.core.patchPersistentVolume({ name, body, fieldManager: 'kdr' }, options),
+  )
+}
+
+const buildClaimForVolume = ({ metadata, spec }: V1PersistentVolume, name: string, namespace: string): V1PersistentVolumeClaim => ({
+  apiVersion: 'v1',
+  kind: 'PersistentVolumeClaim',
+  metadata: { name, namespace },
+  spec: {
+    accessModes: spec?.accessModes ?? [],
+    resources: { requests: { storage: spec?.capacity?.['storage'] ?? '0' } },
+    // An empty class means none. Without the field, Kubernetes would fill in the default class.
+    storageClassName: spec?.storageClassName ?? '',
+    volumeMode: spec?.volumeMode ?? 'Filesystem',
+    ...(metadata?.name === undefined ? {} : { volumeName: metadata.name }),
+  },
+})
+
+const pinClaimToVolume = async (
+  client: KubeClient,
+  volume: V1PersistentVolume,
+  claim: V1PersistentVolumeClaim | null,
+  name: string,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { core, namespace } = client
+  const resource = 'persistentvolumeclaims'
+  if (claim === null) {
+    const body = buildClaimForVolume(volume, name, namespace)
+    await client.call(signal, { verb: 'create', resource, name }, (options) =>
+      core.createNamespacedPersistentVolumeClaim({ namespace, body, fieldManager: 'kdr' }, options),
+    )
+  } else if (claim.spec?.volumeName === undefined) {
+    const body = [
+      { op: 'test', path: '/metadata/resourceVersion', value: claim.metadata?.resourceVersion },
+      { op: 'add', path: '/spec/volumeName', value: volume.metadata?.name },
+    ]
+    await client.call(signal, { verb: 'patch', resource, name }, (options) =>
+      core.patchNamespacedPersistentVolumeClaim({ name, namespace, body, fieldManager: 'kdr' }, options),
+    )
+  }
+}
+
+const waitForBound = async (client: KubeClient, claim: string, volume: string, signal: AbortSignal): Promise<void> => {
+  const deadline = performance.now() + BIND_TIMEOUT_MS
+  for (;;) {
+    const now = await readClaimOrNull(client, claim, signal)
+    if (now?.status?.phase === 'Bound' && now.spec?.volumeName === volume) return
+    if (performance.now() >= deadline)
+      throw new KdrError(`claim ${claim} is ${now?.status?.phase ?? 'gone'}, not bound to volume ${volume}`, {
+        code: 'not-bound',
+        hint: `kubectl describe pvc ${shellQuote(claim)}`,
+      })
+    await sleep(BIND_POLL_INTERVAL_MS, undefined, { signal })
+  }
+}
+
+/**
+ * Clears what ties the volume to the deleted claim, then binds it to a claim of that name, created again if missing.
+ * Resolves when they are bound. Throws `volume-not-released`, `claim-in-use`, `not-bound`, and what the API refuses.
+ */
+export const rebindReleasedVolume = async (client: KubeClient, volume: string, claim: string, signal: AbortSignal): Promise<void> => {
+  const found = await readVolume(client, volume, signal)
+  assertVolumeReleased(found, claim, client.namespace)
+  const existing = await readClaimOrNull(client, claim, signal)
+  if (existing !== null) assertClaimFree(existing, volume)
+  if (!isReservedForClaim(found)) await clearClaimUid(client, found, signal)
+  await pinClaimToVolume(client, found, existing, claim, signal)
+  await waitForBound(client, claim, volume, signal)
 }

@@ -1,111 +1,120 @@
 // A short-lived pod of kdr's own that mounts the volume claims of a node whose own pod does not run. kdr runs commands
-// in it and then removes it. There is no other way to read or write such a volume claim.
+// in it and then removes it. There is no other way to read, clear or write such a volume claim.
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { V1Pod, V1PodSpec, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
+import type { V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import { shellWord } from '../../../model/shell-word.ts'
+import type { ReplicaOnDisk } from '../../../model/disks.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { ZooKeeperFile } from '../../../model/zookeeper-data.ts'
+import type { DiskCleanupResult } from '../../../ports/platform.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
-import type { Output, Run } from '../../log-dir/run.ts'
+import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
+import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
+import type { DiskShell, DiskShellOutput } from '../../log-dir/shell.ts'
+import { installZkDataByShell } from '../../zookeeper/install-data.ts'
 import type { KubeClient } from '../client.ts'
-import { execRaw } from '../network/exec.ts'
-import type { Entry } from '../read/roster.ts'
-import { listAll } from '../read/snapshot.ts'
-import { lookAtPod, notSeen } from '../write/pod-look.ts'
-import { progressOf } from '../write/pod-writes.ts'
-import { type Mount, mountsOf } from './claims.ts'
+import { execInPodRaw } from '../network/exec.ts'
+import { createKubeObject } from '../objects.ts'
+import { getPodStartProgress } from '../pod-writes.ts'
+import { podOutcomeUnknownError, tryReadPod } from '../read/pods.ts'
+import { buildClaimName, getContainerEnv, type RosterEntry } from '../read/roster.ts'
+import { listAllPages } from '../read/snapshot.ts'
+import { readKubeWorkload } from '../workload-writes.ts'
+import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput } from './contents.ts'
+import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 
-const POLL: Millis = 300
+const POLL_INTERVAL_MS: Millis = 300
 /** With the image on the Kubernetes node and a volume that attaches, this takes seconds. */
-const DEADLINE: Millis = 60_000
-const GONE: Millis = 60_000
+const START_TIMEOUT_MS: Millis = 60_000
+const DELETE_TIMEOUT_MS: Millis = 60_000
 /** After this time the kubelet ends the pod, even if kdr was killed. */
-const STAY: Millis = 900_000
-const CONTAINER = 'kdr'
-const OURS = { 'app.kubernetes.io/managed-by': 'kdr' }
-const PURPOSE = 'kdr.dev/purpose'
+const MAX_LIFETIME_MS: Millis = 900_000
+const CONTAINER_NAME = 'kdr'
+const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
+const PURPOSE_LABEL = 'kdr.dev/purpose'
 
-export const textOf = ({ stdout }: Pick<Output, 'stdout'>): { readonly stdout: string } => ({ stdout: stdout.toString('utf8') })
+const decodeStdout = ({ stdout }: Pick<DiskShellOutput, 'stdout'>): { readonly stdout: string } => ({ stdout: stdout.toString('utf8') })
 
-/** By purpose: how the pod's name begins. */
-const VERBS = { 'look-at-disks': 'kdr-look', 'place-copy': 'kdr-place', 'clear-leftovers': 'kdr-clear' } as const
+const NAME_PREFIXES = { 'look-at-disks': 'kdr-look', 'place-copy': 'kdr-place', 'clear-leftovers': 'kdr-clear' } as const
 
-interface Visit {
-  readonly purpose: keyof typeof VERBS
+interface DiskPodRequest {
+  readonly purpose: keyof typeof NAME_PREFIXES
   readonly mounts: readonly V1VolumeMount[]
   readonly volumes: readonly V1Volume[]
 }
 
-export interface Claimed extends Mount {
+interface ClaimMount extends PodDataMount {
   readonly claim: string
   readonly subPath: string
 }
 
 /** Throws `disk-unreachable` where the folder's name depends on variables that only the node's own pod has. */
-export const claimedOf = (entry: Entry): readonly Claimed[] =>
-  mountsOf(entry).flatMap(({ claim, ...mount }): Claimed[] => {
+const listClaimMounts = (entry: RosterEntry): readonly ClaimMount[] =>
+  listDataMounts(entry).flatMap(({ claim, ...mount }): ClaimMount[] => {
     if (claim === null) return []
     const { subPath = '', subPathExpr } = entry.container?.volumeMounts?.find(({ mountPath }) => mountPath === mount.path) ?? {}
     if (subPathExpr === undefined) return [{ ...mount, claim, subPath }]
     throw new KdrError(`${entry.name} keeps its data in a folder whose name comes from its pod's environment (${subPathExpr})`, { code: 'disk-unreachable' })
   })
 
-const nameOf = ({ purpose }: Visit, { name }: Entry): string => `${VERBS[purpose]}-${name}`
+const buildPodName = ({ purpose }: DiskPodRequest, { name }: RosterEntry): string => `${NAME_PREFIXES[purpose]}-${name}`
 
 /** Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod. */
-const bodyOf = (entry: Entry, visit: Visit): V1Pod => {
-  const { tolerations, nodeSelector, affinity, imagePullSecrets, securityContext, serviceAccountName, schedulerName } = entry.set?.spec?.template?.spec ?? {}
+const buildDiskPod = (entry: RosterEntry, request: DiskPodRequest): V1Pod => {
+  const { tolerations, nodeSelector, affinity, imagePullSecrets, securityContext, serviceAccountName, schedulerName } =
+    entry.statefulSet?.spec?.template?.spec ?? {}
   // The first pod that mounts a new claim may decide the volume's Kubernetes node, so the affinity must hold, too.
-  const where = visit.purpose === 'place-copy' ? { affinity } : {}
+  const where = request.purpose === 'place-copy' ? { affinity } : {}
   // A pod that crashes keeps its volumes attached to its Kubernetes node.
   const { nodeName } = entry.pod?.spec ?? {}
   // The service account may be what allows the pod to pull the image, or to run as that user (OpenShift).
-  const wanted = Object.entries({ tolerations, nodeSelector, imagePullSecrets, securityContext, serviceAccountName, schedulerName, nodeName, ...where })
-  const given = Object.fromEntries(wanted.filter(([, value]) => value !== undefined))
+  const inherited = Object.entries({ tolerations, nodeSelector, imagePullSecrets, securityContext, serviceAccountName, schedulerName, nodeName, ...where })
+  const defined = Object.fromEntries(inherited.filter(([, value]) => value !== undefined))
   const { container } = entry
   const own = container?.securityContext === undefined ? {} : { securityContext: container.securityContext }
   const pull = container?.imagePullPolicy === undefined ? {} : { imagePullPolicy: container.imagePullPolicy }
   const spec: V1PodSpec = {
-    ...given,
+    ...defined,
     restartPolicy: 'Never',
-    activeDeadlineSeconds: STAY / 1000,
+    activeDeadlineSeconds: MAX_LIFETIME_MS / 1000,
     terminationGracePeriodSeconds: 1,
     automountServiceAccountToken: false,
     containers: [
       {
-        name: CONTAINER,
+        name: CONTAINER_NAME,
         image: container?.image ?? '',
         ...pull,
         ...own,
-        command: ['sh', '-c', `exec sleep ${STAY / 1000}`],
+        command: ['sh', '-c', `exec sleep ${MAX_LIFETIME_MS / 1000}`],
         resources: { requests: { cpu: '10m', memory: '32Mi' }, limits: { cpu: '500m', memory: '128Mi' } },
-        volumeMounts: [...visit.mounts],
+        volumeMounts: [...request.mounts],
       },
     ],
-    volumes: [...visit.volumes],
+    volumes: [...request.volumes],
   }
-  return { metadata: { name: nameOf(visit, entry), labels: { ...OURS, [PURPOSE]: visit.purpose } }, spec }
+  return { metadata: { name: buildPodName(request, entry), labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose } }, spec }
 }
 
 /** Resolves when the pod is gone, so that the next pod finds the disk free. Throws `not-removed`. */
-const remove = async (client: KubeClient, name: string): Promise<void> => {
+const deletePodAndWait = async (client: KubeClient, name: string): Promise<void> => {
   const { core, namespace } = client
-  const signal = AbortSignal.timeout(GONE)
+  const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
   try {
     await client.call(signal, { verb: 'delete', resource: 'pods', name }, (options) =>
       core.deleteNamespacedPod({ name, namespace, body: { gracePeriodSeconds: 1 } }, options),
     )
     for (;;) {
-      const look = await lookAtPod(client, name, signal)
-      if ('pod' in look && look.pod === null) return
-      await sleep(POLL, undefined, { signal })
+      const result = await tryReadPod(client, name, signal)
+      if ('pod' in result && result.pod === null) return
+      await sleep(POLL_INTERVAL_MS, undefined, { signal })
     }
-  } catch (thrown) {
-    if (thrown instanceof KdrError && thrown.code === 'not-found') return
-    if (!signal.aborted) throw thrown
-    throw new KdrError(`pod ${name}, which kdr created to mount a disk, still exists ${formatDuration(GONE)} after kdr deleted it`, {
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'not-found') return
+    if (!signal.aborted) throw error
+    throw new KdrError(`pod ${name}, which kdr created to mount a disk, still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
       code: 'not-removed',
-      hint: `kubectl delete pod ${shellWord(name)}; add --force only if its Kubernetes node is gone for good`,
-      cause: thrown,
+      hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
+      cause: error,
     })
   }
 }
@@ -115,77 +124,200 @@ const remove = async (client: KubeClient, name: string): Promise<void> => {
  * this run, and pods that cannot be removed, for example on a Kubernetes node that is gone. Such a pod
  * is an error only if it has the name that is needed now.
  */
-const removeLeftovers = async (client: KubeClient, name: string, spared: Set<string>, signal: AbortSignal): Promise<void> => {
+const deleteLeftoverPods = async (client: KubeClient, name: string, spared: Set<string>, signal: AbortSignal): Promise<void> => {
   const { core, namespace } = client
-  const labelSelector = [...Object.entries(OURS).map(([key, value]) => `${key}=${value}`), PURPOSE].join()
-  const left = await listAll(client, signal, { verb: 'list', resource: 'pods' }, (page, options) =>
+  const labelSelector = [...Object.entries(KDR_LABELS).map(([key, value]) => `${key}=${value}`), PURPOSE_LABEL].join()
+  const left = await listAllPages(client, signal, { verb: 'list', resource: 'pods' }, (page, options) =>
     core.listNamespacedPod({ namespace, labelSelector, ...page }, options),
   )
   const names = left.flatMap(({ metadata }) => metadata?.name ?? []).filter((each) => each === name || !spared.has(each))
   const sweep = async (each: string): Promise<void> => {
     try {
-      await remove(client, each)
-    } catch (thrown) {
-      if (each === name) throw thrown
+      await deletePodAndWait(client, each)
+    } catch (error) {
+      if (each === name) throw error
       spared.add(each)
     }
   }
   await Promise.all(names.map(sweep))
 }
 
-const create = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promise<V1Pod> =>
+const createPod = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promise<V1Pod> =>
   client.call(signal, { verb: 'create', resource: 'pods', name: body.metadata?.name ?? '' }, (options) =>
     client.core.createNamespacedPod({ namespace: client.namespace, body, fieldManager: 'kdr' }, options),
   )
 
-const untilRunning = async (client: KubeClient, name: string, signal: AbortSignal): Promise<void> => {
+const waitForRunning = async (client: KubeClient, name: string, signal: AbortSignal): Promise<void> => {
   const begin = performance.now()
   for (;;) {
-    const look = await lookAtPod(client, name, signal)
+    const result = await tryReadPod(client, name, signal)
     const waited = performance.now() - begin
-    if ('trouble' in look) {
-      if (waited >= DEADLINE) throw notSeen(`pod ${name} runs`, waited, look.trouble)
+    if ('trouble' in result) {
+      if (waited >= START_TIMEOUT_MS) throw podOutcomeUnknownError(`pod ${name} runs`, waited, result.trouble)
     } else {
-      const phase = look.pod?.status?.phase
+      const phase = result.pod?.status?.phase
       if (phase === 'Running') return
-      if (waited >= DEADLINE || phase === 'Failed' || phase === 'Succeeded')
+      if (waited >= START_TIMEOUT_MS || phase === 'Failed' || phase === 'Succeeded')
         throw new KdrError(
-          `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(waited)}: ${progressOf(look.pod, null).waits}`,
+          `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(waited)}: ${getPodStartProgress(result.pod, null).waits}`,
           {
             code: 'disk-unreachable',
           },
         )
     }
-    await sleep(POLL, undefined, { signal })
+    await sleep(POLL_INTERVAL_MS, undefined, { signal })
   }
 }
 
-/** Settles when the pod is gone again. Throws `disk-unreachable`, `outcome-unknown`, `not-removed`, and what the API refuses. */
-export type Visitor = <T>(entry: Entry, what: Visit, work: (run: Run) => Promise<T>, signal: AbortSignal) => Promise<T>
+/** Settles when the disk pod is gone again. Throws `disk-unreachable`, `outcome-unknown`, `not-removed`, and what the API refuses. */
+type DiskPodRunner = <T>(entry: RosterEntry, request: DiskPodRequest, work: (run: DiskShell) => Promise<T>, signal: AbortSignal) => Promise<T>
 
-/** Several visits may run in parallel. Open one for each opening of the platform: it tells its own pods from leftovers. */
-export const openVisitor = (client: KubeClient): Visitor => {
+/** Several disk pods may run in parallel. Open one runner for each opening of the platform: it tells its own pods from leftovers. */
+export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
   const spared = new Set<string>()
-  let turn: Promise<unknown> = Promise.resolve()
+  let queue: Promise<unknown> = Promise.resolve()
   // One after the other: between the search for leftovers and the creation of a pod, no other search may run.
   const begin = (body: V1Pod, name: string, signal: AbortSignal): Promise<void> => {
-    const begun = turn.then(async () => {
-      await removeLeftovers(client, name, spared, signal)
-      await create(client, body, signal)
+    const begun = queue.then(async () => {
+      await deleteLeftoverPods(client, name, spared, signal)
+      await createPod(client, body, signal)
       spared.add(name)
     })
-    turn = begun.catch(() => undefined)
+    queue = begun.catch(() => undefined)
     return begun
   }
-  return async (entry, what, work, signal) => {
-    const body = bodyOf(entry, what)
+  return async (entry, request, work, signal) => {
+    const body = buildDiskPod(entry, request)
     const name = body.metadata?.name ?? ''
     await begin(body, name, signal)
     try {
-      await untilRunning(client, name, signal)
-      return await work((argv, input) => execRaw(client, name, CONTAINER, argv, signal, input))
+      await waitForRunning(client, name, signal)
+      return await work((argv, input) => execInPodRaw(client, name, CONTAINER_NAME, argv, signal, input))
     } finally {
-      await remove(client, name).finally(() => spared.delete(name))
+      await deletePodAndWait(client, name).finally(() => spared.delete(name))
     }
   }
+}
+
+export interface UnmountedDiskContents {
+  readonly disks: readonly PodDisk[]
+  /** null: not asked for. */
+  readonly replicas: readonly ReplicaOnDisk[] | null
+}
+
+/**
+ * Reads the volume claims of a node whose own pod, if there is one, does not run. Paths are those that the node's own pod would have. Throws
+ * `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws.
+ */
+export const readUnmountedDisks = async (
+  withDiskPod: DiskPodRunner,
+  entry: RosterEntry,
+  replicas: boolean,
+  signal: AbortSignal,
+): Promise<UnmountedDiskContents> => {
+  const claims = listClaimMounts(entry)
+  if (claims.length === 0) throw new KdrError(`${entry.name} has no volume claim that kdr could read`, { code: 'disk-unreachable' })
+  const request = {
+    purpose: 'look-at-disks' as const,
+    mounts: claims.map((_, at) => ({ name: `v${at}`, mountPath: `/kdr/${at}`, readOnly: true })),
+    volumes: claims.map(({ claim }, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim, readOnly: true } })),
+  }
+  const readDisks = async (run: DiskShell): Promise<UnmountedDiskContents> => {
+    const parsed = parseDiskScriptOutput(decodeStdout(await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`)))))
+    if (parsed.length !== claims.length)
+      throw new KdrError(`the script in kdr's pod did not report every disk of ${claims.map(({ claim }) => claim).join(', ')}`, { code: 'disk-unreachable' })
+    const disks = parsed.map((disk, at) => ({ ...disk, path: claims[at]?.path ?? disk.path }))
+    const folders = claims.map(({ subPath }, at) => `/kdr/${at}/${subPath}`.replace(/\/$/, ''))
+    return { disks, replicas: replicas ? await readReplicasByShell(run, folders) : null }
+  }
+  return withDiskPod(entry, request, readDisks, signal)
+}
+
+/** Throws `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws. */
+export const clearLeftoversOnClaims = (withDiskPod: DiskPodRunner, entry: RosterEntry, signal: AbortSignal): Promise<DiskCleanupResult> => {
+  const claims = listClaimMounts(entry)
+  const names = [...new Set(claims.map(({ claim }) => claim))]
+  const paths = claims.map(({ path }) => path)
+  const request = {
+    purpose: 'clear-leftovers' as const,
+    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
+    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
+  }
+  return withDiskPod(entry, request, (run) => deleteLeftoversByShell(run, paths), signal)
+}
+
+// Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears whole under its name or not at all, and
+// older files are kept beside it.
+
+/** Where the images of Confluent, ZooKeeper and Bitnami keep snapshots, and the first two their logs. */
+const ZOOKEEPER_DEFAULT_DIRS = { data: ['/var/lib/zookeeper/data', '/data', '/bitnami/zookeeper/data'], log: ['/var/lib/zookeeper/log', '/datalog'] }
+
+const placeFailedError = (text: string): KdrError =>
+  new KdrError(text, {
+    code: 'data-unreachable',
+    hint: 'put the copy on the volume claim yourself, with a pod that mounts it (folder version-2, beside myid), then run the same command again',
+  })
+
+const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean => path === mount || path.startsWith(`${mount}/`)
+
+/** Folders for snapshots and transaction logs, often the same. Throws `data-unreachable`. */
+const findZooKeeperDirs = ({ name, container }: RosterEntry, claims: readonly ClaimMount[]): { readonly log: string; readonly data: string } => {
+  const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))
+  const data = getContainerEnv(container, 'ZOO_DATA_DIR', 'ZOOKEEPER_DATA_DIR') ?? ZOOKEEPER_DEFAULT_DIRS.data.find(isOnClaim) ?? claims[0]?.path ?? ''
+  const log = getContainerEnv(container, 'ZOO_DATA_LOG_DIR', 'ZOOKEEPER_DATA_LOG_DIR') ?? ZOOKEEPER_DEFAULT_DIRS.log.find(isOnClaim) ?? data
+  if (isOnClaim(data) && isOnClaim(log)) return { log, data }
+  throw placeFailedError(`no volume claim of ${name} is mounted at ${isOnClaim(data) ? log : data}`)
+}
+
+/** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
+const createMissingClaims = async (
+  client: KubeClient,
+  { name, statefulSet }: RosterEntry,
+  claims: readonly ClaimMount[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
+  if (statefulSet?.metadata?.name === undefined) return
+  // Read again as plain JSON: a claim needs every field of its template.
+  const whole = (await readKubeWorkload(client, { kind: 'StatefulSet', name: statefulSet.metadata.name }, signal)) as V1StatefulSet | null
+  for (const { metadata, spec } of (whole ?? statefulSet).spec?.volumeClaimTemplates ?? []) {
+    const claim = buildClaimName(metadata?.name ?? '', statefulSet.metadata.name, ordinal)
+    if (!claims.some((each) => each.claim === claim)) continue
+    const labels = { ...metadata?.labels, ...statefulSet.spec?.selector.matchLabels }
+    const annotations = metadata?.annotations === undefined ? {} : { annotations: metadata.annotations }
+    const body = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: claim, labels, ...annotations }, spec }
+    await createKubeObject(client, body, signal).catch((error: unknown) => {
+      if (!(error instanceof KdrError && error.code === 'conflict')) throw error
+    })
+  }
+}
+
+interface ClaimCopyResult {
+  /** Where the older files are kept; null: there were none. */
+  readonly kept: string | null
+  readonly disks: readonly PodDisk[]
+}
+
+/** Throws `data-unreachable`, `disk-unreachable`, and what `DiskPodRunner` throws. */
+export const placeCopyOnClaims = async (
+  client: KubeClient,
+  withDiskPod: DiskPodRunner,
+  entry: RosterEntry,
+  files: readonly ZooKeeperFile[],
+  signal: AbortSignal,
+): Promise<ClaimCopyResult> => {
+  const claims = listClaimMounts(entry)
+  const { log, data } = findZooKeeperDirs(entry, claims)
+  await createMissingClaims(client, entry, claims, signal)
+  const names = [...new Set(claims.map(({ claim }) => claim))]
+  const request = {
+    purpose: 'place-copy' as const,
+    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
+    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
+  }
+  const place = async (run: DiskShell): Promise<ClaimCopyResult> => {
+    const kept = await installZkDataByShell(run, { log, data }, files)
+    return { kept, disks: parseDiskScriptOutput(decodeStdout(await run(buildDiskCommand(claims.map(({ path }) => path))))) }
+  }
+  return withDiskPod(entry, request, place, signal)
 }

@@ -1,38 +1,142 @@
-// A node's volumes: while it runs, what its disks say; otherwise, the state of its claims and their
-// volumes. Only a claim that is proven absent makes a volume `gone`.
+// A node's volumes: while it runs, what its disks hold; otherwise, the state of its volume claims and their volumes.
+// Only a claim that is proven absent makes a volume `gone`, and such a claim may have left a volume with its data.
+import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
+import {
+  classifyKafkaDirs,
+  classifyUnusedZooKeeperDir,
+  computeZooKeeperDiskState,
+  type DataDirListing,
+  type DataDirStatus,
+  METADATA_LOG_DIR,
+  type ZooKeeperContent,
+} from '../../../model/disks.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
-import type { Backing, Volume } from '../../../model/member.ts'
-import { type DiskState, type KafkaDir, kafkaDisks, METADATA_LOG, unusedZooKeeper, type ZooKeeperContent, zooKeeperState } from '../../../model/quorum-disk.ts'
-import { envOf } from '../read/roles.ts'
-import type { Entry } from '../read/roster.ts'
-import type { Snapshot } from '../read/snapshot.ts'
-import { backingOf, type Mount, mountsOf, withReleased } from './claims.ts'
-import type { Disk } from './disk.ts'
+import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
+import { buildClaimName, getContainerEnv, type RosterEntry } from '../read/roster.ts'
+import type { KubeSnapshot } from '../read/snapshot.ts'
 
-interface Look {
-  readonly disks: Known<readonly Disk[]>
-  /** For brokers and controllers, by mount path: the state of each directory, judged together with the others. */
-  readonly kafka: ReadonlyMap<string, DiskState>
-  /** What is on each disk of this ZooKeeper server. */
-  readonly contents: readonly ZooKeeperContent[]
-  readonly snapshot: Snapshot
+export interface PodDisk {
+  readonly path: string
+  readonly totalBytes: number | null
+  readonly usableBytes: number | null
+  /** False when the mount itself could not be listed: then it does not count as empty. */
+  readonly readable: boolean
+  /** From meta.properties, in the mount itself or one folder below. */
+  readonly meta: ReadonlyMap<string, string> | null
+  /** What ZooKeeper's folder version-2 holds; null: there is no such folder. */
+  readonly zooKeeper: ZooKeeperContent | null
+  /** The data reaches at least this transaction; null where no file name has one. */
+  readonly zxid: bigint | null
+  /** Whether a controller's metadata log is there. */
+  readonly metadataLog: boolean
+  readonly myid: number | null
+  /** Names of other entries, up to a limit. */
+  readonly entries: readonly string[]
 }
 
-const namesOn = ({ meta, metadataLog, entries }: Disk): readonly string[] => [
+export interface PodDataMount {
+  readonly name: string
+  readonly path: string
+  /** null: the volume ends with the pod, or is a folder of the Kubernetes node. */
+  readonly claim: string | null
+}
+
+const getVolumeClaimName = (volume: V1Volume, pod: string): string | null =>
+  volume.persistentVolumeClaim?.claimName ?? (volume.ephemeral === undefined ? null : `${pod}-${volume.name}`)
+
+/** Kinds of volume that may hold a node's data; all others are configuration. */
+const mayHoldData = (volume: V1Volume, pod: string): boolean =>
+  getVolumeClaimName(volume, pod) !== null || volume.emptyDir !== undefined || volume.hostPath !== undefined
+
+/** Where the main container mounts which claim; for a missing pod, as its StatefulSet would create it. */
+export const listDataMounts = ({ name, pod, container, statefulSet }: RosterEntry): readonly PodDataMount[] => {
+  const volumes = pod?.spec?.volumes ?? statefulSet?.spec?.template?.spec?.volumes ?? []
+  const templates = (statefulSet?.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => metadata?.name ?? '')
+  return (container?.volumeMounts ?? []).flatMap(({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {
+    if (readOnly === true) return []
+    const found = volumes.find((candidate) => candidate.name === volume)
+    if (pod === null && templates.includes(volume))
+      return [{ name: volume, path, claim: buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name)) }]
+    return found !== undefined && mayHoldData(found, name) ? [{ name: volume, path, claim: getVolumeClaimName(found, name) }] : []
+  })
+}
+
+/** Local and zonal disks name their Kubernetes node in the node affinity, by host name or by node name. */
+const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: KubeSnapshot): string | null => {
+  const terms = volume?.spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
+  const [host, ...others] = terms.flatMap(({ matchExpressions = [], matchFields = [] }) =>
+    [...matchExpressions, ...matchFields].flatMap(({ key, operator, values = [] }) =>
+      operator === 'In' && (key === 'kubernetes.io/hostname' || key === 'metadata.name') ? values : [],
+    ),
+  )
+  if (host === undefined || others.length > 0) return null
+  const named = nodes.known ? nodes.value.find(({ metadata }) => metadata?.labels?.['kubernetes.io/hostname'] === host) : undefined
+  return named?.metadata?.name ?? host
+}
+
+const getClaimPhase = (claim: V1PersistentVolumeClaim): string =>
+  claim.metadata?.deletionTimestamp === undefined ? (claim.status?.phase ?? 'Pending') : 'Terminating'
+
+const getReleaseTime = ({ status }: V1PersistentVolume): number => new Date(status?.lastPhaseTransitionTime ?? 0).getTime()
+
+/** A volume that is Available and still names a claim was released for that claim alone, so it counts, too. */
+const UNBOUND_PHASES = ['Released', 'Available']
+
+/** Volumes that once belonged to a claim of this name and were kept, the latest first: kdr may give their data back. */
+const listReleasedVolumes = (name: string, namespace: string, { volumes }: KubeSnapshot): readonly V1PersistentVolume[] =>
+  (volumes.known ? volumes.value : [])
+    .filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.name === name && spec.claimRef.namespace === namespace)
+    .sort((a, b) => getReleaseTime(b) - getReleaseTime(a))
+
+/** For a claim that is gone, this still names the volume that it left behind. */
+const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot): VolumeBacking => {
+  const { claims, volumes } = snapshot
+  const claim = claims.known ? claims.value.find(({ metadata }) => metadata?.name === name) : undefined
+  const bound = volumes.known ? volumes.value.find(({ metadata }) => metadata?.name === claim?.spec?.volumeName) : undefined
+  const [released] = claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []
+  const volume = bound ?? released
+  const absent = !claims.known ? 'Unknown' : released === undefined ? 'Missing' : 'Released'
+  return {
+    claim: name,
+    phase: claim === undefined ? absent : getClaimPhase(claim),
+    volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
+    reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
+    node: findVolumeKubeNode(volume, snapshot),
+  }
+}
+
+/** Another volume that still names this claim may hold the data, so the state's text must mention it. */
+const mentionReleasedVolumes = (state: NodeVolume['state'], backing: VolumeBacking | null, namespace: string, snapshot: KubeSnapshot): NodeVolume['state'] => {
+  if (backing === null) return state
+  const others = listReleasedVolumes(backing.claim, namespace, snapshot).flatMap(({ metadata }) => (metadata?.name === backing.volume ? [] : [metadata?.name]))
+  const text = others.map((name) => `; volume ${name}, Released, still names this claim`).join('')
+  return state.known ? known(state.value, `${state.by}${text}`) : { ...state, why: `${state.why}${text}` }
+}
+
+interface PodVolumeContext {
+  readonly disks: Known<readonly PodDisk[]>
+  /** For brokers and controllers, by mount path: the state of each directory, judged together with the others. */
+  readonly kafka: ReadonlyMap<string, DataDirStatus>
+  /** What is on each disk of this ZooKeeper server. */
+  readonly contents: readonly ZooKeeperContent[]
+  readonly snapshot: KubeSnapshot
+}
+
+const listDiskEntries = ({ meta, metadataLog, entries }: PodDisk): readonly string[] => [
   ...(meta === null ? [] : ['meta.properties']),
-  ...(metadataLog ? [METADATA_LOG] : []),
+  ...(metadataLog ? [METADATA_LOG_DIR] : []),
   ...entries,
 ]
 
-const under = (path: string, mounts: readonly Mount[]): string | null =>
+const findContainingMount = (path: string, mounts: readonly PodDataMount[]): string | null =>
   mounts
     .map((mount) => mount.path)
     .filter((mount) => path === mount || path.startsWith(`${mount}/`))
     .sort((a, b) => b.length - a.length)[0] ?? null
 
-const PROVISIONER = 'pv.kubernetes.io/provisioned-by'
+const PROVISIONER_ANNOTATION = 'pv.kubernetes.io/provisioned-by'
 /** sig-storage-local-static-provisioner: it finds disks that an administrator has mounted, and creates no folders. */
-const FINDS_ONLY = /^local-volume-provisioner/
+const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
 
 /**
  * Whether an empty folder proves an empty disk. A claim is a disk of its own, except a volume that is a place
@@ -40,72 +144,78 @@ const FINDS_ONLY = /^local-volume-provisioner/
  * of an unmounted disk. Without permission to list volumes, kdr cannot tell. A controller's folder counts as
  * its own disk in any case: its image would format the folder, and no controller may start on that.
  */
-const isOwn = (name: string | null, roles: Entry['roles'], { claims, volumes }: Snapshot): boolean => {
+const isDedicatedDisk = (name: string | null, roles: RosterEntry['roles'], { claims, volumes }: KubeSnapshot): boolean => {
   if (name === null || roles.includes('controller')) return name !== null
   if (!volumes.known) return false
   const claim = claims.known ? claims.value.find(({ metadata }) => metadata?.name === name) : undefined
   const volume = volumes.value.find(({ metadata }) => metadata?.name === claim?.spec?.volumeName)
-  const provisioner = volume?.metadata?.annotations?.[PROVISIONER]
+  const provisioner = volume?.metadata?.annotations?.[PROVISIONER_ANNOTATION]
   const onNode = volume?.spec?.local !== undefined || volume?.spec?.hostPath !== undefined
-  return !onNode || (provisioner !== undefined && !FINDS_ONLY.test(provisioner))
+  return !onNode || (provisioner !== undefined && !STATIC_PROVISIONER_PATTERN.test(provisioner))
 }
 
-const zooKeeperOnDisk = (disk: Disk, claim: string | null, { contents, snapshot }: Look, by: string): Volume['state'] => {
+const getZooKeeperDiskState = (disk: PodDisk, claim: string | null, { contents, snapshot }: PodVolumeContext, by: string): NodeVolume['state'] => {
   if (!disk.readable) return unknown('kdr cannot list it', by)
-  if (disk.zooKeeper !== null) return zooKeeperState(disk.zooKeeper, contents, by)
-  return unusedZooKeeper({ path: disk.path, names: disk.entries, own: isOwn(claim, ['zookeeper'], snapshot) }, by)
+  if (disk.zooKeeper !== null) return computeZooKeeperDiskState(disk.zooKeeper, contents, by)
+  return classifyUnusedZooKeeperDir({ path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, ['zookeeper'], snapshot) }, by)
 }
 
 /** The directory with the controllers' log, where no variable names it: the one with the log, else one that kdr cannot read. */
-const logIsIn = (dirs: readonly KafkaDir[]): string | null =>
-  (dirs.find(({ names }) => names?.includes(METADATA_LOG)) ?? dirs.find(({ unread }) => unread !== undefined))?.path ?? null
+const findMetadataLogDir = (dirs: readonly DataDirListing[]): string | null =>
+  (dirs.find(({ names }) => names?.includes(METADATA_LOG_DIR)) ?? dirs.find(({ unread }) => unread !== undefined))?.path ?? null
 
-const kafkaOnDisks = (
-  { roles, container }: Entry,
-  mounts: readonly Mount[],
-  disks: Known<readonly Disk[]>,
-  snapshot: Snapshot,
-): ReadonlyMap<string, DiskState> => {
+const getKafkaDiskStates = (
+  { roles, container }: RosterEntry,
+  mounts: readonly PodDataMount[],
+  disks: Known<readonly PodDisk[]>,
+  snapshot: KubeSnapshot,
+): ReadonlyMap<string, DataDirStatus> => {
   if (!disks.known || roles.includes('zookeeper')) return new Map()
-  const said = envOf(container, 'KAFKA_LOG_DIRS', 'KAFKA_CFG_LOG_DIRS')
-  const order = (said ?? '').split(',').map((path) => under(path.trim(), mounts))
-  const metadata = envOf(container, 'KAFKA_METADATA_LOG_DIR', 'KAFKA_CFG_METADATA_LOG_DIR')
+  const logDirs = getContainerEnv(container, 'KAFKA_LOG_DIRS', 'KAFKA_CFG_LOG_DIRS')
+  const order = (logDirs ?? '').split(',').map((path) => findContainingMount(path.trim(), mounts))
+  const metadata = getContainerEnv(container, 'KAFKA_METADATA_LOG_DIR', 'KAFKA_CFG_METADATA_LOG_DIR')
   const dirs = mounts
-    .flatMap(({ path, claim }): KafkaDir[] => {
+    .flatMap(({ path, claim }): DataDirListing[] => {
       const disk = disks.value.find((each) => each.path === path)
       if (disk === undefined) return []
-      return [{ path, own: isOwn(claim, roles, snapshot), ...(disk.readable ? { names: namesOn(disk) } : { names: null, unread: 'kdr cannot list it' }) }]
+      return [
+        {
+          path,
+          own: isDedicatedDisk(claim, roles, snapshot),
+          ...(disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }),
+        },
+      ]
     })
     .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
-  const metadataDir = metadata !== undefined ? under(metadata, mounts) : said === undefined ? logIsIn(dirs) : null
-  const states = kafkaDisks({ roles, metadataDir }, dirs, disks.by)
+  const metadataDir = metadata !== undefined ? findContainingMount(metadata, mounts) : logDirs === undefined ? findMetadataLogDir(dirs) : null
+  const states = classifyKafkaDirs({ roles, metadataDir }, dirs, disks.by)
   return new Map(dirs.flatMap(({ path }, at) => (states[at] === undefined ? [] : [[path, states[at]] as const])))
 }
 
-const LIST = 'let kdr list persistentvolumes: kdr doctor prints the Role that is missing'
+const LIST_VOLUMES_HINT = 'let kdr list persistentvolumes: kdr doctor prints the Role that is missing'
 
 /** Without its claim, the data may still exist on a volume that was kept: kdr needs permission to list volumes to tell. */
-const byBacking = (backing: Backing | null, why: string, { volumes }: Snapshot): Volume['state'] => {
+const getStateFromBacking = (backing: VolumeBacking | null, why: string, { volumes }: KubeSnapshot): NodeVolume['state'] => {
   if (backing?.phase === 'Missing' && !volumes.known)
-    return unknown(`there is no such volume claim, and kdr cannot see whether its volume was kept: ${volumes.why}`, volumes.by, LIST)
+    return unknown(`there is no such volume claim, and kdr cannot see whether its volume was kept: ${volumes.why}`, volumes.by, LIST_VOLUMES_HINT)
   if (backing?.phase === 'Missing' || backing?.phase === 'Released') return known('gone', 'PersistentVolumeClaims: there is no such volume claim')
   if (backing?.phase === 'Lost') return known('gone', 'PersistentVolumeClaims: it is Lost: its volume no longer exists')
   return unknown(why, 'reading its disk')
 }
 
-const bytes = (value: number | null | undefined, why: string, by: string): Known<number> => (value == null ? unknown(why, by) : known(value, by))
+const toKnownBytes = (value: number | null | undefined, why: string, by: string): Known<number> => (value == null ? unknown(why, by) : known(value, by))
 
-const volumeOf = (mount: Mount, isZooKeeper: boolean, look: Look, backing: Backing | null): Volume => {
-  const { disks, kafka, snapshot } = look
+const buildVolume = (mount: PodDataMount, isZooKeeper: boolean, context: PodVolumeContext, backing: VolumeBacking | null): NodeVolume => {
+  const { disks, kafka, snapshot } = context
   const disk = disks.known ? disks.value.find(({ path }) => path === mount.path) : undefined
   const why = disks.known ? 'kdr did not read this disk' : disks.why
-  const judged = kafka.get(mount.path)
+  const kafkaState = kafka.get(mount.path)
   const state =
     disk === undefined
-      ? byBacking(backing, why, snapshot)
+      ? getStateFromBacking(backing, why, snapshot)
       : isZooKeeper
-        ? zooKeeperOnDisk(disk, mount.claim, look, disks.by)
-        : (judged?.state ?? unknown(why, disks.by))
+        ? getZooKeeperDiskState(disk, mount.claim, context, disks.by)
+        : (kafkaState?.state ?? unknown(why, disks.by))
   const clusterId = disk?.meta?.get('cluster.id')
   const { name, path } = mount
   const by = disks.by
@@ -114,8 +224,8 @@ const volumeOf = (mount: Mount, isZooKeeper: boolean, look: Look, backing: Backi
     name,
     path,
     state,
-    usableBytes: bytes(disk?.usableBytes, why, by),
-    totalBytes: bytes(disk?.totalBytes, why, by),
+    usableBytes: toKnownBytes(disk?.usableBytes, why, by),
+    totalBytes: toKnownBytes(disk?.totalBytes, why, by),
     clusterId: isZooKeeper
       ? known(null, 'a ZooKeeper disk has no cluster id')
       : clusterId !== undefined
@@ -124,31 +234,31 @@ const volumeOf = (mount: Mount, isZooKeeper: boolean, look: Look, backing: Backi
           ? unknown(intact ? 'its meta.properties has no cluster.id' : why, by)
           : known(null, state.by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
-    ...(judged?.metadata === undefined ? {} : { metadata: judged.metadata }),
-    ...(judged?.partitionFolder === undefined ? {} : { partitionFolder: judged.partitionFolder }),
+    ...(kafkaState?.metadata === undefined ? {} : { metadata: kafkaState.metadata }),
+    ...(kafkaState?.partitionFolder === undefined ? {} : { partitionFolder: kafkaState.partitionFolder }),
     backing,
   }
 }
 
-const hasIdentity = ({ meta, zooKeeper }: Disk): boolean => meta !== null || zooKeeper !== null
+const hasIdentity = ({ meta, zooKeeper }: PodDisk): boolean => meta !== null || zooKeeper !== null
 
-const pathsOf = (disks: Known<readonly Disk[]>, which: (disk: Disk) => boolean): readonly string[] =>
-  disks.known ? disks.value.filter(which).map(({ path }) => path) : []
+const listDiskPaths = (disks: Known<readonly PodDisk[]>, predicate: (disk: PodDisk) => boolean): readonly string[] =>
+  disks.known ? disks.value.filter(predicate).map(({ path }) => path) : []
 
 /**
  * The volumes with the node's data. Where one of several has meta.properties, others with other files are not log
  * directories, because all log directories have it. A volume that ends with its pod counts only if it has meta.properties.
  */
-export const volumesOf = (entry: Entry, disks: Known<readonly Disk[]>, snapshot: Snapshot, namespace: string): readonly Volume[] => {
-  const [identified, unreadable] = [pathsOf(disks, hasIdentity), pathsOf(disks, ({ readable }) => !readable)]
-  const relevant = mountsOf(entry).filter(
+export const buildPodVolumes = (entry: RosterEntry, disks: Known<readonly PodDisk[]>, snapshot: KubeSnapshot, namespace: string): readonly NodeVolume[] => {
+  const [identified, unreadable] = [listDiskPaths(disks, hasIdentity), listDiskPaths(disks, ({ readable }) => !readable)]
+  const relevant = listDataMounts(entry).filter(
     ({ claim, path }) => identified.includes(path) || (claim !== null && (identified.length === 0 || unreadable.includes(path))),
   )
   const contents = disks.known ? disks.value.flatMap(({ zooKeeper }) => zooKeeper ?? []) : []
-  const look = { disks, kafka: kafkaOnDisks(entry, relevant, disks, snapshot), contents, snapshot }
+  const context = { disks, kafka: getKafkaDiskStates(entry, relevant, disks, snapshot), contents, snapshot }
   return relevant.map((mount) => {
-    const backing = mount.claim === null ? null : backingOf(mount.claim, namespace, snapshot)
-    const volume = volumeOf(mount, entry.roles.includes('zookeeper'), look, backing)
-    return { ...volume, state: withReleased(volume.state, backing, namespace, snapshot) }
+    const backing = mount.claim === null ? null : getClaimBacking(mount.claim, namespace, snapshot)
+    const volume = buildVolume(mount, entry.roles.includes('zookeeper'), context, backing)
+    return { ...volume, state: mentionReleasedVolumes(volume.state, backing, namespace, snapshot) }
   })
 }

@@ -1,26 +1,28 @@
 // A websocket to a pod, as exec and port-forward use it: the first byte of each frame names its channel.
 // The library's own classes lose the end of a connection and have no backpressure (measured with 1.4.0).
 // So this code talks to the API server directly, with the kubeconfig's credentials.
+import { once } from 'node:events'
 import type { RequestOptions } from 'node:https'
+import { connect } from 'node:net'
 import { ApiException } from '@kubernetes/client-node'
 import WebSocket from 'ws'
-import { KdrError, wordsOf } from '../../../errors.ts'
+import { errorMessage, KdrError } from '../../../errors.ts'
 import type { Millis } from '../../../units.ts'
-import { type KubeClient, NOT_ACCEPTED } from '../client.ts'
+import { KUBE_UNAUTHORIZED, type KubeClient } from '../client.ts'
 
 /** How a connection ended. `clean`: the other side closed it after it had sent everything. */
-export interface Ending {
+export interface ChannelsEnd {
   readonly clean: boolean
   readonly why: string
 }
 
-export interface Hearing {
+export interface ChannelListener {
   data(channel: number, chunk: Buffer): void
   /** Called once, as the last call. */
-  ended(ending: Ending): void
+  ended(ending: ChannelsEnd): void
 }
 
-export interface Channels {
+export interface PodChannels {
   /** `sent` is called when the operating system has accepted the data: that slows down a fast writer. */
   send(channel: number, chunk: Buffer, sent: (error?: Error | null) => void): void
   pause(): void
@@ -32,44 +34,44 @@ export interface Channels {
 }
 
 /** From the first packet to the kubelet's answer. The API server needs seconds to notice that a Kubernetes node is gone. */
-const HANDSHAKE: Millis = 20_000
-const GOODBYE: Millis = 2_000
+const HANDSHAKE_TIMEOUT_MS: Millis = 20_000
+const CLOSE_TIMEOUT_MS: Millis = 2_000
 /** Frames of an API server are much smaller; a longer one is from another program. */
-const MAX_FRAME = 32 << 20
-const MAX_REFUSAL = 64 << 10
+const MAX_FRAME_BYTES = 32 << 20
+const MAX_ERROR_BODY_LENGTH = 64 << 10
 
-const CODES: Readonly<Record<number, string>> = { 403: 'forbidden', 404: 'not-found' }
+const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = { 403: 'forbidden', 404: 'not-found' }
 
 /** Why the API server refused to upgrade the connection: its Status, else the bare text. */
-const refusal = (what: string, { code: status, body }: ApiException<string>): KdrError => {
-  if (status === 401) return new KdrError(`cannot ${what}: ${NOT_ACCEPTED.words}`, { code: 'forbidden', hint: NOT_ACCEPTED.hint })
-  let words = body.trim()
+const upgradeRefusedError = (what: string, { code: status, body }: ApiException<string>): KdrError => {
+  if (status === 401) return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.words}`, { code: 'forbidden', hint: KUBE_UNAUTHORIZED.hint })
+  let reasonText = body.trim()
   try {
-    words = String((JSON.parse(body) as { readonly message?: unknown }).message ?? words)
+    reasonText = String((JSON.parse(body) as { readonly message?: unknown }).message ?? reasonText)
   } catch {
     // Not JSON: probably a proxy's own text, which is better than nothing.
   }
-  const code = CODES[status] ?? 'kubernetes-error'
+  const code = ERROR_CODE_BY_STATUS[status] ?? 'kubernetes-error'
   const hint = code === 'forbidden' ? { hint: 'kdr doctor prints the Role that is missing' } : {}
-  return new KdrError(`cannot ${what}: ${words === '' ? `HTTP ${status}` : words}`, { code, ...hint })
+  return new KdrError(`cannot ${what}: ${reasonText === '' ? `HTTP ${status}` : reasonText}`, { code, ...hint })
 }
 
-const unreachable = (what: string, cause: unknown): KdrError =>
-  new KdrError(`cannot ${what}: ${wordsOf(cause)}`, {
+const unreachableError = (what: string, cause: unknown): KdrError =>
+  new KdrError(`cannot ${what}: ${errorMessage(cause)}`, {
     code: 'kubernetes-unreachable',
     hint: 'check the network up to the API server: kubectl cluster-info',
     cause,
   })
 
-const optionsOf = async ({ config, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
+const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
   const options: RequestOptions = {}
   await config.applyToHTTPSOptions(options)
   const headers = { ...(options.headers as Record<string, string> | undefined), 'User-Agent': userAgent }
-  const limits = { handshakeTimeout: HANDSHAKE, closeTimeout: GOODBYE, maxPayload: MAX_FRAME, perMessageDeflate: false }
+  const limits = { handshakeTimeout: HANDSHAKE_TIMEOUT_MS, closeTimeout: CLOSE_TIMEOUT_MS, maxPayload: MAX_FRAME_BYTES, perMessageDeflate: false }
   return { ...(options as object), ...limits, headers }
 }
 
-const channelsOf = (socket: WebSocket): Channels => ({
+const toChannels = (socket: WebSocket): PodChannels => ({
   send: (channel, chunk, sent) => {
     const frame = Buffer.allocUnsafe(chunk.length + 1)
     frame[0] = channel
@@ -83,23 +85,29 @@ const channelsOf = (socket: WebSocket): Channels => ({
 })
 
 /** Reports frames and one end. Code 1000 is an orderly close (RFC 6455 §7.4.1); without it, the connection was dropped. */
-const listen = (socket: WebSocket, hearing: Hearing): void => {
-  let trouble = ''
+const attachListener = (socket: WebSocket, listener: ChannelListener): void => {
+  let lastError = ''
   socket.on('message', (data: Buffer, binary: boolean) => {
-    if (binary && data.length > 0) hearing.data(data.readUInt8(0), data.subarray(1))
+    if (binary && data.length > 0) listener.data(data.readUInt8(0), data.subarray(1))
   })
   socket.on('error', (error) => {
-    trouble = wordsOf(error)
+    lastError = errorMessage(error)
   })
   socket.on('close', (code, reason) => {
-    const words = trouble || reason.toString('utf8') || (code === 1000 ? 'the other side closed it' : 'the connection to the API server was dropped')
-    hearing.ended({ clean: code === 1000 && trouble === '', why: words })
+    const reasonText = lastError || reason.toString('utf8') || (code === 1000 ? 'the other side closed it' : 'the connection to the API server was dropped')
+    listener.ended({ clean: code === 1000 && lastError === '', why: reasonText })
   })
 }
 
 /** One try. Rejects with the signal's reason, with an ApiException where the API server refuses, else the network's error. */
-const upgrade = async (client: KubeClient, path: string, protocols: readonly string[], hearing: Hearing, signal: AbortSignal): Promise<Channels> => {
-  const options = await optionsOf(client)
+const openWebSocket = async (
+  client: KubeClient,
+  path: string,
+  protocols: readonly string[],
+  listener: ChannelListener,
+  signal: AbortSignal,
+): Promise<PodChannels> => {
+  const options = await buildSocketOptions(client)
   signal.throwIfAborted()
   return new Promise((resolve, reject) => {
     const socket = new WebSocket(`${client.server.replace(/^http/, 'ws').replace(/\/$/, '')}${path}`, [...protocols], options)
@@ -117,15 +125,15 @@ const upgrade = async (client: KubeClient, path: string, protocols: readonly str
       let body = ''
       response.setEncoding('utf8')
       response.on('data', (text: string) => {
-        if (body.length < MAX_REFUSAL) body += text
+        if (body.length < MAX_ERROR_BODY_LENGTH) body += text
       })
       response.once('close', () => fail(new ApiException(response.statusCode ?? 0, 'no upgrade', body, {})))
     })
     socket.once('open', () => {
       signal.removeEventListener('abort', abort)
       socket.off('error', fail)
-      listen(socket, hearing)
-      resolve(channelsOf(socket))
+      attachListener(socket, listener)
+      resolve(toChannels(socket))
     })
   })
 }
@@ -135,21 +143,66 @@ const upgrade = async (client: KubeClient, path: string, protocols: readonly str
  * kafka-2`. Rejects with the signal's reason, `forbidden`, `not-found`, `kubernetes-error`,
  * `kubernetes-unreachable` or `login-failed`. After the opening, the signal has no effect.
  */
-export const openChannels = async (
+export const openPodChannels = async (
   client: KubeClient,
   what: string,
   path: string,
   protocols: readonly string[],
-  hearing: Hearing,
+  listener: ChannelListener,
   signal: AbortSignal,
-): Promise<Channels> => {
+): Promise<PodChannels> => {
   signal.throwIfAborted()
   try {
     // A request that was refused before the upgrade did nothing, so it may be sent again.
-    return await client.loggedIn(signal, () => upgrade(client, path, protocols, hearing, signal))
-  } catch (thrown) {
+    return await client.withLogin(signal, () => openWebSocket(client, path, protocols, listener, signal))
+  } catch (error) {
     if (signal.aborted) throw signal.reason
-    if (thrown instanceof KdrError) throw thrown
-    throw thrown instanceof ApiException ? refusal(what, thrown) : unreachable(what, thrown)
+    if (error instanceof KdrError) throw error
+    throw error instanceof ApiException ? upgradeRefusedError(what, error) : unreachableError(what, error)
+  }
+}
+
+// A plain connection to a host outside the cluster, such as an external listener. It has the interface
+// of a tunnel, because kdr knows only after a lookup whether the cluster has such a name.
+
+/** A host outside the cluster. */
+export interface ExternalAddress {
+  readonly host: string
+  readonly port: number
+}
+
+/** Rejects with the socket's own error (ECONNREFUSED, ENOTFOUND, …), or the signal's reason. The signal ends the opening. */
+export const openDirectChannel = async (
+  { host, port }: ExternalAddress,
+  channel: number,
+  listener: ChannelListener,
+  signal: AbortSignal,
+): Promise<PodChannels> => {
+  signal.throwIfAborted()
+  const socket = connect({ host, port })
+  try {
+    await once(socket, 'connect', { signal })
+  } catch (error) {
+    socket.destroy()
+    throw error
+  }
+  socket.setNoDelay(true)
+  let why = 'the other side closed it'
+  let clean = false
+  socket.on('data', (chunk: Buffer) => listener.data(channel, chunk))
+  socket.once('end', () => {
+    clean = true
+  })
+  socket.once('error', (error) => {
+    clean = false
+    why = error.message
+  })
+  socket.once('close', () => listener.ended({ clean, why }))
+  return {
+    send: (_, chunk, sent) => socket.write(chunk, sent),
+    pause: () => socket.pause(),
+    resume: () => socket.resume(),
+    close: () => socket.end(),
+    drop: () => socket.destroy(),
   }
 }

@@ -1,36 +1,104 @@
-// Connects to the cluster's own names: from outside through a tunnel to the right pod, from a pod of the same cluster directly.
-
+// Connects to the cluster's own DNS names: from outside through a tunnel to the right pod, from a pod of the same
+// cluster directly.
+import { lookup } from 'node:dns'
+import { connect, isIP, type LookupFunction } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { V1Pod, V1Service } from '@kubernetes/client-node'
-import { KdrError, wordsOf } from '../../../errors.ts'
+import { errorMessage, KdrError } from '../../../errors.ts'
 import type { Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { isReady } from '../read/containers.ts'
-import { direct } from './in-cluster.ts'
-import { isClusterName, type Meaning, meaningsOf } from './names.ts'
-import { type Spot, socketError, Tunnel } from './tunnel.ts'
+import { nullIfNotFound } from '../objects.ts'
+import { isPodReady } from '../read/pods.ts'
+import type { KubeCallOptions } from '../read/snapshot.ts'
+import { type PodPort, PodTunnel, tunnelError } from './tunnel.ts'
 
-const LOOK: Millis = 15_000
+// Which pod or service a name inside the cluster stands for, by the rules of its DNS.
+
+/** The pod's own name below its headless service; `subdomain` null: a bare pod name, which DNS does not know but people type. */
+interface PodDnsName {
+  readonly kind: 'pod'
+  readonly namespace: string
+  readonly pod: string
+  readonly subdomain: string | null
+}
+
+interface ServiceDnsName {
+  readonly kind: 'service'
+  readonly namespace: string
+  readonly service: string
+}
+
+/** Pods of a Deployment have no DNS name of their own, only an address. */
+interface PodIpAddress {
+  readonly kind: 'address'
+  readonly namespace: string
+  readonly ip: string
+}
+
+type ClusterDnsTarget = PodDnsName | ServiceDnsName | PodIpAddress
+
+const DNS_LABEL_PATTERN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/
+
+const toPodName = (namespace: string, name: string, subdomain: string | null): PodDnsName => ({ kind: 'pod', namespace, pod: name, subdomain })
+const toServiceName = (namespace: string, name: string): ServiceDnsName => ({ kind: 'service', namespace, service: name })
+
+const splitDnsLabels = (host: string): readonly string[] => host.toLowerCase().replace(/\.$/, '').split('.')
+
+/** `….svc`, with the cluster's domain or without: only the cluster's DNS has such names. */
+export const isClusterDnsName = (host: string): boolean => [1, 2, 3].includes(splitDnsLabels(host).indexOf('svc'))
+
+/**
+ * Everything that `host` may stand for, most likely first, seen from `namespace`. Without `.svc`: `<service>`, `<pod>`,
+ * `<pod>.<service>`, and with the client's own namespace `<service>.<namespace>` and `<pod>.<service>.<namespace>`.
+ * With `.svc`, or with the cluster's domain after it: names of any namespace. Also a pod's IP. Empty for all others: a
+ * name like `a.b` may be a host outside the cluster, so kdr looks for it in no other namespace.
+ */
+export const listDnsTargets = (host: string, namespace: string): readonly ClusterDnsTarget[] => {
+  if (isIP(host) !== 0) return [{ kind: 'address', namespace, ip: host }]
+  const labels = splitDnsLabels(host)
+  if (!labels.every((label) => DNS_LABEL_PATTERN.test(label))) return []
+  const end = isClusterDnsName(host) ? labels.indexOf('svc') : null
+  const [a = '', b, c, ...more] = end === null ? labels : labels.slice(0, end)
+  if (more.length > 0) return []
+  if (c !== undefined) return end !== null || c === namespace ? [toPodName(c, a, b ?? null)] : []
+  if (b === undefined) return end === null ? [toServiceName(namespace, a), toPodName(namespace, a, null)] : []
+  if (end !== null) return [toServiceName(b, a)]
+  return b === namespace ? [toPodName(namespace, a, b), toServiceName(b, a)] : [toPodName(namespace, a, b)]
+}
+
+// Connections from a pod of the cluster itself, whose DNS knows every name.
+
+const DEFAULT_CLUSTER_DOMAIN = '.cluster.local'
+
+/** Where the cluster has another domain (kubelet, --cluster-domain), the pod's own resolv.conf completes the shorter name. */
+export const withDomainFallback =
+  (resolve: LookupFunction): LookupFunction =>
+  (host, options, done) =>
+    resolve(host, options, (error, ...found) => {
+      const otherDomain = error?.code === 'ENOTFOUND' && host.endsWith(`.svc${DEFAULT_CLUSTER_DOMAIN}`)
+      return otherDomain ? resolve(host.slice(0, -DEFAULT_CLUSTER_DOMAIN.length), options, done) : done(error, ...found)
+    })
+
+const dialInCluster = (host: string, port: number): Duplex => {
+  const socket = connect({ host, port, lookup: withDomainFallback(lookup as LookupFunction) })
+  socket.setNoDelay(true)
+  return socket
+}
+
+// Connections from outside the cluster: kdr resolves the name through the API server.
+
+const LOOKUP_TIMEOUT_MS: Millis = 15_000
 const NO_SUCH_NAME = 'no-such-name'
 
-interface Dialling {
+interface KubeDialer {
   dial(host: string, port: number): Duplex
   /** Ends every tunnel. */
   close(): void
 }
 
-const isNotFound = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code === 'not-found'
+type DnsTargetOfKind<K extends ClusterDnsTarget['kind']> = Extract<ClusterDnsTarget, { kind: K }>
 
-type Of<K extends Meaning['kind']> = Extract<Meaning, { kind: K }>
-type Options = Parameters<Parameters<KubeClient['call']>[2]>[0]
-
-const orNull = <T>(look: Promise<T>): Promise<T | null> =>
-  look.catch((thrown: unknown) => {
-    if (isNotFound(thrown)) return null
-    throw thrown
-  })
-
-const spotOf = ({ metadata }: V1Pod, port: number): Spot => ({
+const toPodPort = ({ metadata }: V1Pod, port: number): PodPort => ({
   namespace: metadata?.namespace ?? '',
   pod: metadata?.name ?? '',
   uid: metadata?.uid ?? '',
@@ -38,7 +106,7 @@ const spotOf = ({ metadata }: V1Pod, port: number): Spot => ({
 })
 
 /** Translates a service's port to its pods' port. A headless service maps no ports: its name stands for the pods themselves. */
-export const targetPort = ({ metadata, spec }: V1Service, { spec: podSpec }: V1Pod, port: number): number => {
+export const resolveTargetPort = ({ metadata, spec }: V1Service, { spec: podSpec }: V1Pod, port: number): number => {
   if (spec?.clusterIP === 'None') return port
   const entry = (spec?.ports ?? []).find((candidate) => candidate.port === port)
   if (entry === undefined) {
@@ -53,55 +121,55 @@ export const targetPort = ({ metadata, spec }: V1Service, { spec: podSpec }: V1P
 }
 
 /** kdr skips pods that are not ready, as clients inside the cluster do, unless the service publishes those pods. */
-const notReady = (name: string, pods: readonly V1Pod[]): KdrError => {
-  const words = pods.map(({ metadata, status }) => `${metadata?.name} (${metadata?.deletionTimestamp === undefined ? status?.phase : 'Terminating'})`)
-  return new KdrError(`no pod of service ${name} is ready: ${words.join(', ') || 'it has none'}`, { code: 'nobody-ready' })
+const noReadyPodError = (name: string, pods: readonly V1Pod[]): KdrError => {
+  const states = pods.map(({ metadata, status }) => `${metadata?.name} (${metadata?.deletionTimestamp === undefined ? status?.phase : 'Terminating'})`)
+  return new KdrError(`no pod of service ${name} is ready: ${states.join(', ') || 'it has none'}`, { code: 'nobody-ready' })
 }
 
 /** Finds the pod that a host name stands for. */
-const finder = (client: KubeClient) => {
+const createPodResolver = (client: KubeClient) => {
   let turn = 0
-  const podNamed = async ({ namespace, pod, subdomain }: Of<'pod'>, port: number, signal: AbortSignal): Promise<Spot | null> => {
-    const ask = { verb: 'get', resource: 'pods', name: pod, namespace }
-    const found = await orNull(client.call(signal, ask, (options) => client.core.readNamespacedPod({ name: pod, namespace }, options)))
-    return found === null || (subdomain !== null && found.spec?.subdomain !== subdomain) ? null : spotOf(found, port)
+  const resolvePod = async ({ namespace, pod, subdomain }: DnsTargetOfKind<'pod'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const action = { verb: 'get', resource: 'pods', name: pod, namespace }
+    const found = await nullIfNotFound(client.call(signal, action, (options) => client.core.readNamespacedPod({ name: pod, namespace }, options)))
+    return found === null || (subdomain !== null && found.spec?.subdomain !== subdomain) ? null : toPodPort(found, port)
   }
-  const podAt = async ({ namespace, ip }: Of<'address'>, port: number, signal: AbortSignal): Promise<Spot | null> => {
-    const list = (options: Options) => client.core.listNamespacedPod({ namespace, fieldSelector: `status.podIP=${ip}` }, options)
+  const resolveIp = async ({ namespace, ip }: DnsTargetOfKind<'address'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const list = (options: KubeCallOptions) => client.core.listNamespacedPod({ namespace, fieldSelector: `status.podIP=${ip}` }, options)
     const { items } = await client.call(signal, { verb: 'list', resource: 'pods', namespace }, list)
     // A pod that has ended keeps its address in its status, while another pod may already have that address.
     const found = items.find(({ status }) => status?.phase === 'Running' || status?.phase === 'Pending')
-    return found === undefined ? null : spotOf(found, port)
+    return found === undefined ? null : toPodPort(found, port)
   }
-  const behind = async ({ namespace, service: name }: Of<'service'>, port: number, signal: AbortSignal): Promise<Spot | null> => {
-    const ask = { verb: 'get', resource: 'services', name, namespace }
-    const service = await orNull(client.call(signal, ask, (options) => client.core.readNamespacedService({ name, namespace }, options)))
+  const resolveService = async ({ namespace, service: name }: DnsTargetOfKind<'service'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const action = { verb: 'get', resource: 'services', name, namespace }
+    const service = await nullIfNotFound(client.call(signal, action, (options) => client.core.readNamespacedService({ name, namespace }, options)))
     if (service === null) return null
     const labels = Object.entries(service.spec?.selector ?? {})
-    const anyway = service.spec?.publishNotReadyAddresses === true
+    const publishesUnready = service.spec?.publishNotReadyAddresses === true
     if (labels.length === 0) throw new KdrError(`service ${name} selects no pods`, { code: 'nobody-ready' })
     const labelSelector = labels.map(([key, value]) => `${key}=${value}`).join(',')
-    const list = (options: Options) => client.core.listNamespacedPod({ namespace, labelSelector }, options)
+    const list = (options: KubeCallOptions) => client.core.listNamespacedPod({ namespace, labelSelector }, options)
     const { items } = await client.call(signal, { verb: 'list', resource: 'pods', namespace }, list)
     const ready = items
-      .filter((pod) => pod.metadata?.deletionTimestamp === undefined && (isReady(pod) || (anyway && pod.status?.phase === 'Running')))
+      .filter((pod) => pod.metadata?.deletionTimestamp === undefined && (isPodReady(pod) || (publishesUnready && pod.status?.phase === 'Running')))
       .sort((a, b) => String(a.metadata?.name).localeCompare(String(b.metadata?.name)))
     turn += 1
     const chosen = ready[turn % Math.max(1, ready.length)]
-    if (chosen === undefined) throw notReady(name, items)
-    return spotOf(chosen, targetPort(service, chosen, port))
+    if (chosen === undefined) throw noReadyPodError(name, items)
+    return toPodPort(chosen, resolveTargetPort(service, chosen, port))
   }
-  const look = (meaning: Meaning, port: number, signal: AbortSignal): Promise<Spot | null> => {
-    if (meaning.kind === 'pod') return podNamed(meaning, port, signal)
-    return meaning.kind === 'service' ? behind(meaning, port, signal) : podAt(meaning, port, signal)
+  const resolveTarget = (target: ClusterDnsTarget, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    if (target.kind === 'pod') return resolvePod(target, port, signal)
+    return target.kind === 'service' ? resolveService(target, port, signal) : resolveIp(target, port, signal)
   }
   /** null: the name is not of this cluster, so it may be a host outside. */
-  return async (host: string, port: number, signal: AbortSignal): Promise<Spot | null> => {
-    for (const meaning of meaningsOf(host, client.namespace)) {
-      const spot = await look(meaning, port, signal)
-      if (spot !== null) return spot
+  return async (host: string, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    for (const target of listDnsTargets(host, client.namespace)) {
+      const podPort = await resolveTarget(target, port, signal)
+      if (podPort !== null) return podPort
     }
-    if (host !== '' && !isClusterName(host)) return null
+    if (host !== '' && !isClusterDnsName(host)) return null
     throw new KdrError(`${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`, {
       code: NO_SUCH_NAME,
     })
@@ -109,14 +177,14 @@ const finder = (client: KubeClient) => {
 }
 
 /** Open tunnels by pod. When a pod is replaced, its tunnels are closed: the old pod will never answer. */
-const registry = () => {
-  const open = new Map<string, { readonly uid: string; readonly tunnels: Set<Tunnel> }>()
+const createTunnelRegistry = () => {
+  const open = new Map<string, { readonly uid: string; readonly tunnels: Set<PodTunnel> }>()
   return {
-    add: ({ namespace, pod, uid }: Spot, tunnel: Tunnel): void => {
+    add: ({ namespace, pod, uid }: PodPort, tunnel: PodTunnel): void => {
       const key = `${namespace}/${pod}`
       let entry = open.get(key)
       if (entry !== undefined && entry.uid !== uid) {
-        for (const old of entry.tunnels) old.destroy(socketError(`pod ${pod} was replaced by another of the same name`, 'ETUNNEL'))
+        for (const old of entry.tunnels) old.destroy(tunnelError(`pod ${pod} was replaced by another of the same name`, 'ETUNNEL'))
         entry = undefined
       }
       entry ??= { uid, tunnels: new Set() }
@@ -136,40 +204,40 @@ const registry = () => {
  * those of net.Socket: ECONNREFUSED only when the pod itself refused, ENOTFOUND for an unknown cluster name, else
  * ETUNNEL, which says nothing about the pod. Hosts outside the cluster are dialled directly, and fail as net.Socket does.
  */
-export const kubernetesDial = (client: KubeClient): Dialling => {
-  const find = finder(client)
-  const pods = registry()
-  const all = new Set<Tunnel>()
-  const looks = new Map<string, Promise<Spot | null>>()
-  /** Dials at the same moment share one lookup: a survey opens a dozen sockets at once. Later ones look again. */
-  const looked = (host: string, port: number): Promise<Spot | null> => {
+export const openKubeDialer = (client: KubeClient): KubeDialer => {
+  const find = createPodResolver(client)
+  const pods = createTunnelRegistry()
+  const all = new Set<PodTunnel>()
+  const lookups = new Map<string, Promise<PodPort | null>>()
+  /** Dials at the same moment share one lookup: a survey opens a dozen sockets at once. Later dials resolve the name again. */
+  const resolveShared = (host: string, port: number): Promise<PodPort | null> => {
     const key = `${host}:${port}`
-    const running = looks.get(key)
+    const running = lookups.get(key)
     if (running !== undefined) return running
-    const look = find(host, port, AbortSignal.timeout(LOOK))
-    looks.set(key, look)
-    return look.finally(() => looks.delete(key))
+    const pending = find(host, port, AbortSignal.timeout(LOOKUP_TIMEOUT_MS))
+    lookups.set(key, pending)
+    return pending.finally(() => lookups.delete(key))
   }
-  const open = async (tunnel: Tunnel, host: string, port: number): Promise<void> => {
+  const open = async (tunnel: PodTunnel, host: string, port: number): Promise<void> => {
     try {
-      const spot = await looked(host, port)
+      const podPort = await resolveShared(host, port)
       if (tunnel.destroyed) return
-      if (spot === null) return await tunnel.connectTo({ host, port })
-      pods.add(spot, tunnel)
-      await tunnel.connect(client, spot)
+      if (podPort === null) return await tunnel.connectDirect({ host, port })
+      pods.add(podPort, tunnel)
+      await tunnel.connect(client, podPort)
     } catch (error) {
-      tunnel.destroy(socketError(wordsOf(error), error instanceof KdrError && error.code === NO_SUCH_NAME ? 'ENOTFOUND' : 'ETUNNEL'))
+      tunnel.destroy(tunnelError(errorMessage(error), error instanceof KdrError && error.code === NO_SUCH_NAME ? 'ENOTFOUND' : 'ETUNNEL'))
     }
   }
-  const tunnelled = (host: string, port: number): Tunnel => {
-    const tunnel = new Tunnel()
+  const dialTunnel = (host: string, port: number): PodTunnel => {
+    const tunnel = new PodTunnel()
     all.add(tunnel)
     tunnel.once('close', () => all.delete(tunnel))
     void open(tunnel, host, port)
     return tunnel
   }
   return {
-    dial: client.inCluster ? direct : tunnelled,
+    dial: client.inCluster ? dialInCluster : dialTunnel,
     close: () => {
       for (const tunnel of all) tunnel.destroy()
     },

@@ -1,14 +1,13 @@
 // One connection into a pod, as a socket. It exists at once and connects in the background, has
 // backpressure in both directions, and ends when either side ends.
 import { Duplex } from 'node:stream'
-import { wordsOf } from '../../../errors.ts'
+import { errorMessage } from '../../../errors.ts'
 import type { Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { type Channels, type Ending, type Hearing, openChannels } from './channels.ts'
-import { openDirect, type Target } from './direct.ts'
+import { type ChannelListener, type ChannelsEnd, type ExternalAddress, openDirectChannel, openPodChannels, type PodChannels } from './channels.ts'
 
 /** A port of one particular pod: the UID tells it from a later pod of the same name. */
-export interface Spot {
+export interface PodPort {
   readonly namespace: string
   readonly pod: string
   readonly uid: string
@@ -16,33 +15,33 @@ export interface Spot {
 }
 
 /** The two channels of the forwarded port. Each begins with the port number, which does not prove yet that the pod answers. */
-const DATA = 0
-const TROUBLE = 1
+const DATA_CHANNEL = 0
+const ERROR_CHANNEL = 1
 const PORT_BYTES = 2
 /** Well below the limit of one frame. */
-const CHUNK = 256 << 10
+const CHUNK_BYTES = 256 << 10
 /** The protocol cannot close one direction only. After kdr's end, the tunnel stays open until it was silent for this long. */
-const LINGER: Millis = 1_000
+const LINGER_MS: Millis = 1_000
 
 /** `code` as in net.Socket. Only a refusal by the pod itself proves that no program listens. */
-export const socketError = (message: string, code: 'ECONNREFUSED' | 'ETUNNEL' | 'ENOTFOUND'): Error => Object.assign(new Error(message), { code })
+export const tunnelError = (message: string, code: 'ECONNREFUSED' | 'ETUNNEL' | 'ENOTFOUND'): Error => Object.assign(new Error(message), { code })
 
-/** Recognises the words of containerd and CRI-O for a failed connect inside the pod's network. */
-const troubleOf = (spot: Spot, words: string): Error =>
-  /connection refused/i.test(words)
-    ? socketError(`connection refused by pod ${spot.pod}, port ${spot.port}`, 'ECONNREFUSED')
-    : socketError(`the tunnel to pod ${spot.pod}, port ${spot.port}, broke: ${words}`, 'ETUNNEL')
+/** Recognises the messages of containerd and CRI-O for a failed connect inside the pod's network. */
+const toPortForwardError = (podPort: PodPort, text: string): Error =>
+  /connection refused/i.test(text)
+    ? tunnelError(`connection refused by pod ${podPort.pod}, port ${podPort.port}`, 'ECONNREFUSED')
+    : tunnelError(`the tunnel to pod ${podPort.pod}, port ${podPort.port}, broke: ${text}`, 'ETUNNEL')
 
-const gone = (): Error => Object.assign(new Error('the other side has ended the connection'), { code: 'EPIPE' })
+const brokenPipeError = (): Error => Object.assign(new Error('the other side has ended the connection'), { code: 'EPIPE' })
 
-export class Tunnel extends Duplex {
+export class PodTunnel extends Duplex {
   /** As in net.Socket: true until `connect` is emitted. */
   connecting = true
   readonly #opening = new AbortController()
-  #channels: Channels | null = null
-  #over = false
-  #held: (() => void) | null = null
-  #trouble = ''
+  #channels: PodChannels | null = null
+  #closed = false
+  #pendingWrite: (() => void) | null = null
+  #errorText = ''
   /** A write that the closing connection did not take. */
   #refused: ((error: Error) => void) | null = null
   #skip: [number, number] = [PORT_BYTES, PORT_BYTES]
@@ -53,37 +52,37 @@ export class Tunnel extends Duplex {
   }
 
   /** Aborted when the tunnel is destroyed before it is open. */
-  get wanted(): AbortSignal {
+  get openSignal(): AbortSignal {
     return this.#opening.signal
   }
 
   /** Port-forward over websocket, with one port for each connection: /pods/…/portforward, protocol v4.channel.k8s.io. */
-  async connect(client: KubeClient, spot: Spot): Promise<void> {
-    const path = `/api/v1/namespaces/${spot.namespace}/pods/${spot.pod}/portforward?ports=${spot.port}`
-    const hearing = this.#hearing((words) => troubleOf(spot, words))
+  async connect(client: KubeClient, podPort: PodPort): Promise<void> {
+    const path = `/api/v1/namespaces/${podPort.namespace}/pods/${podPort.pod}/portforward?ports=${podPort.port}`
+    const listener = this.#createListener((text) => toPortForwardError(podPort, text))
     try {
-      this.#opened(await openChannels(client, `reach pod ${spot.pod}, port ${spot.port}`, path, ['v4.channel.k8s.io'], hearing, this.wanted))
+      this.#opened(await openPodChannels(client, `reach pod ${podPort.pod}, port ${podPort.port}`, path, ['v4.channel.k8s.io'], listener, this.openSignal))
     } catch (error) {
-      this.destroy(socketError(wordsOf(error), 'ETUNNEL'))
+      this.destroy(tunnelError(errorMessage(error), 'ETUNNEL'))
     }
   }
 
   /** Connects directly to a host outside the cluster; fails as net.Socket does. */
-  async connectTo(target: Target): Promise<void> {
+  async connectDirect(target: ExternalAddress): Promise<void> {
     this.#skip = [0, 0]
-    const hearing = this.#hearing((words) => socketError(`the connection to ${target.host}:${target.port} broke: ${words}`, 'ETUNNEL'))
+    const listener = this.#createListener((text) => tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'))
     try {
-      this.#opened(await openDirect(target, DATA, hearing, this.wanted))
+      this.#opened(await openDirectChannel(target, DATA_CHANNEL, listener, this.openSignal))
     } catch (error) {
-      this.destroy(error instanceof Error ? error : socketError(wordsOf(error), 'ETUNNEL'))
+      this.destroy(error instanceof Error ? error : tunnelError(errorMessage(error), 'ETUNNEL'))
     }
   }
 
-  #hearing(broken: (words: string) => Error): Hearing {
-    return { data: (channel, chunk) => this.#hear(channel, chunk), ended: (ending) => this.#ended(ending, broken) }
+  #createListener(toError: (text: string) => Error): ChannelListener {
+    return { data: (channel, chunk) => this.#receive(channel, chunk), ended: (ending) => this.#ended(ending, toError) }
   }
 
-  #opened(channels: Channels): void {
+  #opened(channels: PodChannels): void {
     if (this.destroyed) {
       channels.drop()
       return
@@ -91,30 +90,30 @@ export class Tunnel extends Duplex {
     this.#channels = channels
     this.connecting = false
     this.emit('connect')
-    this.#held?.()
-    this.#held = null
+    this.#pendingWrite?.()
+    this.#pendingWrite = null
   }
 
-  #hear(channel: number, chunk: Buffer): void {
-    if (channel !== DATA && channel !== TROUBLE) return
+  #receive(channel: number, chunk: Buffer): void {
+    if (channel !== DATA_CHANNEL && channel !== ERROR_CHANNEL) return
     const skipped = Math.min(this.#skip[channel], chunk.length)
     this.#skip[channel] -= skipped
     const rest = chunk.subarray(skipped)
     if (rest.length === 0 || this.destroyed) return
-    if (channel === TROUBLE) this.#trouble += rest.toString('utf8')
+    if (channel === ERROR_CHANNEL) this.#errorText += rest.toString('utf8')
     else if (!this.push(rest)) this.#channels?.pause()
-    if (this.#linger !== null) this.#wait()
+    if (this.#linger !== null) this.#restartLinger()
   }
 
   /** An orderly close is the pod's own end. Without one, the state of the other side is unknown. */
-  #ended({ clean, why }: Ending, broken: (words: string) => Error): void {
-    this.#over = true
+  #ended({ clean, why }: ChannelsEnd, toError: (text: string) => Error): void {
+    this.#closed = true
     if (this.destroyed) return
-    if (this.#trouble !== '') this.destroy(broken(this.#trouble))
-    else if (!clean && this.#linger === null) this.destroy(broken(why))
+    if (this.#errorText !== '') this.destroy(toError(this.#errorText))
+    else if (!clean && this.#linger === null) this.destroy(toError(why))
     else {
       this.push(null)
-      this.#refused?.(gone())
+      this.#refused?.(brokenPipeError())
     }
   }
 
@@ -123,38 +122,38 @@ export class Tunnel extends Duplex {
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: (error?: Error | null) => void): void {
-    if (this.#channels === null) this.#held = () => this.#send(chunk, done)
+    if (this.#channels === null) this.#pendingWrite = () => this.#send(chunk, done)
     else this.#send(chunk, done)
   }
 
   #send(chunk: Buffer, done: (error?: Error | null) => void): void {
-    if (this.#over) {
-      done(gone())
+    if (this.#closed) {
+      done(brokenPipeError())
       return
     }
-    const rest = chunk.subarray(CHUNK)
-    this.#channels?.send(DATA, chunk.subarray(0, CHUNK), (error) => {
+    const rest = chunk.subarray(CHUNK_BYTES)
+    this.#channels?.send(DATA_CHANNEL, chunk.subarray(0, CHUNK_BYTES), (error) => {
       // Only the end of the connection tells why. The pod may have reported that no program listens.
-      if (error && !this.#over) this.#refused = done
-      else if (error || rest.length === 0) done(error && gone())
+      if (error && !this.#closed) this.#refused = done
+      else if (error || rest.length === 0) done(error && brokenPipeError())
       else this.#send(rest, done)
     })
   }
 
   override _final(done: () => void): void {
-    if (!this.#over) this.#wait()
+    if (!this.#closed) this.#restartLinger()
     done()
   }
 
-  #wait(): void {
+  #restartLinger(): void {
     if (this.#linger !== null) clearTimeout(this.#linger)
-    this.#linger = setTimeout(() => this.#channels?.close(), LINGER)
+    this.#linger = setTimeout(() => this.#channels?.close(), LINGER_MS)
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     if (this.#linger !== null) clearTimeout(this.#linger)
     this.#opening.abort()
-    if (!this.#over) this.#channels?.drop()
+    if (!this.#closed) this.#channels?.drop()
     // Closes one turn of the event loop later, like net.Socket: TLS above it needs that to report its own error first.
     setImmediate(done, error)
   }

@@ -1,9 +1,15 @@
-// Finds what else manages a node: an operator that restarts it in its own way, or a tool that restores what was
-// declared. It reads owner references, labels and annotations only. kdr does not work against such a manager.
-import type { Owner } from '../../../model/member.ts'
+// Which workload recreates a node, and what else manages it: an operator that restarts it in its own way, or a tool
+// that restores what was declared. Reads owner references, labels and annotations only. kdr does not work against such
+// a manager.
+import type { V1ObjectMeta } from '@kubernetes/client-node'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
+import { getSpecVersion } from '../objects.ts'
+import type { RosterEntry } from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
 
 /** Metadata of the pod, then of its controller, and so on. */
-export interface Owned {
+export interface OwnerChainLink {
   readonly kind: string
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
@@ -11,22 +17,23 @@ export interface Owned {
   readonly controller: { readonly kind: string; readonly name: string; readonly apiVersion: string } | null
 }
 
-type Rule = (chain: readonly Owned[], namespace: string) => Owner | null
+type ManagerDetector = (chain: readonly OwnerChainLink[], namespace: string) => ManagingTool | null
 
-const labelIn = (chain: readonly Owned[], key: string): string | undefined => chain.map(({ labels }) => labels[key]).find((value) => value !== undefined)
+const findLabel = (chain: readonly OwnerChainLink[], key: string): string | undefined =>
+  chain.map(({ labels }) => labels[key]).find((value) => value !== undefined)
 
-const annotationIn = (chain: readonly Owned[], key: string): string | undefined =>
+const findAnnotation = (chain: readonly OwnerChainLink[], key: string): string | undefined =>
   chain.map(({ annotations }) => annotations[key]).find((value) => value !== undefined)
 
-const controlledBy = (chain: readonly Owned[], group: string): Owned['controller'] =>
+const findController = (chain: readonly OwnerChainLink[], group: string): OwnerChainLink['controller'] =>
   chain.map(({ controller }) => controller).find((controller) => controller?.apiVersion.startsWith(`${group}/`)) ?? null
 
 /** Strimzi's Cluster Operator restarts annotated pods itself, brokers in sync first (KafkaRoller). */
-const strimzi: Rule = (chain, namespace) => {
-  const cluster = labelIn(chain, 'strimzi.io/cluster')
-  if (cluster === undefined && controlledBy(chain, 'core.strimzi.io') === null) return null
+const detectStrimzi: ManagerDetector = (chain, namespace) => {
+  const cluster = findLabel(chain, 'strimzi.io/cluster')
+  if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
   const kind =
-    { KafkaConnect: 'kafkaconnect', KafkaMirrorMaker2: 'kafkamirrormaker2', KafkaBridge: 'kafkabridge' }[labelIn(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
+    { KafkaConnect: 'kafkaconnect', KafkaMirrorMaker2: 'kafkamirrormaker2', KafkaBridge: 'kafkabridge' }[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
   return {
     name: 'Strimzi',
     minds: 'restart',
@@ -46,9 +53,9 @@ const CONFLUENT_KINDS: Readonly<Record<string, string>> = {
 }
 
 /** Kafka and KRaft controllers restart only when a pod template annotation changes (docs: co-roll-cluster). */
-const confluent: Rule = (chain, namespace) => {
-  const type = labelIn(chain, 'platform.confluent.io/type')
-  const controller = controlledBy(chain, 'platform.confluent.io')
+const detectConfluent: ManagerDetector = (chain, namespace) => {
+  const type = findLabel(chain, 'platform.confluent.io/type')
+  const controller = findController(chain, 'platform.confluent.io')
   if (type === undefined && controller === null) return null
   const kind = CONFLUENT_KINDS[type ?? ''] ?? controller?.kind.toLowerCase() ?? 'kafka'
   const name = controller?.name ?? chain.find((owned) => owned.kind === 'StatefulSet')?.name ?? kind
@@ -66,9 +73,9 @@ const confluent: Rule = (chain, namespace) => {
 }
 
 /** The application's name is in the tracking id, `name:group/kind:namespace/name`, or in the older label. */
-const argo: Rule = (chain) => {
-  const tracked = annotationIn(chain, 'argocd.argoproj.io/tracking-id')?.split(':')[0]
-  const app = tracked ?? labelIn(chain, 'argocd.argoproj.io/instance')
+const detectArgoCd: ManagerDetector = (chain) => {
+  const tracked = findAnnotation(chain, 'argocd.argoproj.io/tracking-id')?.split(':')[0]
+  const app = tracked ?? findLabel(chain, 'argocd.argoproj.io/instance')
   if (app === undefined) return null
   return {
     name: 'Argo CD',
@@ -78,25 +85,25 @@ const argo: Rule = (chain) => {
   }
 }
 
-const flux: Rule = (chain) => {
+const detectFlux: ManagerDetector = (chain) => {
   const kinds = { kustomization: 'kustomize.toolkit.fluxcd.io', helmrelease: 'helm.toolkit.fluxcd.io' }
   for (const [kind, group] of Object.entries(kinds)) {
-    const name = labelIn(chain, `${group}/name`)
+    const name = findLabel(chain, `${group}/name`)
     if (name === undefined) continue
-    const where = `${kind} ${name} -n ${labelIn(chain, `${group}/namespace`) ?? 'flux-system'}`
+    const where = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
     return { name: 'Flux', minds: 'spec', instead: `change it where ${name} is declared, then: flux reconcile ${where}`, pause: `flux suspend ${where}` }
   }
   return null
 }
 
 /** Helm changes nothing by itself; the next upgrade restores the chart's values. */
-const helm: Rule = (chain, namespace) => {
-  const chart = labelIn(chain, 'helm.sh/chart') ?? labelIn(chain, 'chart')
-  const managed = labelIn(chain, 'app.kubernetes.io/managed-by') === 'Helm' || labelIn(chain, 'heritage') === 'Helm'
+const detectHelm: ManagerDetector = (chain, namespace) => {
+  const chart = findLabel(chain, 'helm.sh/chart') ?? findLabel(chain, 'chart')
+  const managed = findLabel(chain, 'app.kubernetes.io/managed-by') === 'Helm' || findLabel(chain, 'heritage') === 'Helm'
   if (!managed && chart === undefined) return null
-  const release = annotationIn(chain, 'meta.helm.sh/release-name') ?? labelIn(chain, 'app.kubernetes.io/instance') ?? '<release>'
+  const release = findAnnotation(chain, 'meta.helm.sh/release-name') ?? findLabel(chain, 'app.kubernetes.io/instance') ?? '<release>'
   // Bitnami's labels: name=kafka of its chart kafka-<version>, and its own component names.
-  const bitnami = /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && labelIn(chain, 'app.kubernetes.io/component') !== undefined
+  const bitnami = /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
   return {
     name: bitnami ? 'the Bitnami chart (Helm)' : 'Helm',
     minds: 'spec',
@@ -105,14 +112,14 @@ const helm: Rule = (chain, namespace) => {
   }
 }
 
-const BUILT_IN = /^(?:v1$|apps\/|batch\/)/
+const BUILT_IN_API_PATTERN = /^(?:v1$|apps\/|batch\/)/
 
 /**
  * An operator that kdr does not know. What counts is its custom resource. Where the operator itself
  * creates the pods, only the operator restarts them.
  */
-const another: Rule = (chain, namespace) => {
-  const controller = chain.map((each) => each.controller).find((each) => each !== null && !BUILT_IN.test(each.apiVersion))
+const detectOtherOperator: ManagerDetector = (chain, namespace) => {
+  const controller = chain.map((each) => each.controller).find((each) => each !== null && !BUILT_IN_API_PATTERN.test(each.apiVersion))
   if (controller == null) return null
   const { kind, name, apiVersion } = controller
   const resource = `${kind.toLowerCase()}.${apiVersion.split('/')[0]}`
@@ -126,13 +133,110 @@ const another: Rule = (chain, namespace) => {
 }
 
 /** Operators come first: who restarts a node matters more than who declared it. */
-const RULES: readonly Rule[] = [strimzi, confluent, another, argo, flux, helm]
+const MANAGER_DETECTORS: readonly ManagerDetector[] = [detectStrimzi, detectConfluent, detectOtherOperator, detectArgoCd, detectFlux, detectHelm]
 
 /** Pure. null: only Kubernetes itself manages the node. */
-export const ownerOf = (chain: readonly Owned[], namespace: string): Owner | null => {
-  for (const rule of RULES) {
-    const owner = rule(chain, namespace)
+export const detectManager = (chain: readonly OwnerChainLink[], namespace: string): ManagingTool | null => {
+  for (const detect of MANAGER_DETECTORS) {
+    const owner = detect(chain, namespace)
     if (owner !== null) return owner
   }
   return null
+}
+
+const getControllerRef = (metadata: V1ObjectMeta | undefined): OwnerChainLink['controller'] => {
+  const owner = metadata?.ownerReferences?.find(({ controller }) => controller === true)
+  return owner === undefined ? null : { kind: owner.kind, name: owner.name, apiVersion: owner.apiVersion }
+}
+
+/**
+ * A ReplicaSet without a Deployment, or whose Deployment kdr may not read. Its replicas are the pods
+ * that kdr sees. kdr never changes a ReplicaSet.
+ */
+const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWorkload => ({
+  kind: 'ReplicaSet',
+  name,
+  version: '',
+  replicas: pods.filter(({ metadata }) => getControllerRef(metadata)?.name === name).length,
+  first: 0,
+  ordered: false,
+  deletesClaims: { whenScaled: false, whenDeleted: false },
+})
+
+export const getEntryWorkload = (
+  { pod, statefulSet, deployment }: RosterEntry,
+  { pods, statefulSets, deployments }: KubeSnapshot,
+): Known<NodeWorkload | null> => {
+  if (statefulSet !== null) {
+    const { whenScaled, whenDeleted } = statefulSet.spec?.persistentVolumeClaimRetentionPolicy ?? {}
+    return known(
+      {
+        kind: 'StatefulSet',
+        name: statefulSet.metadata?.name ?? '',
+        version: getSpecVersion(statefulSet.metadata),
+        replicas: statefulSet.spec?.replicas ?? 1,
+        first: statefulSet.spec?.ordinals?.start ?? 0,
+        ordered: statefulSet.spec?.podManagementPolicy !== 'Parallel',
+        deletesClaims: { whenScaled: whenScaled === 'Delete', whenDeleted: whenDeleted === 'Delete' },
+      },
+      statefulSets.by,
+    )
+  }
+  if (deployment !== null) {
+    const { metadata, spec } = deployment
+    const none = { whenScaled: false, whenDeleted: false }
+    return known(
+      {
+        kind: 'Deployment',
+        name: metadata?.name ?? '',
+        version: getSpecVersion(metadata),
+        replicas: spec?.replicas ?? 1,
+        first: 0,
+        ordered: false,
+        deletesClaims: none,
+      },
+      deployments.by,
+    )
+  }
+  const owner = getControllerRef(pod?.metadata)
+  const by = 'owner references of the pod'
+  if (owner === null) return known(null, by)
+  if (owner.kind === 'ReplicaSet') return known(toReplicaSetWorkload(owner.name, pods), by)
+  const list = owner.kind === 'StatefulSet' ? statefulSets : null
+  return unknown(list === null || list.known ? `${owner.kind} ${owner.name} recreates it, and kdr does not read that kind` : list.why, list?.by ?? by)
+}
+
+export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefined): OwnerChainLink => ({
+  kind,
+  name: metadata?.name ?? '',
+  labels: metadata?.labels ?? {},
+  annotations: metadata?.annotations ?? {},
+  controller: getControllerRef(metadata),
+})
+
+/** null only if kdr could also read the pod's controller: Argo CD and Flux label the controller, not the pod. */
+export const findEntryManager = (
+  { name, pod, statefulSet, deployment }: RosterEntry,
+  { statefulSets, deployments }: KubeSnapshot,
+  namespace: string,
+): Known<ManagingTool | null> => {
+  const template = pod === null ? statefulSet?.spec?.template?.metadata : pod.metadata
+  const chain = [
+    { ...toOwnerChainLink('Pod', template), name },
+    ...(statefulSet === null ? [] : [toOwnerChainLink('StatefulSet', statefulSet.metadata)]),
+    ...(deployment === null ? [] : [toOwnerChainLink('Deployment', deployment.metadata)]),
+  ]
+  const found = detectManager(chain, namespace)
+  const by = 'labels, annotations and owner references'
+  const controllerKind = getControllerRef(pod?.metadata)?.kind
+  const ownerList =
+    statefulSet !== null || deployment !== null ? null : controllerKind === 'StatefulSet' ? statefulSets : controllerKind === 'ReplicaSet' ? deployments : null
+  return found === null && ownerList !== null && !ownerList.known ? unknown(ownerList.why, ownerList.by) : known(found, by)
+}
+
+/** The kubelet restarts a container in place; only a controller recreates a deleted pod. */
+export const getRevivalPolicy = ({ pod, absent }: RosterEntry): ClusterNode['revives'] => {
+  if (absent !== null) return absent.reason === 'ScaledDown' ? 'never' : 'always'
+  if (getControllerRef(pod?.metadata) !== null) return 'always'
+  return pod?.spec?.restartPolicy === 'Never' ? 'never' : 'crashes'
 }

@@ -1,111 +1,198 @@
-// How Kubernetes runs the nodes that keep data: probes, grace periods, limits, placement and disruption budgets, with the command
-// that changes each.
-import type { V1Container, V1Node, V1Pod, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
+// How Kubernetes runs the nodes that keep data: probes, grace periods, limits, placement and disruption budgets, with
+// the kubectl command that changes each. A pod that another tool manages gets no command: that tool would undo it.
+import type { V1Container, V1Node, V1PersistentVolumeClaim, V1Pod, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
+import { shellQuote } from '../../../model/escaping.ts'
 import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
-import type { Role } from '../../../model/member.ts'
-import type { Precautions } from '../../../model/precautions.ts'
+import type { ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
 import { seconds } from '../../../units.ts'
-import { heapBy } from '../../nodes/heap.ts'
+import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import type { KubeClient } from '../client.ts'
-import type { Typing } from '../commands.ts'
-import { bytesOf } from '../disks/claim-size.ts'
-import { type Ground, remediesOf } from './remedies.ts'
-import { roleSelectors } from './roles.ts'
-import { type Entry, rosterOf } from './roster.ts'
-import { type Labels, selects } from './selectors.ts'
-import { type Snapshot, takeSnapshot } from './snapshot.ts'
-import { managerOf } from './workloads.ts'
+import { parseKubeQuantity } from '../disks/claims.ts'
+import { listDataMounts } from '../disks/volumes.ts'
+import type { KubectlFormatter } from '../kubectl-commands.ts'
+import { findEntryManager } from './owners.ts'
+import { buildRoster, type KubeLabels, matchesObjectSelector, parseRoleSelectors, type RosterEntry } from './roster.ts'
+import { type KubeSnapshot, takeKubeSnapshot } from './snapshot.ts'
 
-const SPEC = 'spec of its pods'
-const HOSTNAME = 'kubernetes.io/hostname'
+interface KubeRemedyContext {
+  readonly kubectl: KubectlFormatter
+  readonly namespace: string
+}
+
+interface KubeRemedySubject {
+  readonly entry: RosterEntry
+  readonly own: V1Container
+  readonly labels: KubeLabels
+  readonly owner: Known<ManagingTool | null>
+  /** The PodDisruptionBudget of the pod; null: none, or not seen. A second one for the same pod would stop every eviction. */
+  readonly budget: string | null
+  readonly claims: Known<readonly V1PersistentVolumeClaim[]>
+}
+
+/** 30 min at one probe every 10 s. */
+const SLOW_STARTUP_PROBE = { periodSeconds: 10, failureThreshold: 180 }
+
+/** The labels that tell this StatefulSet's pods from others: those of its selector, without those that change with each revision. */
+const getSelectorLabels = ({ entry: { statefulSet }, labels }: KubeRemedySubject): KubeLabels => statefulSet?.spec?.selector?.matchLabels ?? labels
+
+const formatSelector = (labels: KubeLabels): string =>
+  Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(',')
+
+const buildStartupProbe = ({ livenessProbe }: V1Container) => {
+  const { httpGet, tcpSocket, grpc, exec } = livenessProbe ?? {}
+  return { ...(httpGet && { httpGet }), ...(tcpSocket && { tcpSocket }), ...(grpc && { grpc }), ...(exec && { exec }), ...SLOW_STARTUP_PROBE }
+}
+
+const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
+  const { entry, own, owner } = subject
+  const name = entry.statefulSet?.metadata?.name
+  const manager = owner.known ? owner.value : null
+  /** `rolls`: a change of the template restarts the pods. */
+  const remedy = (text: string, command: string | null, rolls = false): PlatformRemedy => {
+    if (manager !== null) return { words: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
+    const after = rolls ? '. Kubernetes then restarts the pods one by one' : ''
+    return { words: `${text}${after}`, commands: command === null || name === undefined ? [] : [command] }
+  }
+  const patch = (spec: object): string => kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
+  const template = (spec: object): string => patch({ template: { spec } })
+  const selectorLabels = getSelectorLabels(subject)
+  const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: selectorLabels } }
+  const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
+  const claims = subject.claims.known ? subject.claims.value.filter(({ metadata }) => mounted.has(metadata?.name ?? '')) : []
+  const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
+  const retain = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
+  return {
+    grace: remedy(`set terminationGracePeriodSeconds: 120`, template({ terminationGracePeriodSeconds: 120 }), true),
+    start: remedy(
+      `add a startupProbe that allows 30 min, or remove the livenessProbe`,
+      template({ containers: [{ name: own.name, startupProbe: buildStartupProbe(own) }] }),
+      true,
+    ),
+    apart: remedy(
+      `require podAntiAffinity by kubernetes.io/hostname`,
+      template({ affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } } }),
+      true,
+    ),
+    evictions: remedy(
+      'let a PodDisruptionBudget allow one pod at a time',
+      subject.budget === null
+        ? kubectl(`create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 --selector=${shellQuote(formatSelector(selectorLabels))}`)
+        : kubectl(
+            `patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))}`,
+          ),
+    ),
+    reclaim: {
+      words: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
+      commands: volumes.map((volume) => kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retain}`, 'cluster')),
+    },
+    claims: remedy(
+      'set persistentVolumeClaimRetentionPolicy to Retain',
+      patch({ persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } }),
+    ),
+    memory: remedy('set KAFKA_HEAP_OPTS to half of the memory limit, or raise the limit', null),
+  }
+}
+
+const SPEC_SOURCE = 'spec of its pods'
+const HOSTNAME_LABEL = 'kubernetes.io/hostname'
 /** The second is the label of older clusters. */
-const ZONES = ['topology.kubernetes.io/zone', 'failure-domain.beta.kubernetes.io/zone']
+const ZONE_LABELS = ['topology.kubernetes.io/zone', 'failure-domain.beta.kubernetes.io/zone']
 
 /** The probe that decides while the container starts. A probe that runs a command may or may not look at Kafka's port. */
-const startLimit = ({ startupProbe, livenessProbe }: V1Container): NonNullable<Precautions['start']> => {
-  if (livenessProbe === undefined) return known(null, SPEC)
+const computeStartTimeout = ({ startupProbe, livenessProbe }: V1Container): NonNullable<NodePrecautions['start']> => {
+  if (livenessProbe === undefined) return known(null, SPEC_SOURCE)
   const probe = startupProbe ?? livenessProbe
-  if (probe.exec !== undefined) return unknown(`the probe runs a command: ${probe.exec.command?.join(' ') ?? ''}`, SPEC)
-  return known(seconds((probe.initialDelaySeconds ?? 0) + (probe.periodSeconds ?? 10) * (probe.failureThreshold ?? 3)), SPEC)
+  if (probe.exec !== undefined) return unknown(`the probe runs a command: ${probe.exec.command?.join(' ') ?? ''}`, SPEC_SOURCE)
+  return known(seconds((probe.initialDelaySeconds ?? 0) + (probe.periodSeconds ?? 10) * (probe.failureThreshold ?? 3)), SPEC_SOURCE)
 }
 
 /** Whether the scheduler keeps pods with these labels on different Kubernetes nodes. */
-const apartOf = (spec: V1PodSpec, labels: Labels): NonNullable<Precautions['apart']> => {
+const getAntiAffinity = (spec: V1PodSpec, labels: KubeLabels): NonNullable<NodePrecautions['apart']> => {
   const anti = spec.affinity?.podAntiAffinity
-  const spread = (spec.topologySpreadConstraints ?? []).filter(({ topologyKey, labelSelector }) => topologyKey === HOSTNAME && selects(labelSelector, labels))
-  const must = anti?.requiredDuringSchedulingIgnoredDuringExecution ?? []
-  if (must.some(({ topologyKey, labelSelector }) => topologyKey === HOSTNAME && selects(labelSelector, labels))) return 'always'
+  const spread = (spec.topologySpreadConstraints ?? []).filter(
+    ({ topologyKey, labelSelector }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels),
+  )
+  const required = anti?.requiredDuringSchedulingIgnoredDuringExecution ?? []
+  if (required.some(({ topologyKey, labelSelector }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels))) return 'always'
   if (spread.some(({ whenUnsatisfiable }) => whenUnsatisfiable === 'DoNotSchedule')) return 'always'
-  const should = anti?.preferredDuringSchedulingIgnoredDuringExecution ?? []
-  const near = should.some(({ podAffinityTerm: { topologyKey, labelSelector } }) => topologyKey === HOSTNAME && selects(labelSelector, labels))
-  return near || spread.length > 0 ? 'preferred' : 'never'
+  const preferred = anti?.preferredDuringSchedulingIgnoredDuringExecution ?? []
+  const prefersApart = preferred.some(
+    ({ podAffinityTerm: { topologyKey, labelSelector } }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels),
+  )
+  return prefersApart || spread.length > 0 ? 'preferred' : 'never'
 }
 
-const memoryOf = (container: V1Container): Precautions['memory'] => {
+const getMemoryLimit = (container: V1Container): NodePrecautions['memory'] => {
   const limit = container.resources?.limits?.['memory']
-  if (limit === undefined) return known(null, SPEC)
-  const bytes = bytesOf(limit)
-  return bytes === null ? unknown(`its memory limit ${limit} has a unit that kdr does not know`, SPEC) : known(bytes, SPEC)
+  if (limit === undefined) return known(null, SPEC_SOURCE)
+  const bytes = parseKubeQuantity(limit)
+  return bytes === null ? unknown(`its memory limit ${limit} has a unit that kdr does not know`, SPEC_SOURCE) : known(bytes, SPEC_SOURCE)
 }
 
-const heapOf = (container: V1Container, roles: readonly Role[]): Precautions['heap'] => {
-  const set = container.env?.find(({ name }) => name === 'KAFKA_HEAP_OPTS')
-  if (set?.valueFrom !== undefined) return unknown('KAFKA_HEAP_OPTS has another source', SPEC)
-  return known(heapBy(set?.value, roles), SPEC)
+const getHeapSize = (container: V1Container, roles: readonly NodeRole[]): NodePrecautions['heap'] => {
+  const variable = container.env?.find(({ name }) => name === 'KAFKA_HEAP_OPTS')
+  if (variable?.valueFrom !== undefined) return unknown('KAFKA_HEAP_OPTS has another source', SPEC_SOURCE)
+  return known(resolveMaxHeapBytes(variable?.value, roles), SPEC_SOURCE)
 }
 
-const budgetOf = (labels: Labels, all: readonly V1PodDisruptionBudget[]) => all.find(({ spec }) => selects(spec?.selector, labels))
+const findBudget = (labels: KubeLabels, all: readonly V1PodDisruptionBudget[]) => all.find(({ spec }) => matchesObjectSelector(spec?.selector, labels))
 
-const evictionsOf = (labels: Labels, budgets: Known<readonly V1PodDisruptionBudget[]>): NonNullable<Precautions['evictions']> =>
+const getAllowedEvictions = (labels: KubeLabels, budgets: Known<readonly V1PodDisruptionBudget[]>): NonNullable<NodePrecautions['evictions']> =>
   mapKnown(budgets, (all) => {
-    const own = budgetOf(labels, all)
+    const own = findBudget(labels, all)
     if (own === undefined) return null
     const { expectedPods = 0, desiredHealthy = 0 } = own.status ?? {}
     return { by: `PodDisruptionBudget ${own.metadata?.name}`, atOnce: Math.max(0, expectedPods - desiredHealthy) }
   })
 
-const zoneOf = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullable<Precautions['zone']> => {
+const getZone = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullable<NodePrecautions['zone']> => {
   const name = pod?.spec?.nodeName
-  if (name === undefined) return unknown('it runs on no Kubernetes node', SPEC)
+  if (name === undefined) return unknown('it runs on no Kubernetes node', SPEC_SOURCE)
   return mapKnown(nodes, (all) => {
     const labels = all.find(({ metadata }) => metadata?.name === name)?.metadata?.labels ?? {}
-    return ZONES.map((key) => labels[key]).find((zone) => zone !== undefined) ?? null
+    return ZONE_LABELS.map((key) => labels[key]).find((zone) => zone !== undefined) ?? null
   })
 }
 
-const precautionsFor = (entry: Entry, snapshot: Snapshot, ground: Ground): Precautions | null => {
-  const { name, roles, pod, set, container } = entry
-  const template = set?.spec?.template
+const buildNodePrecautions = (entry: RosterEntry, snapshot: KubeSnapshot, context: KubeRemedyContext): NodePrecautions | null => {
+  const { name, roles, pod, statefulSet, container } = entry
+  const template = statefulSet?.spec?.template
   const spec = template?.spec ?? pod?.spec
   if (spec === undefined || container === undefined) return null
   const labels = template?.metadata?.labels ?? pod?.metadata?.labels ?? {}
-  // What a change of the template has not reached yet still counts as changed: the pods follow one by one.
+  // Reads the template, not the pod: a change counts even before it has reached the pods, which follow one by one.
   const own = spec.containers.find((each) => each.name === container.name) ?? container
-  const budget = (snapshot.budgets.known ? budgetOf(labels, snapshot.budgets.value) : undefined)?.metadata?.name ?? null
+  const budget = (snapshot.budgets.known ? findBudget(labels, snapshot.budgets.value) : undefined)?.metadata?.name ?? null
   return {
     member: name,
-    grace: known(seconds(spec.terminationGracePeriodSeconds ?? 30), SPEC),
-    start: startLimit(own),
-    heap: heapOf(own, roles),
-    memory: memoryOf(own),
-    apart: apartOf(spec, labels),
-    zone: zoneOf(pod, snapshot.nodes),
-    evictions: evictionsOf(labels, snapshot.budgets),
-    remedies: remediesOf({ entry, own, labels, owner: managerOf(entry, snapshot, ground.namespace), budget, claims: snapshot.claims }, ground),
+    grace: known(seconds(spec.terminationGracePeriodSeconds ?? 30), SPEC_SOURCE),
+    start: computeStartTimeout(own),
+    heap: getHeapSize(own, roles),
+    memory: getMemoryLimit(own),
+    apart: getAntiAffinity(spec, labels),
+    zone: getZone(pod, snapshot.nodes),
+    evictions: getAllowedEvictions(labels, snapshot.budgets),
+    remedies: buildRemedies({ entry, own, labels, owner: findEntryManager(entry, snapshot, context.namespace), budget, claims: snapshot.claims }, context),
   }
 }
 
-export const precautionsIn = (snapshot: Snapshot, selectors: Readonly<Partial<Record<Role, string>>>, ground: Ground): readonly Precautions[] => {
-  const keepsData = ({ roles }: Entry) => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
-  // A set that was scaled down for good has claims left, and no node to care for.
-  const present = rosterOf(snapshot, roleSelectors(selectors)).filter((entry) => keepsData(entry) && entry.absent?.reason !== 'ScaledDown')
-  return present.flatMap((entry) => precautionsFor(entry, snapshot, ground) ?? [])
+export const listKubePrecautions = (
+  snapshot: KubeSnapshot,
+  selectors: Readonly<Partial<Record<NodeRole, string>>>,
+  context: KubeRemedyContext,
+): readonly NodePrecautions[] => {
+  const keepsData = ({ roles }: RosterEntry) => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
+  // A StatefulSet that was scaled down for good has claims left, but no node to check.
+  const present = buildRoster(snapshot, parseRoleSelectors(selectors)).filter((entry) => keepsData(entry) && entry.absent?.reason !== 'ScaledDown')
+  return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])
 }
 
 /** Throws what listing the pods throws. */
-export const readPrecautions = async (
+export const readKubePrecautions = async (
   client: KubeClient,
-  selectors: Readonly<Partial<Record<Role, string>>>,
-  kubectl: Typing,
+  selectors: Readonly<Partial<Record<NodeRole, string>>>,
+  kubectl: KubectlFormatter,
   signal: AbortSignal,
-): Promise<readonly Precautions[]> => precautionsIn(await takeSnapshot(client, signal), selectors, { kubectl, namespace: client.namespace })
+): Promise<readonly NodePrecautions[]> => listKubePrecautions(await takeKubeSnapshot(client, signal), selectors, { kubectl, namespace: client.namespace })

@@ -1,56 +1,190 @@
+// Which pods are nodes of the Kafka cluster: label selectors, the roles that they give, and the roster of all nodes.
+import type { V1Container, V1Deployment, V1LabelSelector, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { KdrError } from '../../../errors.ts'
+import type { NodeRole } from '../../../model/node.ts'
+import { getDeclaredReplicas } from '../objects.ts'
+import { findMainContainer, getMainContainer, getPodController, getPodName, isPodReady, type PodWaitReason } from './pods.ts'
+import type { KubeSnapshot } from './snapshot.ts'
+
+// Label selectors, as kubectl writes them and as objects carry them. kdr finds nodes, and the pods that
+// a PodDisruptionBudget covers, only by labels, never by name.
+
+export type KubeLabels = Readonly<Record<string, string>>
+
+interface LabelRequirement {
+  readonly key: string
+  readonly operator: 'in' | 'not-in' | 'exists' | 'absent'
+  readonly values: readonly string[]
+}
+
+type LabelSelector = readonly LabelRequirement[]
+
+const LABEL_KEY_SOURCE = String.raw`[A-Za-z0-9][\w./-]*`
+const SET_PATTERN = new RegExp(String.raw`^(${LABEL_KEY_SOURCE})\s+(in|notin)\s+\(([^()]*)\)$`)
+const EQUALITY_PATTERN = new RegExp(String.raw`^(${LABEL_KEY_SOURCE})\s*(==|=|!=)\s*([\w.-]*)$`)
+const PRESENCE_PATTERN = new RegExp(String.raw`^(!?)\s*(${LABEL_KEY_SOURCE})$`)
+
+const parseRequirement = (text: string): LabelRequirement | null => {
+  const [, setKey, word, list] = SET_PATTERN.exec(text) ?? []
+  if (setKey !== undefined) return { key: setKey, operator: word === 'in' ? 'in' : 'not-in', values: (list ?? '').split(',').map((value) => value.trim()) }
+  const [, key, sign, value] = EQUALITY_PATTERN.exec(text) ?? []
+  if (key !== undefined) return { key, operator: sign === '!=' ? 'not-in' : 'in', values: [value ?? ''] }
+  const [, not, present] = PRESENCE_PATTERN.exec(text) ?? []
+  return present === undefined ? null : { key: present, operator: not === '!' ? 'absent' : 'exists', values: [] }
+}
+
+/** `app=kafka,tier in (a, b),!canary`. Throws `bad-selector` (exit 2). */
+export const parseLabelSelector = (text: string): LabelSelector => {
+  const parts = text.split(/,(?![^(]*\))/).map((part) => part.trim())
+  return parts.map((part) => {
+    const requirement = parseRequirement(part)
+    if (requirement !== null) return requirement
+    throw new KdrError(`"${text}" is not a label selector`, {
+      code: 'bad-selector',
+      exit: 'usage',
+      hint: 'write it as for kubectl get pods -l, for example app=kafka',
+    })
+  })
+}
+
+const meetsRequirement = (labels: KubeLabels, { key, operator, values }: LabelRequirement): boolean => {
+  const value = labels[key]
+  if (operator === 'exists') return value !== undefined
+  if (operator === 'absent') return value === undefined
+  if (operator === 'in') return value !== undefined && values.includes(value)
+  // As in Kubernetes, `!=` and `notin` also match an object without the label.
+  return value === undefined || !values.includes(value)
+}
+
+export const matchesSelector = (labels: KubeLabels, selector: LabelSelector): boolean => selector.every((requirement) => meetsRequirement(labels, requirement))
+
+const SELECTOR_OPERATORS: Readonly<Record<string, LabelRequirement['operator']>> = { In: 'in', NotIn: 'not-in', Exists: 'exists', DoesNotExist: 'absent' }
+
+/** Matches an object's own selector. In policy/v1, an empty selector matches everything, a missing one nothing. */
+export const matchesObjectSelector = (selector: V1LabelSelector | undefined, labels: KubeLabels): boolean => {
+  if (selector === undefined) return false
+  const equal = Object.entries(selector.matchLabels ?? {}).map(([key, value]): LabelRequirement => ({ key, operator: 'in', values: [value] }))
+  const more = (selector.matchExpressions ?? []).map(
+    ({ key, operator, values }): LabelRequirement => ({ key, operator: SELECTOR_OPERATORS[operator] ?? 'exists', values: values ?? [] }),
+  )
+  return matchesSelector(labels, [...equal, ...more])
+}
+
+// Which roles a pod has, by its labels and its container's environment. A pod whose name merely contains "kafka" has no role.
+
+export type RoleSelectors = readonly (readonly [NodeRole, LabelSelector])[]
+
+/**
+ * Labels of kdr's own manifests, of Confluent for Kubernetes (platform.confluent.io/type) and its older
+ * charts (app=cp-…), and of the Bitnami charts.
+ */
+const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
+  broker: ['app=kafka', 'platform.confluent.io/type=kafka', 'app=cp-kafka', 'app.kubernetes.io/name=kafka,app.kubernetes.io/component in (broker,kafka)'],
+  controller: [
+    'app=controller',
+    'platform.confluent.io/type=kraftcontroller',
+    'app.kubernetes.io/name=kafka,app.kubernetes.io/component in (controller,controller-eligible)',
+  ],
+  zookeeper: [
+    'app=zookeeper',
+    'platform.confluent.io/type=zookeeper',
+    'app=cp-zookeeper',
+    'app.kubernetes.io/name=zookeeper,!strimzi.io/kind,app.kubernetes.io/component in (zookeeper)',
+  ],
+  'schema-registry': ['app=schema-registry', 'platform.confluent.io/type=schemaregistry', 'app=cp-schema-registry', 'app.kubernetes.io/name=schema-registry'],
+  connect: ['app=kafka-connect', 'platform.confluent.io/type=connect', 'app=cp-kafka-connect', 'strimzi.io/kind=KafkaConnect'],
+  service: [],
+}
+
+/** The configured selector of a role replaces that role's defaults. Throws `bad-selector`. */
+export const parseRoleSelectors = (configured: Readonly<Partial<Record<NodeRole, string>>>): RoleSelectors =>
+  (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
+    const own = configured[role]
+    return (own === undefined ? DEFAULT_SELECTORS[role] : [own]).map((text) => [role, parseLabelSelector(text)] as const)
+  })
+
+/** Strimzi's own labels (LabelUtils): every pod of a Kafka resource has kind=Kafka, also the exporter and the entity operator. */
+const getStrimziRoles = (labels: KubeLabels): readonly NodeRole[] | null => {
+  if (labels['strimzi.io/kind'] !== 'Kafka') return null
+  const [cluster, name] = [labels['strimzi.io/cluster'] ?? '', labels['strimzi.io/name'] ?? '']
+  if (name === `${cluster}-zookeeper`) return ['zookeeper']
+  const labelled: NodeRole[] = [
+    ...(labels['strimzi.io/broker-role'] === 'true' ? (['broker'] as const) : []),
+    ...(labels['strimzi.io/controller-role'] === 'true' ? (['controller'] as const) : []),
+  ]
+  // Before node pools (0.36), brokers carried no role label.
+  return labelled.length === 0 && labels['strimzi.io/broker-role'] === undefined && name === `${cluster}-kafka` ? ['broker'] : labelled
+}
+
+export const getContainerEnv = (container: V1Container | undefined, ...names: readonly string[]): string | undefined =>
+  container?.env?.find(({ name, value }) => names.includes(name) && value !== undefined && value !== '')?.value
+
+/** process.roles, where the container's environment sets it (cp-kafka, apache/kafka, bitnami). */
+const getProcessRoles = (container: V1Container | undefined): readonly NodeRole[] => {
+  const text = getContainerEnv(container, 'KAFKA_PROCESS_ROLES', 'KAFKA_CFG_PROCESS_ROLES') ?? ''
+  return (['broker', 'controller'] as const).filter((role) => text.split(',').some((word) => word.trim() === role))
+}
+
+/** Bitnami's controller-eligible nodes are also brokers, unless they are only controllers, which have no client port. */
+const isBitnamiCombined = (labels: KubeLabels, container: V1Container | undefined): boolean =>
+  labels['app.kubernetes.io/component'] === 'controller-eligible' && (container?.ports ?? []).some(({ name }) => name === 'client')
+
+export const getPodRoles = (labels: KubeLabels, container: V1Container | undefined, selectors: RoleSelectors): readonly NodeRole[] => {
+  const byStrimzi = getStrimziRoles(labels)
+  const found = byStrimzi ?? [...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role))]
+  if (!found.includes('broker') && !found.includes('controller')) return found
+  const configured = getProcessRoles(container)
+  if (configured.length > 0) return configured
+  return isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
+}
+
 // Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
 // pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
-import type { V1Container, V1Deployment, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import type { Role } from '../../../model/member.ts'
-import { isReady, mainContainer, mainContainerOf } from './containers.ts'
-import { declaredReplicas } from './declared.ts'
-import { nameOf, type Waiting } from './pod-state.ts'
-import { type RoleSelectors, rolesOf } from './roles.ts'
-import type { Snapshot } from './snapshot.ts'
 
-export interface Entry {
+export interface RosterEntry {
   readonly name: string
-  readonly roles: readonly Role[]
+  readonly roles: readonly NodeRole[]
   /** null: the pod does not exist, see `absent`. */
   readonly pod: V1Pod | null
   readonly container: V1Container | undefined
-  readonly set: V1StatefulSet | null
+  readonly statefulSet: V1StatefulSet | null
   readonly deployment: V1Deployment | null
-  readonly absent: Waiting | null
+  readonly absent: PodWaitReason | null
 }
-
-const controllerOf = (pod: V1Pod) => pod.metadata?.ownerReferences?.find(({ controller }) => controller === true)
 
 /** Pods of jobs, and evicted pods that a ReplicaSet leaves behind, are no nodes of the cluster. */
-const isMember = (pod: V1Pod): boolean => {
-  const kind = controllerOf(pod)?.kind
-  const over = pod.status?.phase === 'Failed' || pod.status?.phase === 'Succeeded'
-  return kind !== 'Job' && !(kind === 'ReplicaSet' && over)
+const isNodePod = (pod: V1Pod): boolean => {
+  const kind = getPodController(pod)?.kind
+  const ended = pod.status?.phase === 'Failed' || pod.status?.phase === 'Succeeded'
+  return kind !== 'Job' && !(kind === 'ReplicaSet' && ended)
 }
 
-const setOf = (pod: V1Pod, { sets }: Snapshot): V1StatefulSet | null => {
-  const owner = controllerOf(pod)
-  if (owner?.kind !== 'StatefulSet' || !sets.known) return null
-  return sets.value.find(({ metadata }) => metadata?.uid === owner.uid) ?? null
+const findOwningStatefulSet = (pod: V1Pod, { statefulSets }: KubeSnapshot): V1StatefulSet | null => {
+  const owner = getPodController(pod)
+  if (owner?.kind !== 'StatefulSet' || !statefulSets.known) return null
+  return statefulSets.value.find(({ metadata }) => metadata?.uid === owner.uid) ?? null
 }
 
 /** A Deployment owns a ReplicaSet, which owns the pods; its name is <deployment>-<pod-template-hash>. */
-const deploymentOf = (pod: V1Pod, { deployments }: Snapshot): V1Deployment | null => {
-  const owner = controllerOf(pod)
+const findOwningDeployment = (pod: V1Pod, { deployments }: KubeSnapshot): V1Deployment | null => {
+  const owner = getPodController(pod)
   if (owner?.kind !== 'ReplicaSet' || !deployments.known) return null
   const hash = pod.metadata?.labels?.['pod-template-hash'] ?? ''
   return deployments.value.find(({ metadata }) => `${metadata?.name}-${hash}` === owner.name) ?? null
 }
 
 /** Ordinals that the StatefulSet should have now, beginning at `spec.ordinals.start`. */
-const wantedOf = ({ spec }: V1StatefulSet): readonly number[] => Array.from({ length: spec?.replicas ?? 1 }, (_, at) => (spec?.ordinals?.start ?? 0) + at)
+const listDesiredOrdinals = ({ spec }: V1StatefulSet): readonly number[] =>
+  Array.from({ length: spec?.replicas ?? 1 }, (_, at) => (spec?.ordinals?.start ?? 0) + at)
 
-export const claimName = (template: string, set: string, ordinal: number): string => `${template}-${set}-${ordinal}`
+export const buildClaimName = (template: string, statefulSet: string, ordinal: number): string => `${template}-${statefulSet}-${ordinal}`
 
 /** Ordinals whose claims exist: <template>-<set>-<ordinal>. */
-const claimedOf = (set: V1StatefulSet, claims: readonly V1PersistentVolumeClaim[]): readonly number[] => {
+const listClaimedOrdinals = (statefulSet: V1StatefulSet, claims: readonly V1PersistentVolumeClaim[]): readonly number[] => {
   const names = new Set(claims.map(({ metadata }) => metadata?.name ?? ''))
-  const prefixes = (set.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => claimName(metadata?.name ?? '', set.metadata?.name ?? '', 0).slice(0, -1))
+  const prefixes = (statefulSet.spec?.volumeClaimTemplates ?? []).map(({ metadata }) =>
+    buildClaimName(metadata?.name ?? '', statefulSet.metadata?.name ?? '', 0).slice(0, -1),
+  )
   const found = [...names].flatMap((name) => {
     const prefix = prefixes.find((candidate) => name.startsWith(candidate) && /^\d+$/.test(name.slice(candidate.length)))
     return prefix === undefined ? [] : [Number(name.slice(prefix.length))]
@@ -59,51 +193,58 @@ const claimedOf = (set: V1StatefulSet, claims: readonly V1PersistentVolumeClaim[
 }
 
 /** Variables that name the nodes of the quorum, in the images of ZooKeeper and Kafka. */
-const PEERS = /^(?:ZOOKEEPER_SERVERS|ZOO_SERVERS|KAFKA_(?:CFG_)?CONTROLLER_QUORUM_VOTERS)$/
+const PEERS_VARIABLE_PATTERN = /^(?:ZOOKEEPER_SERVERS|ZOO_SERVERS|KAFKA_(?:CFG_)?CONTROLLER_QUORUM_VOTERS)$/
 
 /** Ordinals of a quorum that its own configuration names: a node whose claims are gone still counts for the majority. */
-export const configuredOf = (set: V1StatefulSet, container: V1Container | undefined): readonly number[] => {
-  const told = (container?.env ?? []).filter(({ name }) => PEERS.test(name)).map(({ value }) => value ?? '')
-  const hosts = told.flatMap((value) => value.split(/[^\w.-]+/)).map((host) => host.split('.')[0] ?? '')
-  const prefix = `${set.metadata?.name}-`
+export const listPeerOrdinals = (statefulSet: V1StatefulSet, container: V1Container | undefined): readonly number[] => {
+  const peerLists = (container?.env ?? []).filter(({ name }) => PEERS_VARIABLE_PATTERN.test(name)).map(({ value }) => value ?? '')
+  const hosts = peerLists.flatMap((value) => value.split(/[^\w.-]+/)).map((host) => host.split('.')[0] ?? '')
+  const prefix = `${statefulSet.metadata?.name}-`
   const ordinals = hosts.filter((host) => host.startsWith(prefix) && /^\d+$/.test(host.slice(prefix.length))).map((host) => Number(host.slice(prefix.length)))
   return [...new Set(ordinals)]
 }
 
-const replicasWords = ({ metadata, spec }: V1StatefulSet): string => `StatefulSet ${metadata?.name} has ${spec?.replicas ?? 1} replicas`
+const formatReplicas = ({ metadata, spec }: V1StatefulSet): string => `StatefulSet ${metadata?.name} has ${spec?.replicas ?? 1} replicas`
 
 /** Under OrderedReady, a pod is created only after every pod with a lower ordinal is ready. */
-const notCreated = (set: V1StatefulSet, ordinal: number, pods: ReadonlyMap<string, V1Pod>): Waiting => {
-  const name = set.metadata?.name ?? ''
-  const before = set.spec?.podManagementPolicy === 'Parallel' ? [] : wantedOf(set).filter((other) => other < ordinal)
+const describeNotCreated = (statefulSet: V1StatefulSet, ordinal: number, pods: ReadonlyMap<string, V1Pod>): PodWaitReason => {
+  const name = statefulSet.metadata?.name ?? ''
+  const before = statefulSet.spec?.podManagementPolicy === 'Parallel' ? [] : listDesiredOrdinals(statefulSet).filter((other) => other < ordinal)
   const blocking = before
     .map((other) => `${name}-${other}`)
     .find((other) => {
       const pod = pods.get(other)
-      return pod === undefined || !isReady(pod)
+      return pod === undefined || !isPodReady(pod)
     })
   const why = blocking === undefined ? 'its controller has not created it' : `it has to wait until ${blocking} is ready (OrderedReady)`
-  return { reason: 'NotCreated', message: `${replicasWords(set)}, but pod ${name}-${ordinal} does not exist: ${why}` }
+  return { reason: 'NotCreated', message: `${formatReplicas(statefulSet)}, but pod ${name}-${ordinal} does not exist: ${why}` }
 }
 
-const scaledDown = (set: V1StatefulSet, ordinal: number, claimed: boolean): Waiting => ({
+const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed: boolean): PodWaitReason => ({
   reason: 'ScaledDown',
-  message: `${replicasWords(set)}, too few for ${set.metadata?.name}-${ordinal}; its volume claims ${claimed ? 'still exist' : 'are gone'}`,
+  message: `${formatReplicas(statefulSet)}, too few for ${statefulSet.metadata?.name}-${ordinal}; its volume claims ${claimed ? 'still exist' : 'are gone'}`,
 })
 
-const absentOf = (set: V1StatefulSet, snapshot: Snapshot, pods: ReadonlyMap<string, V1Pod>, selectors: RoleSelectors): readonly Entry[] => {
-  const template = set.spec?.template
-  const container = mainContainer(template?.spec, template?.metadata?.annotations)
-  const roles = rolesOf(template?.metadata?.labels ?? {}, container, selectors)
+const listAbsentEntries = (
+  statefulSet: V1StatefulSet,
+  snapshot: KubeSnapshot,
+  pods: ReadonlyMap<string, V1Pod>,
+  selectors: RoleSelectors,
+): readonly RosterEntry[] => {
+  const template = statefulSet.spec?.template
+  const container = findMainContainer(template?.spec, template?.metadata?.annotations)
+  const roles = getPodRoles(template?.metadata?.labels ?? {}, container, selectors)
   if (roles.length === 0) return []
-  const wanted = wantedOf(set)
-  const claimed = snapshot.claims.known ? claimedOf(set, snapshot.claims.value) : []
-  const left = [...new Set([...claimed, ...configuredOf(set, container)])].filter((ordinal) => !wanted.includes(ordinal))
-  return [...wanted, ...left].flatMap((ordinal): Entry[] => {
-    const name = `${set.metadata?.name}-${ordinal}`
+  const desired = listDesiredOrdinals(statefulSet)
+  const claimed = snapshot.claims.known ? listClaimedOrdinals(statefulSet, snapshot.claims.value) : []
+  const leftover = [...new Set([...claimed, ...listPeerOrdinals(statefulSet, container)])].filter((ordinal) => !desired.includes(ordinal))
+  return [...desired, ...leftover].flatMap((ordinal): RosterEntry[] => {
+    const name = `${statefulSet.metadata?.name}-${ordinal}`
     if (pods.has(name)) return []
-    const absent = wanted.includes(ordinal) ? notCreated(set, ordinal, pods) : scaledDown(set, ordinal, !snapshot.claims.known || claimed.includes(ordinal))
-    return [{ name, roles, pod: null, container, set, deployment: null, absent }]
+    const absent = desired.includes(ordinal)
+      ? describeNotCreated(statefulSet, ordinal, pods)
+      : describeScaledDown(statefulSet, ordinal, !snapshot.claims.known || claimed.includes(ordinal))
+    return [{ name, roles, pod: null, container, statefulSet, deployment: null, absent }]
   })
 }
 
@@ -111,42 +252,56 @@ const absentOf = (set: V1StatefulSet, snapshot: Snapshot, pods: ReadonlyMap<stri
  * A Schema Registry that was scaled to 0 is still expected. It gets the name of its Deployment, because
  * its pods have no fixed names. Any other Deployment with 0 replicas may be switched off on purpose.
  */
-const scaledAway = (deployment: V1Deployment, present: readonly Entry[], selectors: RoleSelectors): readonly Entry[] => {
+const listScaledDownRegistry = (deployment: V1Deployment, present: readonly RosterEntry[], selectors: RoleSelectors): readonly RosterEntry[] => {
   const { metadata, spec } = deployment
-  const container = mainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
-  const roles = rolesOf(spec?.template?.metadata?.labels ?? {}, container, selectors)
+  const container = findMainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
+  const roles = getPodRoles(spec?.template?.metadata?.labels ?? {}, container, selectors)
   const name = metadata?.name ?? ''
   if (!roles.includes('schema-registry') || (spec?.replicas ?? 1) > 0 || present.some((entry) => entry.deployment?.metadata?.uid === metadata?.uid)) return []
   const absent = { reason: 'ScaledDown', message: `Deployment ${name} has 0 replicas` }
-  return [{ name, roles, pod: null, container, set: null, deployment, absent }]
+  return [{ name, roles, pod: null, container, statefulSet: null, deployment, absent }]
 }
 
 /** When no broker and no claim of one is left: the brokers that the StatefulSets were declared with. */
-const lostBrokers = ({ sets, claims }: Snapshot, selectors: RoleSelectors): readonly Entry[] =>
-  (sets.known && claims.known ? sets.value : []).flatMap((set): Entry[] => {
-    const template = set.spec?.template
-    const container = mainContainer(template?.spec, template?.metadata?.annotations)
-    const roles = rolesOf(template?.metadata?.labels ?? {}, container, selectors)
+const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] =>
+  (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): RosterEntry[] => {
+    const template = statefulSet.spec?.template
+    const container = findMainContainer(template?.spec, template?.metadata?.annotations)
+    const roles = getPodRoles(template?.metadata?.labels ?? {}, container, selectors)
     if (!roles.includes('broker')) return []
-    const first = set.spec?.ordinals?.start ?? 0
-    return Array.from({ length: declaredReplicas(set) ?? 0 }, (_, at): Entry => {
+    const first = statefulSet.spec?.ordinals?.start ?? 0
+    return Array.from({ length: getDeclaredReplicas(statefulSet) ?? 0 }, (_, at): RosterEntry => {
       const ordinal = first + at
-      return { name: `${set.metadata?.name}-${ordinal}`, roles, pod: null, container, set, deployment: null, absent: scaledDown(set, ordinal, false) }
+      return {
+        name: `${statefulSet.metadata?.name}-${ordinal}`,
+        roles,
+        pod: null,
+        container,
+        statefulSet,
+        deployment: null,
+        absent: describeScaledDown(statefulSet, ordinal, false),
+      }
     })
   })
 
 /** Sorted by name. */
-export const rosterOf = (snapshot: Snapshot, selectors: RoleSelectors): readonly Entry[] => {
-  const pods = new Map(snapshot.pods.map((pod) => [nameOf(pod), pod]))
-  const present = snapshot.pods.filter(isMember).flatMap((pod): Entry[] => {
-    const container = mainContainerOf(pod)
-    const roles = rolesOf(pod.metadata?.labels ?? {}, container, selectors)
-    const [set, deployment] = [setOf(pod, snapshot), deploymentOf(pod, snapshot)]
-    return roles.length === 0 ? [] : [{ name: nameOf(pod), roles, pod, container, set, deployment, absent: null }]
+export const buildRoster = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] => {
+  const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
+  const present = snapshot.pods.filter(isNodePod).flatMap((pod): RosterEntry[] => {
+    const container = getMainContainer(pod)
+    const roles = getPodRoles(pod.metadata?.labels ?? {}, container, selectors)
+    const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
+    return roles.length === 0 ? [] : [{ name: getPodName(pod), roles, pod, container, statefulSet, deployment, absent: null }]
   })
-  const absent = snapshot.sets.known ? snapshot.sets.value.flatMap((set) => absentOf(set, snapshot, pods, selectors)) : []
-  const away = snapshot.deployments.known ? snapshot.deployments.value.flatMap((deployment) => scaledAway(deployment, present, selectors)) : []
-  const found = [...present, ...absent, ...away]
-  const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : lostBrokers(snapshot, selectors)
+  const absent = snapshot.statefulSets.known
+    ? snapshot.statefulSets.value.flatMap((statefulSet) => listAbsentEntries(statefulSet, snapshot, pods, selectors))
+    : []
+  const scaledDown = snapshot.deployments.known
+    ? snapshot.deployments.value.flatMap((deployment) => listScaledDownRegistry(deployment, present, selectors))
+    : []
+  const found = [...present, ...absent, ...scaledDown]
+  const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
   return [...found, ...lost].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
+
+export const STATEFUL_POD_ROLES: readonly NodeRole[] = ['broker', 'controller', 'zookeeper']

@@ -1,92 +1,248 @@
-// The programs that use a cluster in Kubernetes: Schema Registry, Connect, and Deployments and
-// StatefulSets that the operator names or whose settings name one of the cluster's addresses.
-import type { V1Pod } from '@kubernetes/client-node'
+// Finds the programs that use a cluster, and scales them to 0 and up again: Schema Registry, Connect, and workloads
+// that the operator names or whose settings name an address that leads to the cluster's brokers.
+import { PatchStrategy, setHeaderOptions, type V1Pod, type V1PodSpec, type V1Service, type V2HorizontalPodAutoscaler } from '@kubernetes/client-node'
+import { KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
-import type { Application, ApplicationRole } from '../../../model/rebuild.ts'
+import type { ManagingTool } from '../../../model/node.ts'
+import type { ApplicationRole, KafkaApplication } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
-import { declaredReplicas } from '../read/declared.ts'
-import type { RoleSelectors } from '../read/roles.ts'
-import { selects } from '../read/selectors.ts'
-import { listAll } from '../read/snapshot.ts'
-import { specVersion } from '../write/spec-version.ts'
-import { addressFinder } from './kafka-addresses.ts'
-import { inNamespace, nameFor, parseName } from './names.ts'
-import { listScalers, type Scaler, whoScales } from './scalers.ts'
-import { isCluster, listDeployments, listSets, type Scalable, templateRoles } from './workloads.ts'
+import { listDnsTargets } from '../network/dial.ts'
+import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
+import { detectManager, toOwnerChainLink } from '../read/owners.ts'
+import { getPodRoles, type KubeLabels, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
+import { listAllPages } from '../read/snapshot.ts'
+import { getWorkloadResource, type KubeWorkloadRef, writeAtSpecVersion } from '../workload-writes.ts'
+import { getTemplateRoles, isClusterWorkload, listDeployments, listStatefulSets, type ScalableKubeWorkload } from './statefulsets.ts'
+
+// Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
+
+const KIND_ALIASES: Readonly<Record<string, 'Deployment' | 'StatefulSet'>> = {
+  deployment: 'Deployment',
+  deployments: 'Deployment',
+  deploy: 'Deployment',
+  statefulset: 'StatefulSet',
+  statefulsets: 'StatefulSet',
+  sts: 'StatefulSet',
+}
+
+interface KubeWorkloadName {
+  readonly namespace: string
+  readonly kind: 'Deployment' | 'StatefulSet'
+  readonly name: string
+}
+
+/** A bare name means a Deployment. null: the text names nothing that kdr can scale. */
+export const parseWorkloadName = (text: string, defaultNamespace: string): KubeWorkloadName | null => {
+  const parts = text.split('/')
+  const name = parts.pop() ?? ''
+  const kind = KIND_ALIASES[parts.pop()?.toLowerCase() ?? 'deployment']
+  const [namespace = defaultNamespace, ...more] = parts
+  return name === '' || namespace === '' || kind === undefined || more.length > 0 ? null : { namespace, kind, name }
+}
+
+/** In the form that `kubectl get` takes. */
+const formatWorkloadName = ({ kind, name }: Pick<KubeWorkloadName, 'kind' | 'name'>): string => `${kind.toLowerCase()}/${name}`
+
+/** The same connection for another namespace. */
+const withNamespace = (client: KubeClient, namespace: string): KubeClient =>
+  namespace === client.namespace
+    ? client
+    : { ...client, namespace, call: (signal, action, fn) => client.call(signal, action.namespace === undefined ? { ...action, namespace } : action, fn) }
+
+// Finds what would scale a program up again after kdr has scaled it to 0. A HorizontalPodAutoscaler alone does not: it ignores 0.
+
+type PodAutoscaler = V2HorizontalPodAutoscaler
+
+const listAutoscalers = (client: KubeClient, signal: AbortSignal): Promise<readonly PodAutoscaler[]> =>
+  listAllPages<PodAutoscaler>(client, signal, { verb: 'list', resource: 'horizontalpodautoscalers.autoscaling' }, (page, options) =>
+    client.autoscaling.listNamespacedHorizontalPodAutoscaler({ namespace: client.namespace, ...page }, options),
+  )
+
+/** KEDA itself scales up from 0, and keeps an autoscaler of its own for other numbers. */
+const detectKeda = ({ kind, object }: ScalableKubeWorkload, scalers: readonly PodAutoscaler[], namespace: string): ManagingTool | null => {
+  for (const { metadata, spec } of scalers) {
+    const scaled = metadata?.ownerReferences?.find((each) => each.kind === 'ScaledObject')
+    if (scaled === undefined || spec?.scaleTargetRef.kind !== kind || spec.scaleTargetRef.name !== object.metadata?.name) continue
+    const pause = `kubectl -n ${namespace} annotate scaledobject ${scaled.name} autoscaling.keda.sh/paused=true`
+    return { name: `KEDA (ScaledObject ${scaled.name})`, minds: 'spec', instead: pause, pause }
+  }
+  return null
+}
+
+/** An operator that kdr does not know: it restores what its own resource says. */
+const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null => {
+  const owner = object.metadata?.ownerReferences?.find(({ controller }) => controller === true)
+  if (owner === undefined) return null
+  const what = `${owner.kind} ${owner.name}`
+  return { name: `the operator of ${what}`, minds: 'spec', instead: `scale ${what} to 0`, pause: `scale ${what} itself to 0, or stop its operator` }
+}
+
+const findScalingManager = (workload: ScalableKubeWorkload, scalers: readonly PodAutoscaler[], namespace: string): ManagingTool | null => {
+  const { kind, object } = workload
+  const chain = [{ ...toOwnerChainLink('Pod', object.spec?.template.metadata), name: '<pod>' }, toOwnerChainLink(kind, object.metadata)]
+  return detectKeda(workload, scalers, namespace) ?? detectManager(chain, namespace) ?? detectOperator(workload)
+}
+
+const ADDRESS_PATTERN = /([A-Za-z0-9][\w.-]*):(\d{2,5})\b/g
+/** Ports of a service in front of brokers that no client of Kafka uses. */
+const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin|controller/i
+
+/** The environment, command and arguments of a pod's containers. */
+const listPodSettings = ({ initContainers = [], containers }: V1PodSpec): readonly string[] =>
+  [...initContainers, ...containers].flatMap(({ env = [], command = [], args = [] }) => [...env.flatMap(({ value }) => value ?? []), ...command, ...args])
+
+const listConfigMapNames = ({ initContainers = [], containers, volumes = [] }: V1PodSpec): readonly string[] => {
+  const referenced = [...initContainers, ...containers].flatMap(({ env = [], envFrom = [] }) => [
+    ...env.map(({ valueFrom }) => valueFrom?.configMapKeyRef?.name),
+    ...envFrom.map(({ configMapRef }) => configMapRef?.name),
+  ])
+  const mounted = volumes.flatMap(({ configMap, projected }) => [configMap?.name, ...(projected?.sources ?? []).map((source) => source.configMap?.name)])
+  return [...new Set([...referenced, ...mounted].flatMap((name) => name ?? []))]
+}
+
+const isLabelSubset = (part: KubeLabels, whole: KubeLabels): boolean => {
+  const pairs = Object.entries(part)
+  return pairs.length > 0 && pairs.every(([key, value]) => whole[key] === value)
+}
+
+const hasClientPort = ({ spec }: V1Service, port: number): boolean => {
+  const ports = spec?.ports ?? []
+  return ports.length === 0 || ports.some((each) => each.port === port && !NON_CLIENT_PORT_PATTERN.test(each.name ?? ''))
+}
+
+interface BrokerPodLabels {
+  /** Labels of the brokers' pods, from the templates of their workloads. */
+  readonly labels: readonly KubeLabels[]
+  readonly selectors: RoleSelectors
+}
+
+/** The first address of this cluster in a pod's settings; null: none. Reads ConfigMaps only if the pod names no address. */
+const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPodLabels, signal: AbortSignal) => {
+  const { core, namespace } = client
+  const services = new Map<string, Promise<boolean>>()
+  const isBrokerService = async (name: string, port: number): Promise<boolean> => {
+    const action = { verb: 'get', resource: 'services', name }
+    const service = await nullIfNotFound(client.call(signal, action, (options) => core.readNamespacedService({ name, namespace }, options)))
+    const selector = service?.spec?.selector ?? {}
+    const ours = labels.some((each) => isLabelSubset(selector, each)) || getPodRoles(selector, undefined, selectors).includes('broker')
+    return service !== null && ours && hasClientPort(service, port)
+  }
+  const isClusterAddress = async (host: string, port: number): Promise<boolean> => {
+    for (const target of listDnsTargets(host, namespace)) {
+      const name = target.kind === 'address' ? null : target.kind === 'pod' ? target.subdomain : target.service
+      if (name === null || target.namespace !== namespace) continue
+      const key = `${name}:${port}`
+      const known = services.get(key) ?? isBrokerService(name, port)
+      services.set(key, known)
+      if (await known) return true
+    }
+    return false
+  }
+  const findAddress = async (texts: readonly string[]): Promise<string | null> => {
+    const found = new Set(texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)))
+    for (const address of found)
+      if (await isClusterAddress(address.slice(0, address.lastIndexOf(':')), Number(address.slice(address.lastIndexOf(':') + 1)))) return address
+    return null
+  }
+  const readConfigMap = async (name: string): Promise<readonly string[]> => {
+    const action = { verb: 'get', resource: 'configmaps', name }
+    const map = await nullIfNotFound(client.call(signal, action, (options) => core.readNamespacedConfigMap({ name, namespace }, options)))
+    return Object.values(map?.data ?? {})
+  }
+  return async (spec: V1PodSpec): Promise<string | null> => {
+    const direct = await findAddress(listPodSettings(spec))
+    if (direct !== null) return direct
+    for (const name of listConfigMapNames(spec)) {
+      const address = await findAddress(await readConfigMap(name))
+      if (address !== null) return address
+    }
+    return null
+  }
+}
 
 /** The annotation with the number of instances before `hold` scaled the workload to 0. */
-export const HELD = 'kdr.dev/replicas'
+export const HELD_REPLICAS_ANNOTATION = 'kdr.dev/replicas'
 
-export const heldOf = ({ metadata }: Scalable['object']): number | null => {
-  const count = Number(metadata?.annotations?.[HELD])
+export const getHeldReplicas = ({ metadata }: ScalableKubeWorkload['object']): number | null => {
+  const count = Number(metadata?.annotations?.[HELD_REPLICAS_ANNOTATION])
   return Number.isInteger(count) && count > 0 ? count : null
 }
 
 /** Its manifest says 0 replicas, so it is switched off on purpose. */
-const isOff = ({ object }: Scalable): boolean => object.spec?.replicas === 0 && heldOf(object) === null && declaredReplicas(object) === 0
+const isSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
+  object.spec?.replicas === 0 && getHeldReplicas(object) === null && getDeclaredReplicas(object) === 0
 
-interface Space {
+interface NamespaceWorkloads {
   readonly client: KubeClient
-  readonly all: readonly Scalable[]
+  readonly all: readonly ScalableKubeWorkload[]
   readonly pods: readonly V1Pod[]
-  readonly scalers: readonly Scaler[]
+  readonly scalers: readonly PodAutoscaler[]
 }
 
-const readSpace = async (client: KubeClient, signal: AbortSignal): Promise<Space> => {
+const readNamespaceWorkloads = async (client: KubeClient, signal: AbortSignal): Promise<NamespaceWorkloads> => {
   const { core, namespace } = client
-  const [deployments, sets, pods, scalers] = await Promise.all([
+  const [deployments, statefulSets, pods, scalers] = await Promise.all([
     listDeployments(client, signal),
-    listSets(client, signal),
-    listAll<V1Pod>(client, signal, { verb: 'list', resource: 'pods' }, (page, options) => core.listNamespacedPod({ namespace, ...page }, options)),
-    listScalers(client, signal),
+    listStatefulSets(client, signal),
+    listAllPages<V1Pod>(client, signal, { verb: 'list', resource: 'pods' }, (page, options) => core.listNamespacedPod({ namespace, ...page }, options)),
+    listAutoscalers(client, signal),
   ])
-  const all = [...deployments.map((object): Scalable => ({ kind: 'Deployment', object })), ...sets.map((object): Scalable => ({ kind: 'StatefulSet', object }))]
+  const all = [
+    ...deployments.map((object): ScalableKubeWorkload => ({ kind: 'Deployment', object })),
+    ...statefulSets.map((object): ScalableKubeWorkload => ({ kind: 'StatefulSet', object })),
+  ]
   return { client, all, pods, scalers }
 }
 
 /** After scaling to 0, pods still run for their grace period and may write: those count, too. */
-const readyOf = ({ object: { metadata, spec, status } }: Scalable, pods: readonly V1Pod[]): Known<number> => {
+const countActivePods = ({ object: { metadata, spec, status } }: ScalableKubeWorkload, pods: readonly V1Pod[]): Known<number> => {
   if ((spec?.replicas ?? 1) === 0) {
-    const left = pods.filter((pod) => selects(spec?.selector, pod.metadata?.labels ?? {}) && !/^(?:Succeeded|Failed)$/.test(pod.status?.phase ?? ''))
+    const left = pods.filter(
+      (pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !/^(?:Succeeded|Failed)$/.test(pod.status?.phase ?? ''),
+    )
     return known(left.length, 'Pods')
   }
   const isCurrent = (status?.observedGeneration ?? 0) >= (metadata?.generation ?? 0)
   return known(isCurrent ? (status?.readyReplicas ?? 0) : 0, 'its status')
 }
 
-interface Use {
+interface KubeApplicationMatch {
   readonly name: string
   readonly role: ApplicationRole
   readonly because: string
 }
 
-const viewOf = ({ client, pods, scalers }: Space, workload: Scalable, { name, role, because }: Use): Application => ({
+const toApplication = (
+  { client, pods, scalers }: NamespaceWorkloads,
+  workload: ScalableKubeWorkload,
+  { name, role, because }: KubeApplicationMatch,
+): KafkaApplication => ({
   name,
   role,
-  version: specVersion(workload.object.metadata),
+  version: getSpecVersion(workload.object.metadata),
   replicas: workload.object.spec?.replicas ?? 1,
-  ready: readyOf(workload, pods),
-  held: heldOf(workload.object),
+  ready: countActivePods(workload, pods),
+  held: getHeldReplicas(workload.object),
   because,
-  owner: known(whoScales(workload, scalers, client.namespace), 'labels, annotations, owner references and autoscalers'),
+  owner: known(findScalingManager(workload, scalers, client.namespace), 'labels, annotations, owner references and autoscalers'),
 })
 
-const SERVICES = ['schema-registry', 'connect'] as const
+const SERVICE_ROLES = ['schema-registry', 'connect'] as const
 
 /** The named workloads, in other namespaces, too; each keeps the name that the operator gave it. */
-const namedIn = async (
-  own: Space,
+const findNamedWorkloads = async (
+  own: NamespaceWorkloads,
   named: readonly string[],
   signal: AbortSignal,
-): Promise<ReadonlyMap<Scalable, { readonly space: Space; readonly name: string }>> => {
-  const wanted = named.flatMap((text) => {
-    const name = parseName(text, own.client.namespace)
+): Promise<ReadonlyMap<ScalableKubeWorkload, { readonly space: NamespaceWorkloads; readonly name: string }>> => {
+  const parsed = named.flatMap((text) => {
+    const name = parseWorkloadName(text, own.client.namespace)
     return name === null ? [] : [{ ...name, text }]
   })
-  const others = [...new Set(wanted.map(({ namespace }) => namespace))].filter((namespace) => namespace !== own.client.namespace)
-  const spaces = [own, ...(await Promise.all(others.map((namespace) => readSpace(inNamespace(own.client, namespace), signal))))]
+  const others = [...new Set(parsed.map(({ namespace }) => namespace))].filter((namespace) => namespace !== own.client.namespace)
+  const spaces = [own, ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads(withNamespace(own.client, namespace), signal))))]
   return new Map(
-    wanted.flatMap(({ namespace, kind, name, text }) => {
+    parsed.flatMap(({ namespace, kind, name, text }) => {
       const space = spaces.find(({ client }) => client.namespace === namespace)
       const found = space?.all.find((each) => each.kind === kind && each.object.metadata?.name === name)
       return space === undefined || found === undefined ? [] : [[found, { space, name: text }] as const]
@@ -95,30 +251,92 @@ const namedIn = async (
 }
 
 /** Throws `forbidden` where kdr may not list workloads, or not read a service or a ConfigMap. */
-export const applicationsOf = async (
+export const listKubeApplications = async (
   client: KubeClient,
   selectors: RoleSelectors,
   named: readonly string[],
   signal: AbortSignal,
-): Promise<readonly Application[]> => {
-  const own = await readSpace(client, signal)
-  const given = await namedIn(own, named, signal)
-  const brokers = own.all.filter(({ object }) => templateRoles(object, selectors).includes('broker'))
+): Promise<readonly KafkaApplication[]> => {
+  const own = await readNamespaceWorkloads(client, signal)
+  const given = await findNamedWorkloads(own, named, signal)
+  const brokers = own.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
-  const addressIn = addressFinder(client, { labels, selectors }, signal)
-  const found = own.all.filter((each) => !given.has(each) && !isCluster(each.object, selectors) && !isOff(each))
-  const others = found.map(async (workload): Promise<readonly Application[]> => {
-    const name = nameFor({ kind: workload.kind, name: workload.object.metadata?.name ?? '' })
-    const role = SERVICES.find((each) => templateRoles(workload.object, selectors).includes(each))
-    if (role !== undefined) return [viewOf(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
-    if (heldOf(workload.object) !== null) return [viewOf(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
+  const findAddress = createAddressFinder(client, { labels, selectors }, signal)
+  const found = own.all.filter((each) => !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each))
+  const others = found.map(async (workload): Promise<readonly KafkaApplication[]> => {
+    const name = formatWorkloadName({ kind: workload.kind, name: workload.object.metadata?.name ?? '' })
+    const role = SERVICE_ROLES.find((each) => getTemplateRoles(workload.object, selectors).includes(each))
+    if (role !== undefined) return [toApplication(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
+    if (getHeldReplicas(workload.object) !== null) return [toApplication(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
     const spec = workload.object.spec?.template.spec
-    const address = named.length > 0 || spec === undefined ? null : await addressIn(spec)
-    return address === null ? [] : [viewOf(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
+    const address = named.length > 0 || spec === undefined ? null : await findAddress(spec)
+    return address === null ? [] : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
   const chosen = [...given].map(([workload, { space, name }]) => {
-    const role = SERVICES.find((each) => templateRoles(workload.object, selectors).includes(each)) ?? 'application'
-    return viewOf(space, workload, { name, role, because: 'the configuration names it' })
+    const role = SERVICE_ROLES.find((each) => getTemplateRoles(workload.object, selectors).includes(each)) ?? 'application'
+    return toApplication(space, workload, { name, role, because: 'the configuration names it' })
   })
   return [...chosen, ...(await Promise.all(others)).flat()]
 }
+
+// Scaling a program to 0 records its number of instances on the object, in the same write.
+
+type KubeApplicationRef = Pick<KafkaApplication, 'name' | 'version'>
+
+export interface KubeScaleChange {
+  readonly replicas: number
+  /** null: remove the annotation. */
+  readonly annotations: Readonly<Record<string, string | null>>
+}
+
+/** `change` returns null where there is nothing to write. Throws `workload-changed`. */
+export const scaleAndAnnotate = async (
+  client: KubeClient,
+  workload: KubeWorkloadRef,
+  change: (now: ScalableKubeWorkload['object']) => KubeScaleChange | null,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { apps, namespace } = client
+  const { kind, name } = workload
+  await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
+    const desired = change(now)
+    if (desired === null) return
+    const body = { metadata: { resourceVersion, annotations: desired.annotations }, spec: { replicas: desired.replicas } }
+    const params = { name, namespace, body, fieldManager: 'kdr' }
+    await client.call<unknown>(signal, { verb: 'patch', resource: getWorkloadResource(workload), name }, (options) => {
+      const merging = setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options)
+      return kind === 'StatefulSet' ? apps.patchNamespacedStatefulSet(params, merging) : apps.patchNamespacedDeployment(params, merging)
+    })
+  })
+}
+
+const scaleApplication = async (
+  client: KubeClient,
+  { name, version }: KubeApplicationRef,
+  change: (now: ScalableKubeWorkload['object']) => KubeScaleChange | null,
+  signal: AbortSignal,
+): Promise<void> => {
+  const found = parseWorkloadName(name, client.namespace)
+  if (found === null) throw new KdrError(`${name} is not the name of a Deployment or StatefulSet`, { code: 'no-such-application', exit: 'usage' })
+  try {
+    await scaleAndAnnotate(withNamespace(client, found.namespace), { kind: found.kind, name: found.name, version }, change, signal)
+  } catch (error) {
+    if (!(error instanceof KdrError && error.code === 'workload-changed')) throw error
+    throw new KdrError(error.message, { code: 'application-changed', exit: 'refused', hint: 'Look again: run the same command', cause: error })
+  }
+}
+
+/** A program that was already at 0 gets no annotation. */
+export const holdKubeApplication = (client: KubeClient, application: KubeApplicationRef, signal: AbortSignal): Promise<void> =>
+  scaleApplication(
+    client,
+    application,
+    (now) => {
+      const count = getHeldReplicas(now) ?? now.spec?.replicas ?? 1
+      return count === 0 ? null : { replicas: 0, annotations: { [HELD_REPLICAS_ANNOTATION]: String(count) } }
+    },
+    signal,
+  )
+
+export const releaseKubeApplication = (client: KubeClient, application: KubeApplicationRef, replicas: number, signal: AbortSignal): Promise<void> =>
+  scaleApplication(client, application, () => ({ replicas, annotations: { [HELD_REPLICAS_ANNOTATION]: null } }), signal)

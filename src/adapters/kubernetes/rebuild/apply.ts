@@ -1,21 +1,197 @@
-// Applies the operator's own manifests as `kubectl apply` does: it creates a missing object, patches an existing one, and notes the manifest
-// on the object for the next `kubectl apply`. Server-side apply would refuse manifests that kubectl takes, such as a variable set twice.
+// Applies the operator's own manifests as `kubectl apply` does: it creates a missing object, patches an existing one,
+// and records the manifest on the object for the next `kubectl apply`. Server-side apply would refuse manifests that
+// kubectl takes, such as a variable set twice.
 import type { V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import { type KubeClient, statusBody } from '../client.ts'
-import { createObject, findResource, isJsonObject, type JsonObject, type Manifest, patchObject, readObject, toJson, unlessNotFound } from '../objects.ts'
-import { LAST_APPLIED, lastApplied } from '../read/declared.ts'
-import type { RoleSelectors } from '../read/roles.ts'
-import { HELD, heldOf } from './applications.ts'
-import { badDeployment } from './manifests.ts'
-import { threeWayPatch, withoutNulls } from './three-way-patch.ts'
-import { isCluster } from './workloads.ts'
+import { getKubeStatusBody, type KubeClient } from '../client.ts'
+import {
+  addLastApplied,
+  buildApiPath,
+  createKubeObject,
+  findApiResource,
+  getLastApplied,
+  isKubeJsonObject,
+  type KubeJsonObject,
+  type KubeManifest,
+  type KubePatch,
+  LAST_APPLIED_ANNOTATION,
+  nullIfNotFound,
+  patchKubeObject,
+  readKubeObject,
+  toKubectlJson,
+} from '../objects.ts'
+import type { RoleSelectors } from '../read/roster.ts'
+import { getHeldReplicas, HELD_REPLICAS_ANNOTATION } from './applications.ts'
+import { badDeploymentError } from './manifests.ts'
+import { isClusterWorkload } from './statefulsets.ts'
+
+// The patch that `kubectl apply` sends for an object that exists. It sets what the manifest says, removes what only the last applied
+// manifest said, and keeps what others have added. The API server's OpenAPI document says which lists are merged, and by which key.
+
+interface OpenApiSchema {
+  readonly $ref?: string
+  readonly allOf?: readonly OpenApiSchema[]
+  readonly properties?: Readonly<Record<string, OpenApiSchema>>
+  readonly items?: OpenApiSchema
+  readonly 'x-kubernetes-patch-strategy'?: string
+  readonly 'x-kubernetes-patch-merge-key'?: string
+  readonly 'x-kubernetes-group-version-kind'?: readonly { readonly kind: string }[]
+}
+
+interface OpenApiPatchOperation {
+  readonly 'x-kubernetes-group-version-kind'?: { readonly kind: string }
+  readonly requestBody?: { readonly content?: KubeJsonObject }
+}
+
+interface OpenApiDocument {
+  readonly paths?: Readonly<Record<string, { readonly patch?: OpenApiPatchOperation }>>
+  readonly components?: { readonly schemas?: Readonly<Record<string, OpenApiSchema>> }
+}
+
+/** A place in the schema of a kind. An empty schema merges mappings and replaces lists. */
+interface OpenApiField {
+  readonly schema: OpenApiSchema
+  readonly openApi: OpenApiDocument
+}
+
+const resolveSchema = ({ schema, openApi }: OpenApiField): OpenApiSchema => {
+  const reference = schema.$ref ?? schema.allOf?.[0]?.$ref
+  return reference === undefined ? schema : (openApi.components?.schemas?.[reference.slice(reference.lastIndexOf('/') + 1)] ?? {})
+}
+
+const getPropertyField = (field: OpenApiField, key: string): OpenApiField => ({ ...field, schema: resolveSchema(field).properties?.[key] ?? {} })
+const hasStrategy = ({ schema }: OpenApiField, strategy: string): boolean => schema['x-kubernetes-patch-strategy']?.split(',').includes(strategy) === true
+
+interface ThreeWayVersions<T> {
+  /** The manifest that was applied last; undefined: it did not have this field. */
+  readonly last: unknown
+  readonly desired: T
+  readonly live: T
+}
+
+const isEmpty = (object: KubeJsonObject): boolean => Object.keys(object).length === 0
+const getOwnValue = (object: KubeJsonObject, key: string): unknown => (Object.hasOwn(object, key) ? object[key] : undefined)
+
+/** A field with the value null is a field that is not set. */
+const removeNulls = <T>(value: T): T => {
+  if (Array.isArray(value)) return value.map(removeNulls) as T
+  if (!isKubeJsonObject(value)) return value
+  return Object.fromEntries(Object.entries(value).flatMap(([key, each]) => (each === null ? [] : [[key, removeNulls(each)]]))) as T
+}
+
+/** A merged list of plain values, such as finalizers. */
+const buildValuesPatch = (name: string, { last, desired, live }: ThreeWayVersions<readonly unknown[]>): KubeJsonObject => {
+  const added = desired.filter((each) => !live.includes(each))
+  const removed = (Array.isArray(last) ? last : []).filter((each) => !desired.includes(each) && live.includes(each))
+  if (added.length + removed.length === 0) return {}
+  return {
+    [`$setElementOrder/${name}`]: desired,
+    ...(added.length === 0 ? {} : { [name]: added }),
+    ...(removed.length === 0 ? {} : { [`$deleteFromPrimitiveList/${name}`]: removed }),
+  }
+}
+
+/** A list whose items are merged by a key, such as containers by `name`. */
+const buildItemsPatch = (
+  name: string,
+  key: string,
+  { last, desired, live }: ThreeWayVersions<readonly KubeJsonObject[]>,
+  field: OpenApiField,
+): KubeJsonObject => {
+  const lastItems = (Array.isArray(last) ? last : []).filter(isKubeJsonObject)
+  const keysOf = (items: readonly KubeJsonObject[]) => items.map((item) => item[key])
+  const [desiredKeys, liveKeys] = [keysOf(desired), keysOf(live)]
+  const itemField = { ...field, schema: field.schema.items ?? {} }
+  const changed = desired.flatMap((item, at) => {
+    const repeats = desiredKeys.slice(0, at).filter((each) => each === item[key]).length
+    const [lastItem, liveItem] = [lastItems, live].map((items) => items.filter((each) => each[key] === item[key])[repeats])
+    if (liveItem === undefined) return [removeNulls(item)]
+    const patch = buildMappingPatch({ last: lastItem, desired: item, live: liveItem }, itemField, hasStrategy(field, 'retainKeys'))
+    return isEmpty(patch) ? [] : [{ [key]: item[key], ...patch }]
+  })
+  const removed = keysOf(lastItems).filter((each) => !desiredKeys.includes(each) && liveKeys.includes(each))
+  const isInOrder = toKubectlJson(liveKeys.filter((each) => desiredKeys.includes(each))) === toKubectlJson(desiredKeys)
+  if (changed.length + removed.length === 0 && isInOrder) return {}
+  // A patch cannot tell two items with one key apart, such as one port for TCP and UDP, and would mix them up.
+  if ([desiredKeys, liveKeys].some((keys) => new Set(keys).size < keys.length)) return { [name]: [...removeNulls(desired), { $patch: 'replace' }] }
+  const items = [...changed, ...removed.map((each) => ({ [key]: each, $patch: 'delete' }))]
+  return { [`$setElementOrder/${name}`]: desiredKeys.map((each) => ({ [key]: each })), ...(items.length === 0 ? {} : { [name]: items }) }
+}
+
+/** The entries that one field adds to the patch of its mapping. */
+const buildFieldPatch = (name: string, { last, desired, live }: ThreeWayVersions<unknown>, field: OpenApiField): KubeJsonObject => {
+  if (desired === null || desired === undefined) return live === undefined ? {} : { [name]: null }
+  if (isKubeJsonObject(desired) && isKubeJsonObject(live) && !hasStrategy(field, 'replace')) {
+    const patch = buildMappingPatch({ last, desired, live }, field, hasStrategy(field, 'retainKeys'))
+    return isEmpty(patch) ? {} : { [name]: patch }
+  }
+  if (Array.isArray(desired) && Array.isArray(live) && hasStrategy(field, 'merge')) {
+    const key = field.schema['x-kubernetes-patch-merge-key']
+    if (key === undefined) return buildValuesPatch(name, { last, desired, live })
+    if (desired.every(isKubeJsonObject)) return buildItemsPatch(name, key, { last, desired, live }, field)
+  }
+  const value = removeNulls(desired)
+  return toKubectlJson(value) === toKubectlJson(live) ? {} : { [name]: value }
+}
+
+/** `retainKeys`: the fields exclude each other, as the sources of a volume do, so those that the manifest lacks are removed. */
+const buildMappingPatch = ({ last, desired, live }: ThreeWayVersions<KubeJsonObject>, field: OpenApiField, retainKeys: boolean): KubeJsonObject => {
+  const before = isKubeJsonObject(last) ? last : {}
+  const entries = Object.keys({ ...before, ...desired }).flatMap((name) =>
+    Object.entries(
+      buildFieldPatch(
+        name,
+        { last: getOwnValue(before, name), desired: getOwnValue(desired, name), live: getOwnValue(live, name) },
+        getPropertyField(field, name),
+      ),
+    ),
+  )
+  const kept = Object.keys(desired).filter((name) => desired[name] !== null)
+  const retains = retainKeys && kept.length > 0 && (entries.length > 0 || Object.keys(live).some((name) => !kept.includes(name)))
+  return { ...Object.fromEntries(entries), ...(retains ? { $retainKeys: kept.sort() } : {}) }
+}
+
+const openApiCache = new WeakMap<KubeClient['config'], Map<string, Promise<OpenApiDocument>>>()
+
+/** Read once: a document has up to 2 MB. It is empty where the API server has none (before Kubernetes 1.24) or does not show it. */
+const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal): Promise<OpenApiDocument> => {
+  const cache = openApiCache.get(client.config) ?? new Map<string, Promise<OpenApiDocument>>()
+  openApiCache.set(client.config, cache)
+  const action = { verb: 'get', resource: `the schemas of ${apiVersion}`, namespace: null }
+  const document =
+    cache.get(apiVersion) ??
+    client.request<OpenApiDocument>(signal, action, { method: 'GET', path: `/openapi/v3${buildApiPath(apiVersion)}` }).catch((error: unknown) => {
+      if (error instanceof KdrError && (error.code === 'not-found' || error.code === 'forbidden')) return {}
+      cache.delete(apiVersion)
+      throw error
+    })
+  cache.set(apiVersion, document)
+  return document
+}
+
+/** null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge patch, which replaces each list. */
+const buildThreeWayPatch = async (
+  client: KubeClient,
+  { last, desired, live }: ThreeWayVersions<KubeManifest>,
+  signal: AbortSignal,
+): Promise<KubePatch | null> => {
+  const openApi = await readOpenApi(client, desired.apiVersion, signal)
+  const isStrategic = Object.values(openApi.paths ?? {}).some(
+    ({ patch }) =>
+      patch?.['x-kubernetes-group-version-kind']?.kind === desired.kind && patch.requestBody?.content?.['application/strategic-merge-patch+json'] !== undefined,
+  )
+  const schemas = isStrategic ? Object.values(openApi.components?.schemas ?? {}) : []
+  const schema = schemas.find((each) => each['x-kubernetes-group-version-kind']?.some(({ kind }) => kind === desired.kind))
+  const body = buildMappingPatch({ last, desired: { ...desired }, live: { ...live } }, { schema: schema ?? {}, openApi }, false)
+  if (isEmpty(body)) return null
+  return { type: schema === undefined ? 'merge-patch+json' : 'strategic-merge-patch+json', body }
+}
 
 /** null: the object does not exist, or not even its kind. */
-export const readNow = async (client: KubeClient, manifest: Manifest, signal: AbortSignal): Promise<Manifest | null> =>
-  (await findResource(client, manifest, signal)) === null ? null : unlessNotFound(readObject(client, manifest, signal))
+export const readLiveObject = async (client: KubeClient, manifest: KubeManifest, signal: AbortSignal): Promise<KubeManifest | null> =>
+  (await findApiResource(client, manifest, signal)) === null ? null : nullIfNotFound(readKubeObject(client, manifest, signal))
 
-interface Workload extends Manifest {
+interface ScalableManifest extends KubeManifest {
   readonly spec?: { readonly replicas?: number }
 }
 
@@ -23,15 +199,15 @@ interface Workload extends Manifest {
  * Applying a manifest must not start programs that use the cluster: existing ones keep their scale, and
  * new ones start at 0. kdr scales them up later.
  */
-export const withHeld = (manifest: Manifest, now: Manifest | null, selectors: RoleSelectors): Manifest => {
+export const keepScaledDown = (manifest: KubeManifest, live: KubeManifest | null, selectors: RoleSelectors): KubeManifest => {
   if (manifest.kind !== 'Deployment' && manifest.kind !== 'StatefulSet') return manifest
-  if (isCluster(manifest as V1Deployment | V1StatefulSet, selectors)) return manifest
-  const wanted: Workload = manifest
-  const held = now === null ? (wanted.spec?.replicas ?? 1) : heldOf(now)
-  const replicas = now === null ? 0 : ((now as Workload).spec?.replicas ?? 1)
-  const annotations = { ...wanted.metadata.annotations, ...(held === null || held === 0 ? {} : { [HELD]: String(held) }) }
-  const still: Workload = { ...wanted, metadata: { ...wanted.metadata, annotations }, spec: { ...wanted.spec, replicas } }
-  return still
+  if (isClusterWorkload(manifest as V1Deployment | V1StatefulSet, selectors)) return manifest
+  const desired: ScalableManifest = manifest
+  const held = live === null ? (desired.spec?.replicas ?? 1) : getHeldReplicas(live)
+  const replicas = live === null ? 0 : ((live as ScalableManifest).spec?.replicas ?? 1)
+  const annotations = { ...desired.metadata.annotations, ...(held === null || held === 0 ? {} : { [HELD_REPLICAS_ANNOTATION]: String(held) }) }
+  const scaledDown: ScalableManifest = { ...desired, metadata: { ...desired.metadata, annotations }, spec: { ...desired.spec, replicas } }
+  return scaledDown
 }
 
 /** A manifest that was saved with `kubectl get` has these. They describe the lost object, and Kubernetes sets them again. */
@@ -45,52 +221,42 @@ const SERVER_FIELDS = [
   'managedFields',
   'selfLink',
 ]
-const SERVER_ANNOTATIONS = [LAST_APPLIED, 'deployment.kubernetes.io/revision']
+const SERVER_ANNOTATIONS = [LAST_APPLIED_ANNOTATION, 'deployment.kubernetes.io/revision']
 
-const omit = (object: unknown, keys: readonly string[]): JsonObject =>
-  Object.fromEntries(Object.entries(isJsonObject(object) ? object : {}).filter(([key]) => !keys.includes(key)))
+const omitKeys = (object: unknown, keys: readonly string[]): KubeJsonObject =>
+  Object.fromEntries(Object.entries(isKubeJsonObject(object) ? object : {}).filter(([key]) => !keys.includes(key)))
 
-const withoutServerFields = <T extends { readonly metadata?: unknown }>(object: T, namespaced: boolean): T => {
-  const metadata = omit(object.metadata, namespaced ? SERVER_FIELDS : [...SERVER_FIELDS, 'namespace'])
+const removeServerFields = <T extends { readonly metadata?: unknown }>(object: T, namespaced: boolean): T => {
+  const metadata = omitKeys(object.metadata, namespaced ? SERVER_FIELDS : [...SERVER_FIELDS, 'namespace'])
   // kubectl reads an annotation without a value as empty text.
-  const annotations = Object.entries(omit(metadata['annotations'], SERVER_ANNOTATIONS)).map(([key, value]) => [key, value ?? ''])
+  const annotations = Object.entries(omitKeys(metadata['annotations'], SERVER_ANNOTATIONS)).map(([key, value]) => [key, value ?? ''])
   return { ...object, metadata: { ...metadata, annotations: Object.fromEntries(annotations) } }
 }
 
-/** The API server's limit for all annotations of an object. */
-const MAX_ANNOTATION_BYTES = 256 * 1024
-
-/** Notes `manifest` on `object`. A manifest that is too large for that is applied without the note, as Helm applies it. */
-export const withLastApplied = (object: Manifest, manifest: Manifest): Manifest => {
-  const annotations = { ...object.metadata.annotations, [LAST_APPLIED]: `${toJson(manifest)}\n` }
-  const bytes = Buffer.byteLength(Object.entries(annotations).flat().join(''))
-  return bytes > MAX_ANNOTATION_BYTES ? object : { ...object, metadata: { ...object.metadata, annotations } }
-}
-
-export interface Applying {
+interface KubeApplyInput {
   /** As the user wrote it. */
-  readonly manifest: Manifest
+  readonly manifest: KubeManifest
   /** The same with kdr's own changes. */
-  readonly wanted: Manifest
+  readonly desired: KubeManifest
   /** null: the object does not exist. */
-  readonly now: Manifest | null
+  readonly live: KubeManifest | null
 }
 
-const write = async (client: KubeClient, { manifest, wanted, now }: Applying, dryRun: boolean, signal: AbortSignal): Promise<Manifest> => {
-  const namespaced = (await findResource(client, manifest, signal))?.namespaced ?? true
-  const object = withLastApplied(withoutServerFields(wanted, namespaced), withoutServerFields(manifest, namespaced))
+const createOrPatch = async (client: KubeClient, { manifest, desired, live }: KubeApplyInput, dryRun: boolean, signal: AbortSignal): Promise<KubeManifest> => {
+  const namespaced = (await findApiResource(client, manifest, signal))?.namespaced ?? true
+  const object = addLastApplied(removeServerFields(desired, namespaced), removeServerFields(manifest, namespaced))
   const options = { dryRun, strict: true }
-  if (now === null) return createObject(client, withoutNulls(object), signal, options)
-  const last = withoutServerFields(lastApplied(now) ?? {}, namespaced)
-  const patch = await threeWayPatch(client, { last, wanted: object, live: now }, signal)
-  return patch === null ? now : patchObject(client, object, patch, signal, options)
+  if (live === null) return createKubeObject(client, removeNulls(object), signal, options)
+  const last = removeServerFields(getLastApplied(live) ?? {}, namespaced)
+  const patch = await buildThreeWayPatch(client, { last, desired: object, live }, signal)
+  return patch === null ? live : patchKubeObject(client, object, patch, signal, options)
 }
 
 /** null: the error is not about the manifest. */
-const refusalOf = ({ kind, metadata }: Manifest, error: KdrError): KdrError | null => {
-  const refused = (why: string, hint: string) => badDeployment(`${kind} ${metadata.name} cannot be applied: ${why}`, hint)
+const toManifestError = ({ kind, metadata }: KubeManifest, error: KdrError): KdrError | null => {
+  const refused = (why: string, hint: string) => badDeploymentError(`${kind} ${metadata.name} cannot be applied: ${why}`, hint)
   if (error.code === 'unknown-kind') return refused(error.message, 'install its CustomResourceDefinition, or correct its apiVersion')
-  if (error.code !== 'invalid' && statusBody(error)?.['code'] !== 400) return null
+  if (error.code !== 'invalid' && getKubeStatusBody(error)?.['code'] !== 400) return null
   // The API server quotes the whole patched object, with its secrets.
   const why = error.message.replace(/Invalid value: "(?:map\[|\{).*[\]}]": /s, '')
   const remove = `kubectl -n ${metadata.namespace} delete ${kind.toLowerCase()} ${metadata.name}`
@@ -102,18 +268,18 @@ const refusalOf = ({ kind, metadata }: Manifest, error: KdrError): KdrError | nu
  * Returns the object as the API server would store it; with `dryRun`, it stores nothing. Throws
  * `bad-deployment` (exit usage) where the API server refuses the manifest.
  */
-export const apply = async (client: KubeClient, applying: Applying, dryRun: boolean, signal: AbortSignal): Promise<Manifest> => {
+export const applyLikeKubectl = async (client: KubeClient, input: KubeApplyInput, dryRun: boolean, signal: AbortSignal): Promise<KubeManifest> => {
   try {
-    return await write(client, applying, dryRun, signal)
+    return await createOrPatch(client, input, dryRun, signal)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // A controller has created the object meanwhile, as it does with the ServiceAccount of a new namespace.
-    const now = error.code === 'conflict' && applying.now === null ? await readNow(client, applying.manifest, signal) : null
-    if (now !== null) return apply(client, { ...applying, now }, dryRun, signal)
-    throw refusalOf(applying.manifest, error) ?? error
+    const live = error.code === 'conflict' && input.live === null ? await readLiveObject(client, input.manifest, signal) : null
+    if (live !== null) return applyLikeKubectl(client, { ...input, live }, dryRun, signal)
+    throw toManifestError(input.manifest, error) ?? error
   }
 }
 
 /** kdr's own Role may not change namespaces. The cluster's namespace exists already, so the rebuild continues without its manifest. */
-export const isForbiddenNamespace = ({ kind }: Manifest, error: unknown): boolean =>
+export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean =>
   kind === 'Namespace' && error instanceof KdrError && error.code === 'forbidden'

@@ -1,133 +1,251 @@
-// Rebuilds a cluster on Kubernetes: first its quorum, and the brokers once the quorum is ready. Killed
-// at any moment and called again, it continues where it stopped.
-
+// Rebuilds a cluster on Kubernetes: first the checks for old data, then its quorum, and the brokers once the quorum is
+// ready. Killed at any moment and called again, it continues where it stopped.
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import type { V1PersistentVolume, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import type { Building } from '../../../ports/rebuild.ts'
+import { known, unknown } from '../../../model/known.ts'
+import type { ClusterNode, NodeVolume } from '../../../model/node.ts'
+import type { UnusedVolume } from '../../../model/rebuild.ts'
+import type { DeployRequest } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
-import { findResource, type Manifest } from '../objects.ts'
-import type { Inside } from '../read/inside.ts'
-import { selects } from '../read/selectors.ts'
-import { failureOf } from '../write/pod-failure.ts'
-import { specVersion } from '../write/spec-version.ts'
-import { apply, isForbiddenNamespace, readNow, withHeld } from './apply.ts'
-import { claimsOf, isLost, removeLost } from './claims.ts'
-import { type Scaled, scaleWith } from './hold.ts'
-import { isBehind, isMarked, markFor, REBUILDING } from './mark.ts'
-import { refuseLooseVolumes, refuseOldData } from './old-data.ts'
-import { type Ground, type Parts, planOf } from './plan.ts'
-import type { WantedSet } from './sets-left.ts'
-import { clusterSets, isCluster, isQuorum } from './workloads.ts'
+import type { KubeClient } from '../client.ts'
+import { findApiResource, getSpecVersion, type KubeManifest } from '../objects.ts'
+import type { PodInspector } from '../read/inspector.ts'
+import { readPodNodes } from '../read/nodes.ts'
+import { findPodStartFailure } from '../read/pods.ts'
+import { matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
+import { listAllPages } from '../read/snapshot.ts'
+import { type KubeScaleChange, scaleAndAnnotate } from './applications.ts'
+import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
+import { type KubeRebuildContext, type KubeRebuildSource, planKubeRebuild } from './plan.ts'
+import {
+  deleteLostClaim,
+  formatRebuildMark,
+  hasRebuildMark,
+  isClaimLost,
+  isClusterWorkload,
+  isQuorumStatefulSet,
+  isRebuildMarkStale,
+  isStatefulSetClaim,
+  listClusterStatefulSets,
+  listStatefulSetClaims,
+  REBUILD_ANNOTATION,
+  type StatefulSetScale,
+} from './statefulsets.ts'
 
-const POLL = seconds(1)
-const NEW_KIND_TIMEOUT = seconds(60)
+// Volumes without a claim that once belonged to a claim of this cluster: they may still hold all its data.
 
-type Registered = NonNullable<Building['registered']>
+/** Failed: the claim is gone, and Kubernetes could not delete the volume. */
+const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
+const VOLUMES_SOURCE = 'PersistentVolumes'
 
-const scaleSet = ({ client }: Ground, { metadata }: V1StatefulSet, change: (now: V1StatefulSet) => Scaled | null, signal: AbortSignal): Promise<void> =>
-  scaleWith(client, { kind: 'StatefulSet', name: metadata?.name ?? '', version: specVersion(metadata) }, (now) => change(now as V1StatefulSet), signal)
+/** Keeps the claim's name on the volume, so that no other claim gets it; the StatefulSet creates that claim again. */
+const formatRebindCommand = ({ metadata, spec }: V1PersistentVolume): string => {
+  const kept = spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
+  return `kubectl patch pv ${metadata?.name} --type merge -p '{"spec":{${kept}"claimRef":{"uid":null,"resourceVersion":null}}}'`
+}
 
-const readyIn = ({ spec, status }: V1StatefulSet): boolean => (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
+const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnusedVolume => {
+  const { metadata, spec, status } = volume
+  const claim = spec?.claimRef?.name
+  const what = status?.phase === 'Available' ? `Available, and kept for volume claim ${claim}` : `${status?.phase}, formerly of volume claim ${claim}`
+  return {
+    name: metadata?.name ?? '',
+    what,
+    state: isOurs
+      ? known('intact', VOLUMES_SOURCE)
+      : unknown(`no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`, VOLUMES_SOURCE),
+    giveBack: formatRebindCommand(volume),
+  }
+}
+
+/** Throws `forbidden` where kdr may not list volumes. */
+export const listUnboundVolumes = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly UnusedVolume[]> => {
+  const [statefulSets, volumes] = await Promise.all([
+    listClusterStatefulSets(client, selectors, signal),
+    listAllPages<V1PersistentVolume>(client, signal, { verb: 'list', resource: 'persistentvolumes', namespace: null }, (page, options) =>
+      client.core.listPersistentVolume(page, options),
+    ),
+  ])
+  const unbound = volumes.filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.namespace === client.namespace)
+  return unbound.flatMap((volume) => {
+    const claim = volume.spec?.claimRef?.name ?? ''
+    const isOurs = statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, claim))
+    return isOurs || statefulSets.length === 0 ? [toLooseVolume(volume, isOurs)] : []
+  })
+}
+
+// Keeps old brokers out of a new cluster: they would not find their topics there, and would delete the last copies.
+
+const oldDataError = (message: string, hint: string): KdrError => new KdrError(message, { code: 'old-data', exit: 'refused', hint })
+
+const refuseOldVolume = ({ name }: ClusterNode, { state, backing, path }: NodeVolume, lost: readonly string[], namespace: string): void => {
+  const claim = backing?.claim ?? path
+  if (state.known && state.value === 'intact') throw oldDataError(`volume claim ${claim} of ${name} holds data`, 'kdr diagnose shows how to keep the data')
+  if (state.known || backing?.phase !== 'Bound') return
+  const remove = `kubectl -n ${namespace} delete pvc ${claim}`
+  throw oldDataError(
+    `volume claim ${claim} of ${name} still has its volume, which may hold data: ${state.why}`,
+    lost.includes(name)
+      ? `kdr deletes no volume claim that has a volume. If its data is lost for good: ${remove}; then run the same command again`
+      : 'kdr diagnose shows how to keep the data',
+  )
+}
+
+/** Throws `old-data`, exit refused, because a claim that is created again may take such a volume. */
+const refuseUnboundVolumes = async ({ client, selectors }: KubeRebuildContext, lost: readonly string[], signal: AbortSignal): Promise<void> => {
+  const loose = (await listUnboundVolumes(client, selectors, signal)).find(({ name, state }) => state.known || !lost.includes(name))
+  if (loose !== undefined) throw oldDataError(`volume ${loose.name} may hold data: ${loose.what}`, `give the volume back to its claim: ${loose.giveBack}`)
+}
+
+/** `lost`: nodes and volumes that the operator has called lost for good. Throws `old-data`, exit refused. */
+const refuseOldData = async (
+  { client, selectors }: KubeRebuildContext,
+  inspector: PodInspector,
+  lost: readonly string[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const { members } = await readPodNodes(client, inspector, selectors, signal)
+  const stopped = members.filter(({ state }) => !state.known || state.value !== 'running')
+  for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client.namespace)
+}
+
+const POLL_INTERVAL_MS = seconds(1)
+const NEW_KIND_TIMEOUT_MS = seconds(60)
+
+type BrokersRegisteredCheck = NonNullable<DeployRequest['registered']>
+
+const scaleStatefulSet = (
+  { client }: KubeRebuildContext,
+  { metadata }: V1StatefulSet,
+  change: (now: V1StatefulSet) => KubeScaleChange | null,
+  signal: AbortSignal,
+): Promise<void> =>
+  scaleAndAnnotate(
+    client,
+    { kind: 'StatefulSet', name: metadata?.name ?? '', version: getSpecVersion(metadata) },
+    (now) => change(now as V1StatefulSet),
+    signal,
+  )
+
+const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean => (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
 
 /** Adds new claims to the marks: StatefulSets create their claims one after another, while pods become ready. */
-const noteClaims = async (ground: Ground, sets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
-  const claims = await claimsOf(ground.client, sets, signal)
-  for (const set of sets.filter((each) => isMarked(each) && isBehind(each, claims)))
-    await scaleSet(ground, set, (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILDING]: markFor(now, claims, Date.now()) } }), signal)
+const updateRebuildMarks = async (context: KubeRebuildContext, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
+  const claims = await listStatefulSetClaims(context.client, statefulSets, signal)
+  for (const statefulSet of statefulSets.filter((each) => hasRebuildMark(each) && isRebuildMarkStale(each, claims)))
+    await scaleStatefulSet(
+      context,
+      statefulSet,
+      (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: formatRebuildMark(now, claims, Date.now()) } }),
+      signal,
+    )
 }
 
 /** Waits until every pod of these StatefulSets is ready. Throws `image-missing`, `start-failed`. */
-const untilReady = async (ground: Ground, which: (set: V1StatefulSet) => boolean, registered: Registered | undefined, signal: AbortSignal): Promise<void> => {
-  const { client, selectors } = ground
+const waitForStatefulSets = async (
+  context: KubeRebuildContext,
+  predicate: (statefulSet: V1StatefulSet) => boolean,
+  registered: BrokersRegisteredCheck | undefined,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { client, selectors } = context
   for (;;) {
-    const sets = await clusterSets(client, selectors, signal)
-    await noteClaims(ground, sets, signal)
-    const open = sets.filter((set) => which(set) && !readyIn(set))
-    if (open.length === 0) return
+    const statefulSets = await listClusterStatefulSets(client, selectors, signal)
+    await updateRebuildMarks(context, statefulSets, signal)
+    const unready = statefulSets.filter((statefulSet) => predicate(statefulSet) && !isStatefulSetReady(statefulSet))
+    if (unready.length === 0) return
     const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) =>
       client.core.listNamespacedPod({ namespace: client.namespace }, options),
     )
-    const isOpen = ({ metadata }: V1Pod) => open.some(({ spec }) => selects(spec?.selector, metadata?.labels ?? {}))
-    for (const pod of items.filter(isOpen)) {
-      const failure = await failureOf(client, pod, signal)
+    const isUnready = ({ metadata }: V1Pod) => unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
+    for (const pod of items.filter(isUnready)) {
+      const failure = await findPodStartFailure(client, pod, signal)
       if (failure !== null) throw failure
     }
     // Reports the progress, and throws when the run is to stop.
     await registered?.()
-    await sleep(POLL, undefined, { signal })
+    await sleep(POLL_INTERVAL_MS, undefined, { signal })
   }
 }
 
 /** Writes the mark together with the manifest that starts the pods. */
-const applyOne = async ({ client, selectors }: Ground, manifest: Manifest, signal: AbortSignal): Promise<void> => {
-  const now = await readNow(client, manifest, signal)
-  const wanted = withHeld(manifest, now, selectors)
-  if (manifest.kind !== 'StatefulSet' || !isCluster(manifest as V1StatefulSet, selectors))
-    return void (await apply(client, { manifest, wanted, now }, false, signal))
-  const mark = markFor(manifest as V1StatefulSet, await claimsOf(client, [manifest as V1StatefulSet], signal), Date.now())
-  const annotations = { ...wanted.metadata.annotations, [REBUILDING]: mark }
-  await apply(client, { manifest, wanted: { ...wanted, metadata: { ...wanted.metadata, annotations } }, now }, false, signal)
+const applyWithMark = async ({ client, selectors }: KubeRebuildContext, manifest: KubeManifest, signal: AbortSignal): Promise<void> => {
+  const live = await readLiveObject(client, manifest, signal)
+  const desired = keepScaledDown(manifest, live, selectors)
+  if (manifest.kind !== 'StatefulSet' || !isClusterWorkload(manifest as V1StatefulSet, selectors))
+    return void (await applyLikeKubectl(client, { manifest, desired, live }, false, signal))
+  const mark = formatRebuildMark(manifest as V1StatefulSet, await listStatefulSetClaims(client, [manifest as V1StatefulSet], signal), Date.now())
+  const annotations = { ...desired.metadata.annotations, [REBUILD_ANNOTATION]: mark }
+  await applyLikeKubectl(client, { manifest, desired: { ...desired, metadata: { ...desired.metadata, annotations } }, live }, false, signal)
 }
 
-/** The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does, `apply` says so. */
-const untilServed = async ({ client }: Ground, manifest: Manifest, signal: AbortSignal): Promise<void> => {
-  const deadline = performance.now() + NEW_KIND_TIMEOUT
-  while ((await findResource(client, manifest, signal)) === null && performance.now() < deadline) await sleep(POLL, undefined, { signal })
+/** The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does, `applyLikeKubectl` says so. */
+const waitForKindServed = async ({ client }: KubeRebuildContext, manifest: KubeManifest, signal: AbortSignal): Promise<void> => {
+  const deadline = performance.now() + NEW_KIND_TIMEOUT_MS
+  while ((await findApiResource(client, manifest, signal)) === null && performance.now() < deadline) await sleep(POLL_INTERVAL_MS, undefined, { signal })
 }
 
-const buildSets = async (ground: Ground, { manifests, sets }: Parts, signal: AbortSignal): Promise<void> => {
+const applyAndScale = async (context: KubeRebuildContext, { manifests, statefulSets }: KubeRebuildSource, signal: AbortSignal): Promise<void> => {
   for (const manifest of manifests) {
-    await untilServed(ground, manifest, signal)
-    await applyOne(ground, manifest, signal).catch((error: unknown) => {
+    await waitForKindServed(context, manifest, signal)
+    await applyWithMark(context, manifest, signal).catch((error: unknown) => {
       if (!isForbiddenNamespace(manifest, error)) throw error
     })
   }
-  const claims = await claimsOf(
-    ground.client,
-    sets.map(({ set }) => set),
+  const claims = await listStatefulSetClaims(
+    context.client,
+    statefulSets.map(({ statefulSet }) => statefulSet),
     signal,
   )
-  for (const { set, replicas } of sets)
-    await scaleSet(ground, set, () => ({ replicas, annotations: { [REBUILDING]: markFor(set, claims, Date.now()) } }), signal)
+  for (const { statefulSet, replicas } of statefulSets)
+    await scaleStatefulSet(
+      context,
+      statefulSet,
+      () => ({ replicas, annotations: { [REBUILD_ANNOTATION]: formatRebuildMark(statefulSet, claims, Date.now()) } }),
+      signal,
+    )
 }
 
-const inTwo = (parts: Parts, ground: Ground): { readonly first: Parts; readonly brokers: Parts } => {
-  const isLater = (set: V1StatefulSet) => isCluster(set, ground.selectors) && !isQuorum(set, ground.selectors)
-  const later = (manifest: Manifest) => manifest.kind === 'StatefulSet' && isLater(manifest as V1StatefulSet)
-  const laterSet = ({ set }: WantedSet) => isLater(set)
+const splitQuorumFromBrokers = (
+  parts: KubeRebuildSource,
+  context: KubeRebuildContext,
+): { readonly first: KubeRebuildSource; readonly brokers: KubeRebuildSource } => {
+  const isLater = (statefulSet: V1StatefulSet) => isClusterWorkload(statefulSet, context.selectors) && !isQuorumStatefulSet(statefulSet, context.selectors)
+  const later = (manifest: KubeManifest) => manifest.kind === 'StatefulSet' && isLater(manifest as V1StatefulSet)
+  const laterSet = ({ statefulSet }: StatefulSetScale) => isLater(statefulSet)
   return {
-    first: { ...parts, manifests: parts.manifests.filter((each) => !later(each)), sets: parts.sets.filter((each) => !laterSet(each)) },
-    brokers: { ...parts, manifests: parts.manifests.filter(later), sets: parts.sets.filter(laterSet) },
+    first: { ...parts, manifests: parts.manifests.filter((each) => !later(each)), statefulSets: parts.statefulSets.filter((each) => !laterSet(each)) },
+    brokers: { ...parts, manifests: parts.manifests.filter(later), statefulSets: parts.statefulSets.filter(laterSet) },
   }
 }
 
 /** Throws `deployment-changed`, `old-data`, both exit refused; `image-missing`, `start-failed`; and API errors. */
-export const deployCluster = async (
-  ground: Ground,
-  inside: Inside,
+export const deployKubeCluster = async (
+  context: KubeRebuildContext,
+  inspector: PodInspector,
   files: readonly string[],
-  { digest, lost = [], registered }: Building,
+  { digest, lost = [], registered }: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
-  const { client, selectors } = ground
-  const plan = await planOf(ground, files, signal)
+  const { client, selectors } = context
+  const plan = await planKubeRebuild(context, files, signal)
   if (plan.digest !== digest)
     throw new KdrError(`${plan.source} has changed since kdr showed what it would create`, {
       code: 'deployment-changed',
       exit: 'refused',
       hint: 'Run the same command again',
     })
-  await refuseLooseVolumes(ground, lost, signal)
-  if (plan.begun !== true) await refuseOldData(ground, inside, lost, signal)
-  const left = await clusterSets(client, selectors, signal)
-  for (const claim of (await claimsOf(client, left, signal)).filter(isLost)) await removeLost(client, claim, signal)
-  const { first, brokers } = inTwo(plan.parts, ground)
-  await buildSets(ground, first, signal)
-  await untilReady(ground, (set) => isQuorum(set, selectors), registered, signal)
-  await buildSets(ground, brokers, signal)
-  await untilReady(ground, () => true, registered, signal)
-  while (registered !== undefined && !(await registered())) await sleep(POLL, undefined, { signal })
-  for (const set of (await clusterSets(client, selectors, signal)).filter(isMarked))
-    await scaleSet(ground, set, (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILDING]: null } }), signal)
+  await refuseUnboundVolumes(context, lost, signal)
+  if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
+  const existing = await listClusterStatefulSets(client, selectors, signal)
+  for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost)) await deleteLostClaim(client, claim, signal)
+  const { first, brokers } = splitQuorumFromBrokers(plan.parts, context)
+  await applyAndScale(context, first, signal)
+  await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), registered, signal)
+  await applyAndScale(context, brokers, signal)
+  await waitForStatefulSets(context, () => true, registered, signal)
+  while (registered !== undefined && !(await registered())) await sleep(POLL_INTERVAL_MS, undefined, { signal })
+  for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
+    await scaleStatefulSet(context, statefulSet, (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: null } }), signal)
 }

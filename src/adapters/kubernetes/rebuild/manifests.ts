@@ -1,77 +1,203 @@
 // Reads the manifests from which a cluster is rebuilt, as `kubectl apply -f` reads them.
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { KdrError, wordsOf } from '../../../errors.ts'
-import { shellWord } from '../../../model/shell-word.ts'
-import { parseDocuments } from '../kubectl-yaml.ts'
-import { isJsonObject, type JsonObject, type Manifest } from '../objects.ts'
+import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
 
-export const badDeployment = (message: string, hint: string, cause?: unknown): KdrError =>
+// Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<` merges, but dates
+// and `1:30` stay text (resolve.go and decode.go of go-yaml v2). js-yaml parses, because it accepts the loose indentation that kubectl
+// accepts and the package `yaml` refuses.
+
+const YAML_KEYWORDS = new Map<string, boolean | null>([
+  ...'y Y yes Yes YES true True TRUE on On ON'.split(' ').map((word) => [word, true] as const),
+  ...'n N no No NO false False FALSE off Off OFF'.split(' ').map((word) => [word, false] as const),
+  ...['', '~', 'null', 'Null', 'NULL'].map((word) => [word, null] as const),
+])
+const INTEGER_PATTERN = /^([-+]?)(0x[\da-f]+|0b[01]+|0o?[0-7]+|0|[1-9]\d*)$/i
+const FLOAT_PATTERN = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:e[-+]?\d+)?$/i
+const NOT_FINITE_PATTERN = /^(?:[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$/
+
+/** A bigint only where a number would lose digits, as in 9223372036854775807. null: not an integer of 64 bits. */
+const parseInteger = (text: string): number | bigint | null => {
+  const [, sign, digits] = INTEGER_PATTERN.exec(text) ?? []
+  if (digits === undefined) return null
+  const value = BigInt(digits.replace(/^0(?=\d)/, '0o')) * (sign === '-' ? -1n : 1n)
+  if (value < -(2n ** 63n) || value >= 2n ** (sign === '' ? 64n : 63n)) return null
+  return Number.isSafeInteger(Number(value)) ? Number(value) : value
+}
+
+/** The value of a scalar without quotes. */
+const parsePlainScalar = (text: string): unknown => {
+  if (YAML_KEYWORDS.has(text)) return YAML_KEYWORDS.get(text)
+  if (NOT_FINITE_PATTERN.test(text)) return Number.NaN
+  if (!/^(?:[-+\d]|\.\d+(?:_\d+)*(?:e.*)?$)/i.test(text)) return text
+  const digits = text.replaceAll('_', '')
+  return parseInteger(digits) ?? (FLOAT_PATTERN.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text)
+}
+
+/** Stands for `<<`, with a number after it so that a mapping keeps each one in its place. No YAML file contains this character. */
+const MERGE_KEY_MARKER = '\0<<'
+let mergeKeyCount = 0
+
+const createTaggedType = (name: string, accepts: (value: unknown) => boolean): Type =>
+  new Type(`tag:yaml.org,2002:${name}`, {
+    kind: 'scalar',
+    resolve: (text) => accepts(parsePlainScalar(text ?? '')),
+    construct: (text) => parsePlainScalar(text ?? ''),
+  })
+
+const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
+
+const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
+  implicit: [
+    new Type('!plain', { kind: 'scalar', construct: (text) => (text === '<<' ? `${MERGE_KEY_MARKER}${mergeKeyCount++}` : parsePlainScalar(text ?? '')) }),
+  ],
+  explicit: [
+    createTaggedType('null', (value) => value === null),
+    createTaggedType('bool', (value) => typeof value === 'boolean'),
+    createTaggedType('int', (value) => typeof value === 'bigint' || Number.isInteger(value)),
+    createTaggedType('float', isNumber),
+    new Type('tag:yaml.org,2002:binary', { kind: 'scalar', construct: (text) => Buffer.from(text ?? '', 'base64').toString() }),
+    // kubectl ignores every other tag.
+    ...(['scalar', 'sequence', 'mapping'] as const).map((kind) => new Type('', { kind, multi: true, construct: (value) => value ?? '' })),
+  ],
+})
+
+/** Far more values than the API server takes in one object. Aliases can expand to billions, or contain themselves. */
+const MAX_VALUES = 5_000_000
+const MAX_DEPTH = 500
+
+/** Copies aliases and resolves merge keys. As in kubectl, `<<` overwrites the keys above it, and the first mapping of its list wins. */
+const expandAliases = (document: unknown): unknown => {
+  let values = 0
+  const mergedEntries = (sources: unknown): (readonly [string, unknown])[] => {
+    const mappings = [sources].flat()
+    if (!mappings.every(isKubeJsonObject)) throw new Error('<< needs a mapping or a list of mappings')
+    return mappings.reverse().flatMap((each) => Object.entries(each))
+  }
+  const copy = (value: unknown, depth: number): unknown => {
+    values += 1
+    if (values > MAX_VALUES || depth > MAX_DEPTH) throw new Error('its aliases expand to too much data')
+    if (Number.isNaN(value)) throw new Error('.inf and .nan are not allowed: put them in quotes')
+    if (typeof value === 'string') return value.startsWith(MERGE_KEY_MARKER) ? '<<' : value
+    if (Array.isArray(value)) return value.map((each) => copy(each, depth + 1))
+    if (!isKubeJsonObject(value)) return value
+    if (Object.hasOwn(value, String({}))) throw new Error('a key is itself a mapping, as in a template with {{ }} that was not rendered')
+    const own = Object.entries(value).map(([key, each]) => [key, copy(each, depth + 1)] as const)
+    // JavaScript moves keys that are numbers to the front. They count as written below `<<`, where people write them.
+    const numbered = own.filter(([key]) => /^\d+$/.test(key))
+    return Object.fromEntries([...own.flatMap(([key, each]) => (key.startsWith(MERGE_KEY_MARKER) ? mergedEntries(each) : [[key, each] as const])), ...numbered])
+  }
+  return copy(document, 0)
+}
+
+/** UTF-8, or UTF-16 with a byte order mark, which `>` writes in Windows PowerShell. */
+const decodeText = (bytes: Buffer): string => {
+  const mark = bytes.subarray(0, 2).toString('hex')
+  if (mark === 'fffe') return new TextDecoder('utf-16le').decode(bytes)
+  if (mark === 'feff') return new TextDecoder('utf-16le').decode(Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16())
+  return new TextDecoder().decode(bytes)
+}
+
+/** JSON objects may follow each other without `---`, as jq prints them. */
+const splitJsonDocuments = (text: string): readonly string[] => {
+  const starts = [0]
+  let depth = 0
+  for (const { 0: token, index } of text.matchAll(/"(?:[^"\\]|\\.)*"|\}\s*(?=\{)|[{}]/g)) {
+    if (token === '{') depth += 1
+    if (token.startsWith('}')) depth -= 1
+    if (token.startsWith('}') && depth === 0 && text[index + token.length] === '{') starts.push(index + token.length)
+  }
+  return starts.map((start, at) => text.slice(start, starts[at + 1]))
+}
+
+/** Every document that is not empty. Throws an Error that names the line but does not quote it: it may contain a secret. */
+export const parseKubectlYaml = (bytes: Buffer): readonly unknown[] => {
+  // Files that were joined with `---` each keep their byte order mark.
+  const text = decodeText(bytes).replaceAll(/^(---.*\r?\n)\ufeff/gm, '$1')
+  const documents: unknown[] = []
+  let line = 1
+  for (const part of /^\s*\{/.test(text) ? splitJsonDocuments(text) : [text]) {
+    try {
+      // `json`: of two equal keys, the last one wins.
+      documents.push(...loadAll(part, null, { schema: KUBECTL_YAML_SCHEMA, json: true }))
+    } catch (error) {
+      if (!(error instanceof YAMLException)) throw error
+      throw new Error(`line ${line + (error.mark?.line ?? 0)}: ${error.reason}`)
+    }
+    line += part.split('\n').length - 1
+  }
+  return documents.filter((document) => document !== null && document !== undefined).map(expandAliases)
+}
+
+export const badDeploymentError = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'bad-deployment', exit: 'usage', hint, cause })
 
 /** Files that show that a folder must be rendered first, and the command that does it. */
-const MAKERS: Readonly<Record<string, (folder: string) => string>> = {
-  'kustomization.yaml': (folder) => `kubectl kustomize ${shellWord(folder)} > kafka.yaml`,
-  'kustomization.yml': (folder) => `kubectl kustomize ${shellWord(folder)} > kafka.yaml`,
-  'Chart.yaml': (folder) => `helm template RELEASE ${shellWord(folder)} > kafka.yaml`,
+const RENDER_COMMANDS: Readonly<Record<string, (folder: string) => string>> = {
+  'kustomization.yaml': (folder) => `kubectl kustomize ${shellQuote(folder)} > kafka.yaml`,
+  'kustomization.yml': (folder) => `kubectl kustomize ${shellQuote(folder)} > kafka.yaml`,
+  'Chart.yaml': (folder) => `helm template RELEASE ${shellQuote(folder)} > kafka.yaml`,
 }
 
-const filesIn = (path: string): readonly string[] => {
-  if (!existsSync(path)) throw badDeployment(`${path} does not exist`, 'name existing files or folders: --deployment PATH')
+const listManifestFiles = (path: string): readonly string[] => {
+  if (!existsSync(path)) throw badDeploymentError(`${path} does not exist`, 'name existing files or folders: --deployment PATH')
   if (!statSync(path).isDirectory()) return [path]
   const names = readdirSync(path).sort()
-  const maker = names.map((name) => MAKERS[name]).find((each) => each !== undefined)
-  if (maker !== undefined) throw badDeployment(`${path} must be rendered first`, `${maker(path)}, then --deployment kafka.yaml`)
+  const renderCommand = names.map((name) => RENDER_COMMANDS[name]).find((each) => each !== undefined)
+  if (renderCommand !== undefined) throw badDeploymentError(`${path} must be rendered first`, `${renderCommand(path)}, then --deployment kafka.yaml`)
   return names
     .filter((name) => /\.(?:ya?ml|json)$/.test(name))
     .map((name) => join(path, name))
     .filter((file) => statSync(file, { throwIfNoEntry: false })?.isDirectory() !== true)
 }
 
-const isText = (value: unknown): value is string => typeof value === 'string' && value !== ''
+const isNonEmptyString = (value: unknown): value is string => typeof value === 'string' && value !== ''
 
 /** Throws an Error. A list is whatever has `items`, not whatever is called …List; the items of a ServiceList need not name their kind. */
-const manifestsIn = (value: unknown, place: string): readonly Manifest[] => {
-  const { apiVersion, kind, metadata, items } = isJsonObject(value) ? value : ({} as JsonObject)
-  if (!isText(apiVersion) || !isText(kind)) throw new Error(`${place} lacks its apiVersion or kind`)
+const extractManifests = (value: unknown, location: string): readonly KubeManifest[] => {
+  const { apiVersion, kind, metadata, items } = isKubeJsonObject(value) ? value : ({} as KubeJsonObject)
+  if (!isNonEmptyString(apiVersion) || !isNonEmptyString(kind)) throw new Error(`${location} lacks its apiVersion or kind`)
   if (items === null) return []
   if (Array.isArray(items)) {
     const inherited = kind === 'List' ? {} : { apiVersion, kind: kind.replace(/List$/, '') }
-    return items.flatMap((item, at) => manifestsIn({ ...inherited, ...item }, `item ${at + 1} of ${place}`))
+    return items.flatMap((item, at) => extractManifests({ ...inherited, ...item }, `item ${at + 1} of ${location}`))
   }
-  const { name, namespace = null } = isJsonObject(metadata) ? metadata : ({} as JsonObject)
-  if (!isText(name)) throw new Error(`the ${kind} in ${place} lacks its name, or the name needs quotes`)
+  const { name, namespace = null } = isKubeJsonObject(metadata) ? metadata : ({} as KubeJsonObject)
+  if (!isNonEmptyString(name)) throw new Error(`the ${kind} in ${location} lacks its name, or the name needs quotes`)
   if (namespace !== null && typeof namespace !== 'string') throw new Error(`the namespace of ${kind} ${name} needs quotes`)
-  return [value as Manifest]
+  return [value as KubeManifest]
 }
 
-const objectsIn = (file: string): readonly Manifest[] => {
+const readManifestFile = (file: string): readonly KubeManifest[] => {
   try {
-    return parseDocuments(readFileSync(file)).flatMap((document, at) => manifestsIn(document, `document ${at + 1}`))
+    return parseKubectlYaml(readFileSync(file)).flatMap((document, at) => extractManifests(document, `document ${at + 1}`))
   } catch (error) {
-    throw badDeployment(`${file} is not a Kubernetes manifest: ${wordsOf(error)}`, 'name the manifests that the cluster was deployed with', error)
+    throw badDeploymentError(`${file} is not a Kubernetes manifest: ${errorMessage(error)}`, 'name the manifests that the cluster was deployed with', error)
   }
 }
 
 /** The API server refuses an object that refers to a missing object of these kinds. */
-const STAGES = [
+const APPLY_STAGES = [
   ['Namespace', 'CustomResourceDefinition'],
   ['PriorityClass', 'ServiceAccount', 'ClusterRole', 'Role'],
 ]
 
 /** Groups in the order to apply them: an object needs only objects of earlier groups. Each group keeps the order of the files. */
-export const inStages = (manifests: readonly Manifest[]): readonly (readonly Manifest[])[] => [
-  ...STAGES.map((kinds) => manifests.filter(({ kind }) => kinds.includes(kind))),
-  manifests.filter(({ kind }) => !STAGES.flat().includes(kind)),
+export const groupByApplyStage = (manifests: readonly KubeManifest[]): readonly (readonly KubeManifest[])[] => [
+  ...APPLY_STAGES.map((kinds) => manifests.filter(({ kind }) => kinds.includes(kind))),
+  manifests.filter(({ kind }) => !APPLY_STAGES.flat().includes(kind)),
 ]
 
-const identityOf = ({ apiVersion, kind, metadata }: Manifest): string => [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
+const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string => [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
 
 /** In the order to apply them. Of two manifests for one object, the last one counts. Throws `bad-deployment`. */
-export const readManifests = (paths: readonly string[], namespace: string): readonly Manifest[] => {
+export const readKubeManifests = (paths: readonly string[], namespace: string): readonly KubeManifest[] => {
   const read = paths
-    .flatMap(filesIn)
-    .flatMap(objectsIn)
+    .flatMap(listManifestFiles)
+    .flatMap(readManifestFile)
     .map((object) => ({ ...object, metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace } }))
-  return inStages([...new Map(read.map((manifest) => [identityOf(manifest), manifest])).values()]).flat()
+  return groupByApplyStage([...new Map(read.map((manifest) => [getObjectKey(manifest), manifest])).values()]).flat()
 }

@@ -3,64 +3,134 @@ import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
-import { type Manifest, toJson } from '../objects.ts'
-import { mainContainerOf } from '../read/containers.ts'
-import { type RoleSelectors, rolesOf } from '../read/roles.ts'
-import { apply, isForbiddenNamespace, readNow, withHeld } from './apply.ts'
-import { claimsOf, isLost, refuseLeftClaims } from './claims.ts'
-import { diffOf } from './diff.ts'
-import { badDeployment, inStages, readManifests } from './manifests.ts'
-import { isBegun, isMarked } from './mark.ts'
-import { type WantedSet, wantedSets } from './sets-left.ts'
-import { clusterSets, isCluster, isQuorum } from './workloads.ts'
+import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, LAST_APPLIED_ANNOTATION, toKubectlJson } from '../objects.ts'
+import { getMainContainer } from '../read/pods.ts'
+import { getPodRoles, type RoleSelectors } from '../read/roster.ts'
+import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
+import { badDeploymentError, groupByApplyStage, readKubeManifests } from './manifests.ts'
+import {
+  hasRebuildMark,
+  isClaimLost,
+  isClusterWorkload,
+  isQuorumStatefulSet,
+  isRebuildResumable,
+  listClusterStatefulSets,
+  listStatefulSetClaims,
+  planStatefulSetScales,
+  refuseOrphanedClaims,
+  type StatefulSetScale,
+} from './statefulsets.ts'
 
-export interface Ground {
+// The difference between two versions of an object, one line for each setting, without secrets and
+// without the API server's own fields.
+
+/** Written by the API server and by controllers, not by people. */
+const SERVER_METADATA_FIELDS = ['managedFields', 'resourceVersion', 'generation', 'uid', 'creationTimestamp', 'selfLink']
+const KDR_ANNOTATION_PREFIX = 'kdr.dev/'
+const SECRET_PATTERN = /passw|secret|token|credential|jaas|api[-_.]?key|private[-_.]?key/i
+const HIDDEN_VALUE = '(hidden)'
+
+/** An empty mapping has a meaning: as a rule of a NetworkPolicy, it admits everything. */
+const EMPTY_MAPPING = '{}'
+
+/** Items with a name are compared by that name, so that a new item at the front does not change all others. */
+const getItemKey = (value: unknown, at: number): string => (isKubeJsonObject(value) && typeof value['name'] === 'string' ? value['name'] : String(at))
+
+const flattenSettings = (value: unknown, path: string): readonly (readonly [string, string])[] => {
+  if (Array.isArray(value)) return value.flatMap((each, at) => flattenSettings(each, `${path}[${getItemKey(each, at)}]`))
+  if (isKubeJsonObject(value) && Object.keys(value).length === 0) return [[path, EMPTY_MAPPING]]
+  if (isKubeJsonObject(value)) return Object.entries(value).flatMap(([key, each]) => flattenSettings(each, path === '' ? key : `${path}.${key}`))
+  if (value === null || value === undefined) return []
+  const lines = String(value).trimEnd().split('\n')
+  return lines.length === 1 ? [[path, String(value)]] : lines.map((line, at) => [`${path} line ${at + 1}`, line])
+}
+
+const getUserMetadata = ({ annotations, ...metadata }: KubeJsonObject): KubeJsonObject => ({
+  ...Object.fromEntries(Object.entries(metadata).filter(([key]) => !SERVER_METADATA_FIELDS.includes(key))),
+  annotations: Object.fromEntries(
+    Object.entries(isKubeJsonObject(annotations) ? annotations : {}).filter(
+      ([key]) => key !== LAST_APPLIED_ANNOTATION && !key.startsWith(KDR_ANNOTATION_PREFIX),
+    ),
+  ),
+})
+
+/** Converts to JSON and back, so that dates and numbers look the same on both sides. */
+const toSettingsMap = (object: unknown): ReadonlyMap<string, string> => {
+  const { status: _, metadata, ...rest } = JSON.parse(JSON.stringify(object)) as KubeJsonObject
+  return new Map(flattenSettings({ ...rest, metadata: getUserMetadata(isKubeJsonObject(metadata) ? metadata : {}) }, ''))
+}
+
+/** Empty: no difference. */
+export const diffKubeObjects = (before: unknown, after: unknown): readonly string[] => {
+  const [old, now] = [toSettingsMap(before), toSettingsMap(after)]
+  const isSecret = old.get('kind') === 'Secret'
+  const formatSetting = (path: string, value: string): string => {
+    const hides = SECRET_PATTERN.test(path) || SECRET_PATTERN.test(value) || (isSecret && /^(?:data|stringData)\b/.test(path))
+    return `${path}: ${hides ? HIDDEN_VALUE : value}`
+  }
+  const paths = [...new Set([...old.keys(), ...now.keys()])]
+  return paths.flatMap((path) => {
+    const [was, is] = [old.get(path), now.get(path)]
+    if (was === is) return []
+    // The lines of its fields show that a mapping was filled or emptied.
+    if ((was ?? is) === EMPTY_MAPPING && paths.some((other) => other.startsWith(`${path}.`))) return []
+    return [...(was === undefined ? [] : [`- ${formatSetting(path, was)}`]), ...(is === undefined ? [] : [`+ ${formatSetting(path, is)}`])]
+  })
+}
+
+export interface KubeRebuildContext {
   readonly client: KubeClient
   readonly selectors: RoleSelectors
 }
 
 /** Either manifests to apply, or StatefulSets to scale. */
-export interface Parts {
+export interface KubeRebuildSource {
   readonly source: string
-  readonly manifests: readonly Manifest[]
-  readonly sets: readonly WantedSet[]
+  readonly manifests: readonly KubeManifest[]
+  readonly statefulSets: readonly StatefulSetScale[]
 }
 
-const isOfCluster = (manifest: Manifest, { client, selectors }: Ground): boolean =>
-  manifest.kind === 'StatefulSet' && manifest.metadata.namespace === client.namespace && isCluster(manifest as V1StatefulSet, selectors)
+const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRebuildContext): boolean =>
+  manifest.kind === 'StatefulSet' && manifest.metadata.namespace === client.namespace && isClusterWorkload(manifest as V1StatefulSet, selectors)
 
 /** Whether there are brokers without a StatefulSet: then an operator has created them, and kdr has nothing to do. */
-const hasOthers = async ({ client, selectors }: Ground, signal: AbortSignal): Promise<boolean> => {
+const hasOperatorBrokers = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<boolean> => {
   const { core, namespace } = client
   const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
   return items.some((pod) => {
     const owner = pod.metadata?.ownerReferences?.find(({ controller }) => controller === true)
-    return owner?.kind !== 'StatefulSet' && rolesOf(pod.metadata?.labels ?? {}, mainContainerOf(pod), selectors).includes('broker')
+    return owner?.kind !== 'StatefulSet' && getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors).includes('broker')
   })
 }
 
 /** Throws `bad-deployment`, `no-deployment`, both exit usage. */
-const partsOf = async (ground: Ground, files: readonly string[], left: readonly V1StatefulSet[], signal: AbortSignal): Promise<Parts> => {
-  const { namespace } = ground.client
-  if (files.length === 0 && (await hasOthers(ground, signal))) return { source: 'their operator', manifests: [], sets: [] }
-  if (files.length === 0) return { source: `the StatefulSets of namespace ${namespace}`, manifests: [], sets: wantedSets(left, ground.selectors, namespace) }
-  const manifests = readManifests(files, namespace)
-  if (manifests.some((each) => isOfCluster(each, ground))) return { source: files.join(', '), manifests, sets: [] }
-  throw badDeployment(
+const resolveRebuildSource = async (
+  context: KubeRebuildContext,
+  files: readonly string[],
+  existing: readonly V1StatefulSet[],
+  signal: AbortSignal,
+): Promise<KubeRebuildSource> => {
+  const { namespace } = context.client
+  if (files.length === 0 && (await hasOperatorBrokers(context, signal))) return { source: 'their operator', manifests: [], statefulSets: [] }
+  if (files.length === 0)
+    return { source: `the StatefulSets of namespace ${namespace}`, manifests: [], statefulSets: planStatefulSetScales(existing, context.selectors, namespace) }
+  const manifests = readKubeManifests(files, namespace)
+  if (manifests.some((each) => isClusterManifest(each, context))) return { source: files.join(', '), manifests, statefulSets: [] }
+  throw badDeploymentError(
     `${files.join(', ')} has no StatefulSet of brokers for namespace ${namespace}`,
     'name the manifests of the cluster. If an operator creates its pods, apply its custom resources by hand, then run the same command again: kdr restores into the empty cluster',
   )
 }
 
-/** The same before, during and after a rebuild: it covers what is wanted, not how far the rebuild is. */
-const digestOf = ({ manifests, sets }: Parts): string => {
-  const wanted = sets.map(({ set, replicas }) => [set.metadata?.name, replicas, set.spec?.template])
+/** The same before, during and after a rebuild: it covers the desired state, not the progress. */
+const computeDigest = ({ manifests, statefulSets }: KubeRebuildSource): string => {
+  const desired = statefulSets.map(({ statefulSet, replicas }) => [statefulSet.metadata?.name, replicas, statefulSet.spec?.template])
   return createHash('sha256')
-    .update(JSON.stringify([manifests, wanted], (_, value) => (typeof value === 'bigint' ? toJson(value) : value)))
+    .update(JSON.stringify([manifests, desired], (_, value) => (typeof value === 'bigint' ? toKubectlJson(value) : value)))
     .digest('hex')
 }
 
-interface Referring extends Manifest {
+interface DependentManifest extends KubeManifest {
   readonly roleRef?: { readonly kind?: string; readonly name?: string }
   readonly spec?: {
     readonly group?: string
@@ -71,7 +141,7 @@ interface Referring extends Manifest {
 }
 
 /** Whether the API server judges `object` by `other`. */
-const dependsOn = (object: Referring, other: Referring): boolean => {
+const dependsOn = (object: DependentManifest, other: DependentManifest): boolean => {
   const { name } = other.metadata
   switch (other.kind) {
     case 'Namespace':
@@ -87,8 +157,8 @@ const dependsOn = (object: Referring, other: Referring): boolean => {
   }
 }
 
-interface Planned {
-  readonly manifest: Manifest
+interface PlannedManifest {
+  readonly manifest: KubeManifest
   /** null: the object already matches its manifest. */
   readonly change: DeploymentChange | null
   /** kdr may not apply this manifest, and continues without it. */
@@ -96,58 +166,68 @@ interface Planned {
 }
 
 /** `earlier`: what is applied before. A dry run cannot judge an object whose namespace, definition or role is still to come. */
-const planOne = async ({ client, selectors }: Ground, manifest: Manifest, earlier: readonly Planned[], signal: AbortSignal): Promise<Planned> => {
+const planManifest = async (
+  { client, selectors }: KubeRebuildContext,
+  manifest: KubeManifest,
+  earlier: readonly PlannedManifest[],
+  signal: AbortSignal,
+): Promise<PlannedManifest> => {
   const what = `${manifest.kind} ${manifest.metadata.name}`
-  const now = await readNow(client, manifest, signal)
-  const isToCome = ({ manifest: other, change }: Planned) => change?.change === 'create' || (change !== null && other.kind === 'CustomResourceDefinition')
-  if (earlier.some((other) => isToCome(other) && dependsOn(manifest, other.manifest)))
-    return { manifest, change: { what, change: now === null ? 'create' : 'change', diff: [] } }
-  const then = await apply(client, { manifest, wanted: withHeld(manifest, now, selectors), now }, true, signal)
-  if (now === null) return { manifest, change: { what, change: 'create', diff: [] } }
-  const diff = diffOf(now, then).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
+  const live = await readLiveObject(client, manifest, signal)
+  const isPending = ({ manifest: other, change }: PlannedManifest) =>
+    change?.change === 'create' || (change !== null && other.kind === 'CustomResourceDefinition')
+  if (earlier.some((other) => isPending(other) && dependsOn(manifest, other.manifest)))
+    return { manifest, change: { what, change: live === null ? 'create' : 'change', diff: [] } }
+  const result = await applyLikeKubectl(client, { manifest, desired: keepScaledDown(manifest, live, selectors), live }, true, signal)
+  if (live === null) return { manifest, change: { what, change: 'create', diff: [] } }
+  const diff = diffKubeObjects(live, result).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
   return { manifest, change: diff.length === 0 ? null : { what, change: 'change', diff } }
 }
 
-const planManifests = async (ground: Ground, manifests: readonly Manifest[], signal: AbortSignal): Promise<readonly Planned[]> => {
-  const planAll = (some: readonly Manifest[], earlier: readonly Planned[]) =>
+const planManifests = async (context: KubeRebuildContext, manifests: readonly KubeManifest[], signal: AbortSignal): Promise<readonly PlannedManifest[]> => {
+  const planAll = (some: readonly KubeManifest[], earlier: readonly PlannedManifest[]) =>
     Promise.all(
       some.map((manifest) =>
-        planOne(ground, manifest, earlier, signal).catch((error: unknown): Planned => {
+        planManifest(context, manifest, earlier, signal).catch((error: unknown): PlannedManifest => {
           if (!isForbiddenNamespace(manifest, error)) throw error
           return { manifest, change: null, isSkipped: true }
         }),
       ),
     )
-  const planned: Planned[] = []
-  for (const stage of inStages(manifests)) planned.push(...(await planAll(stage, planned)))
+  const planned: PlannedManifest[] = []
+  for (const stage of groupByApplyStage(manifests)) planned.push(...(await planAll(stage, planned)))
   return planned
 }
 
-const scaling = ({ set, replicas }: WantedSet): readonly DeploymentChange[] => {
-  const now = set.spec?.replicas ?? 1
-  const what = `StatefulSet ${set.metadata?.name}`
+const planScaling = ({ statefulSet, replicas }: StatefulSetScale): readonly DeploymentChange[] => {
+  const now = statefulSet.spec?.replicas ?? 1
+  const what = `StatefulSet ${statefulSet.metadata?.name}`
   return now === replicas ? [] : [{ what, change: 'change', diff: [`- ${what} spec.replicas: ${now}`, `+ ${what} spec.replicas: ${replicas}`] }]
 }
 
-export const planOf = async (ground: Ground, files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan & { readonly parts: Parts }> => {
-  const left = await clusterSets(ground.client, ground.selectors, signal)
-  const parts = await partsOf(ground, files, left, signal)
-  const created = parts.manifests.filter((each) => isOfCluster(each, ground) && !left.some(({ metadata }) => metadata?.name === each.metadata.name))
-  await refuseLeftClaims(ground.client, created as readonly V1StatefulSet[], signal)
-  const claims = await claimsOf(ground.client, left, signal)
+export const planKubeRebuild = async (
+  context: KubeRebuildContext,
+  files: readonly string[],
+  signal: AbortSignal,
+): Promise<DeploymentPlan & { readonly parts: KubeRebuildSource }> => {
+  const existing = await listClusterStatefulSets(context.client, context.selectors, signal)
+  const parts = await resolveRebuildSource(context, files, existing, signal)
+  const created = parts.manifests.filter((each) => isClusterManifest(each, context) && !existing.some(({ metadata }) => metadata?.name === each.metadata.name))
+  await refuseOrphanedClaims(context.client, created as readonly V1StatefulSet[], signal)
+  const claims = await listStatefulSetClaims(context.client, existing, signal)
   const lost = claims
-    .filter(isLost)
+    .filter(isClaimLost)
     .map(({ metadata }): DeploymentChange => ({ what: `volume claim ${metadata?.name}, whose volume is gone`, change: 'create', diff: [] }))
-  const applied = await planManifests(ground, parts.manifests, signal)
+  const applied = await planManifests(context, parts.manifests, signal)
   const skipped = applied.filter(({ isSkipped }) => isSkipped).map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
-  const changes = [...lost, ...applied.flatMap(({ change }) => change ?? []), ...parts.sets.flatMap(scaling)]
-  const begun = isBegun(left, claims, (set) => isQuorum(set, ground.selectors), Date.now())
-  const marked = left.filter(isMarked).map(({ metadata }) => metadata?.name)
+  const changes = [...lost, ...applied.flatMap(({ change }) => change ?? []), ...parts.statefulSets.flatMap(planScaling)]
+  const begun = isRebuildResumable(existing, claims, (statefulSet) => isQuorumStatefulSet(statefulSet, context.selectors), Date.now())
+  const marked = existing.filter(hasRebuildMark).map(({ metadata }) => metadata?.name)
   // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
   const end: DeploymentChange = { what: `StatefulSet ${marked.join(', ')}: note that every broker is registered`, change: 'change', diff: [] }
   return {
     source: parts.source,
-    digest: digestOf(parts),
+    digest: computeDigest(parts),
     parts,
     changes: changes.length === 0 && begun ? [end] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),

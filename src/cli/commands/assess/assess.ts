@@ -1,40 +1,196 @@
-// kdr assess: finds the losses of a cluster since an earlier survey or backup. With --save, saves a survey for a later kdr
-// assess.
-import type { Exit } from '../../../errors.ts'
-import type { Assessment } from '../../../judgement/assess/assess.ts'
-import { type Plain, plain } from '../../../model/evidence.ts'
-import type { Invocation } from '../../invocation.ts'
-import { busyLine } from '../../output/busy.ts'
-import { styleFor } from '../../output/text.ts'
-import { allRuns } from '../../run/past-runs.ts'
-import { surveyOf } from '../../run/saved-survey.ts'
-import { openKeeping, openWorld } from '../../wiring/open-world.ts'
-import { compare } from './compare.ts'
-import { assessmentCsv, assessmentJson, assessmentLines } from './output.ts'
-import { recoveriesOf, restoredBy } from './past.ts'
-import { save } from './save.ts'
+// kdr assess: finds the losses of a cluster since an earlier survey or backup. It compares with the baseline that the
+// operator names, or with the last one before each run of the latest recovery. With --save [FILE], it saves a survey
+// for a later kdr assess, to a file or beside the backups.
+import { resolve } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { type ExitName, KdrError } from '../../../errors.ts'
+import { hasLostNothing, type LossAssessment, listBaselineDoubts, listStaleBaselineDoubts, mergeAssessments } from '../../../judgement/loss/assess.ts'
+import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
+import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
+import type { BackupStore } from '../../../ports/backup-store.ts'
+import type { KafkaReader } from '../../../ports/kafka.ts'
+import { formatBytes, formatInstant, plural } from '../../../units.ts'
+import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { writeOutputFile } from '../../output/atomic-file.ts'
+import { openBusyLine } from '../../output/progress.ts'
+import { loadTextStyle, wrapText } from '../../output/text.ts'
+import { listRunSummaries } from '../../run/history.ts'
+import { captureSavedSurvey } from '../../run/saved-survey.ts'
+import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
+import { openLocalState, openWorld } from '../../wiring/world.ts'
+import {
+  type ChosenBaseline,
+  findAssessBaseline,
+  findLatestRecoveryRuns,
+  listRecordedRecoveries,
+  listRestoredTopics,
+  parseAgainstFlag,
+  type RecordedRecovery,
+} from './baseline.ts'
+import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
-const EXITS: Readonly<Record<Plain<Assessment['verdict']>, Exit>> = { 'nothing lost': 'ok', lost: 'lost', unknown: 'unknown' }
+interface AssessRequest {
+  readonly invocation: Invocation
+  readonly kafka: KafkaReader
+  readonly now: SavedSurvey
+  readonly restored: readonly RestoredPartitionReport[]
+  /** Oldest first. */
+  readonly recoveries: readonly RecordedRecovery[]
+  readonly onProgress: (text: string) => void
+}
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
-  if (invocation.options['save'] !== undefined) return save(invocation)
-  const { terminal, interruption, env } = invocation
-  const style = await styleFor(terminal)
-  const world = await openWorld(invocation, 'read')
-  const busy = busyLine(terminal, style)
+interface AssessResult {
+  readonly assessment: LossAssessment
+  /** Why kdr chose the baseline, if the operator named none. */
+  readonly because: string | null
+}
+
+const assessAgainst = async ({ invocation, kafka, now, restored, onProgress }: AssessRequest, against: ChosenBaseline): Promise<AssessResult> => {
+  onProgress(`comparing ${now.columns.highWatermark.length} partitions with ${against.name}`)
+  const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
+  return { assessment: await assessLosses(kafka, { against, now, restored }, invocation.interruption.signal), because: against.because }
+}
+
+/** The operator asks about the records of this baseline. Still, kdr does not contradict a later run that has reported a loss. */
+const compareWithOneBaseline = async (request: AssessRequest, latest: readonly RecordedRecovery[]): Promise<AssessResult> => {
+  const { invocation, now, restored, recoveries } = request
+  const { assessment, because } = await assessAgainst(request, await findAssessBaseline(invocation, { now, restored, recovery: latest[0] ?? null }))
+  const { time } = parseAgainstFlag(invocation)
+  const losing = recoveries.filter(({ began, lost, mayHaveLost }) => began > assessment.against.takenAt && (mayHaveLost || (lost ?? 0) > 0))
+  const doubts = [
+    ...(time === null ? [] : listStaleBaselineDoubts(assessment, Math.min(time, now.takenAt), 'the time that you named')),
+    ...losing.flatMap((recovery) => listBaselineDoubts(assessment, recovery, recoveries)),
+  ]
+  return { assessment: mergeAssessments(assessment, [], doubts), because }
+}
+
+const compareWithEachRun = async (request: AssessRequest, latest: readonly RecordedRecovery[]): Promise<AssessResult> => {
+  const { invocation, now, recoveries } = request
+  const compared = new Map<string, AssessResult>()
+  const doubts: string[] = []
+  for (const recovery of latest) {
+    // Topics that were restored after the next verified run belong to a later failure.
+    const until = latest.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
+    const restored = request.restored.filter(({ restoredAt }) => restoredAt <= until)
+    const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch((error: unknown) => {
+      if (error instanceof KdrError && error.code === 'nothing-to-compare') return null
+      throw error
+    })
+    // A backup cannot tell more than a run that has measured its own loss.
+    if (against?.kind !== 'survey' && hasLostNothing(recovery)) continue
+    if (against === null) {
+      doubts.push(`there is no survey and no backup from before run ${recovery.run}`)
+      continue
+    }
+    const found = compared.get(against.name) ?? (await assessAgainst(request, against))
+    compared.set(against.name, found)
+    doubts.push(...listBaselineDoubts(found.assessment, recovery, recoveries))
+  }
+  const [first, ...others] = Array.from(compared.values(), ({ assessment }) => assessment)
+  if (first === undefined) return compareWithOneBaseline(request, latest)
+  const assessment = mergeAssessments(first, others, doubts)
+  return { assessment, because: compared.get(assessment.against.name)?.because ?? null }
+}
+
+/** Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup. */
+const compareWithBaselines = (request: AssessRequest): Promise<AssessResult> => {
+  const latest = findLatestRecoveryRuns(request.recoveries, request.now.takenAt)
+  return parseAgainstFlag(request.invocation).name === null ? compareWithEachRun(request, latest) : compareWithOneBaseline(request, latest)
+}
+
+interface SavedSurveyLocation {
+  readonly name: string
+  readonly where: string
+  readonly bytes: number
+}
+
+const saveSurveyToFile = (file: string, survey: SavedSurvey, overwrite: boolean): SavedSurveyLocation => {
+  const text = serializeSavedSurvey(survey)
+  const content = file.endsWith('.gz') ? gzipSync(text) : Buffer.from(text)
+  writeOutputFile(file, content, overwrite)
+  return { name: file, where: file, bytes: content.length }
+}
+
+/** Saves the survey to the store and deletes old surveys. If kdr may not delete them, the new one is still saved. */
+const saveSurveyToStore = async (store: BackupStore, survey: SavedSurvey, { terminal, interruption }: Invocation): Promise<SavedSurveyLocation> => {
+  const { pruneSavedSurveys, writeSavedSurvey } = await import('../../../backup/saved-surveys.ts')
+  const saved = await writeSavedSurvey(store, survey, interruption.signal)
   try {
-    const runs = allRuns((await openKeeping(env)).store)
-    busy.say('reading the offsets of every partition')
-    const now = await surveyOf(world, interruption.signal)
-    busy.say('looking for an earlier survey or backup')
-    const past = { restored: restoredBy(runs), recoveries: recoveriesOf(runs, world.name) }
-    const { assessment, because } = await compare({ invocation, kafka: world.ports.kafka, now, ...past, onProgress: (text) => busy.say(text) })
+    await pruneSavedSurveys(store, survey.cluster, survey.takenAt, interruption.signal)
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    // Object Lock ends by itself: a later call deletes these surveys.
+    if (error.code !== 'object-locked') terminal.err(...wrapText(`note: kdr could not delete old surveys: ${error.message}`, terminal.columns, '', '  '))
+  }
+  return { ...saved, where: store.location }
+}
+
+const printSavedSurvey = ({ terminal }: Invocation, survey: SavedSurvey, { name, where, bytes }: SavedSurveyLocation): void => {
+  const partitions = survey.columns.highWatermark.length
+  if (terminal.format === 'json')
+    terminal.json({
+      schema: 'kdr/survey-saved/1',
+      name,
+      store: where === name ? null : where,
+      cluster: survey.cluster,
+      takenAt: formatInstant(survey.takenAt),
+      topics: survey.topics.length,
+      partitions,
+      groups: survey.groups?.length ?? null,
+      bytes,
+      missing: survey.missing,
+    })
+  else terminal.out(name)
+  if (!terminal.quiet)
+    terminal.err(
+      `${plural(partitions, 'partition')} of ${plural(survey.topics.length, 'topic')}, ${formatBytes(bytes)}${where === name ? '' : `, in ${where}`}`,
+    )
+  for (const what of survey.missing) terminal.err(...wrapText(`incomplete: ${what}`, terminal.columns, '', '  '))
+}
+
+const runSaveSurvey = async (invocation: Invocation): Promise<ExitName> => {
+  const named = getTextOption(invocation, 'save')
+  const chosen = named === undefined ? chooseBackupStore(invocation) : null
+  const world = await openWorld(invocation, 'read')
+  const busy = openBusyLine(invocation.terminal, await loadTextStyle(invocation.terminal))
+  const store = chosen === null ? null : await openBackupStore(chosen, { create: true })
+  try {
+    busy.update('reading the offsets of every partition')
+    const survey = await captureSavedSurvey(world, invocation.interruption.signal)
+    const saved =
+      store === null ? saveSurveyToFile(resolve(named ?? ''), survey, isFlagSet(invocation, 'overwrite')) : await saveSurveyToStore(store, survey, invocation)
     busy.close()
-    if (terminal.format === 'json') terminal.json(assessmentJson(assessment))
-    else if (terminal.format === 'csv') for (const line of assessmentCsv(assessment)) terminal.out(line)
+    printSavedSurvey(invocation, survey, saved)
+    return survey.missing.length === 0 ? 'ok' : 'backupIncomplete'
+  } finally {
+    busy.close()
+    await Promise.allSettled([store?.close(), world.close()])
+  }
+}
+
+const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, ExitName>> = { 'nothing lost': 'ok', lost: 'lost', unknown: 'unknown' }
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  if (invocation.options['save'] !== undefined) return runSaveSurvey(invocation)
+  const { terminal, interruption, env } = invocation
+  const style = await loadTextStyle(terminal)
+  const world = await openWorld(invocation, 'read')
+  const busy = openBusyLine(terminal, style)
+  try {
+    const runs = listRunSummaries((await openLocalState(env)).store)
+    busy.update('reading the offsets of every partition')
+    const now = await captureSavedSurvey(world, interruption.signal)
+    busy.update('looking for an earlier survey or backup')
+    const past = { restored: listRestoredTopics(runs), recoveries: listRecordedRecoveries(runs, world.name) }
+    const { assessment, because } = await compareWithBaselines({ invocation, kafka: world.ports.kafka, now, ...past, onProgress: (text) => busy.update(text) })
+    busy.close()
+    if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment))
+    else if (terminal.format === 'csv') for (const line of formatAssessmentCsv(assessment)) terminal.out(line)
     else
-      for (const line of assessmentLines(assessment, { because, commands: world.ports.platform.commands, style, columns: terminal.columns })) terminal.out(line)
-    return EXITS[plain(assessment.verdict)]
+      for (const line of formatAssessment(assessment, { because, commands: world.ports.platform.commands, style, columns: terminal.columns }))
+        terminal.out(line)
+    return EXIT_BY_VERDICT[toPlainWord(assessment.verdict)]
   } finally {
     busy.close()
     await world.close()

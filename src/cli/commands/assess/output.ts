@@ -1,36 +1,33 @@
 // Prints the losses as text, JSON and CSV.
-import type { Assessment, Baseline } from '../../../judgement/assess/assess.ts'
-import type { JudgedGroup } from '../../../judgement/assess/groups.ts'
-import type { JudgedPartition, PartitionState } from '../../../judgement/assess/types.ts'
+import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
+import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
-import { partitionName } from '../../../model/partitions.ts'
+import { formatPartition } from '../../../model/partitions.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
 import { formatInstant, type Instant, plural } from '../../../units.ts'
-import { type Style, wrap } from '../../output/text.ts'
-import { countWords } from '../../output/transfer.ts'
-import { duration } from '../../output/words.ts'
-import { factLines } from '../backup/output.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { formatLabelledValues, formatThousands, type TextStyle, wrapText } from '../../output/text.ts'
 
-const baselineJson = ({ kind, name, takenAt }: Baseline) => ({ kind, name, takenAt: formatInstant(takenAt) })
+const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
 
 /** What the verdict does not cover, apart from single partitions. */
-const uncheckedIn = ({ doubts, groupsUnchecked, examined, partitions, against }: Assessment): readonly string[] => [
+const listUnchecked = ({ doubts, groupsUnchecked, examined, partitions, against }: LossAssessment): readonly string[] => [
   ...(examined === null && partitions.every(({ lost }) => lost !== null) ? [`${against.name} has no records, so there is nothing to compare`] : []),
   ...doubts,
   ...(groupsUnchecked === null ? [] : [groupsUnchecked]),
 ]
 
 /** docs/json.md describes this document. */
-export const assessmentJson = (assessment: Assessment): unknown => {
+export const toAssessmentJson = (assessment: LossAssessment): unknown => {
   const { cluster, verdict, examined, against, alsoAgainst, window, records, partitions, groups } = assessment
   return {
     schema: 'kdr/assessment/1',
     cluster,
     verdict,
     examined,
-    unchecked: uncheckedIn(assessment),
-    against: baselineJson(against),
-    alsoAgainst: alsoAgainst.map(baselineJson),
+    unchecked: listUnchecked(assessment),
+    against: toBaselineJson(against),
+    alsoAgainst: alsoAgainst.map(toBaselineJson),
     window: window === null ? null : { from: formatInstant(window.from), to: formatInstant(window.to), seconds: (window.to - window.from) / 1000 },
     records,
     partitions: partitions.map(({ topic, partition, state, lost, because }) => ({ topic, partition, state, lost, because })),
@@ -38,21 +35,21 @@ export const assessmentJson = (assessment: Assessment): unknown => {
   }
 }
 
-const cell = (value: string | number | null): string => {
+const escapeCsvCell = (value: string | number | null): string => {
   const text = value === null ? '' : String(value)
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
 }
 
 /** One row for each partition, in the format of RFC 4180. */
-export const assessmentCsv = ({ partitions }: Assessment): readonly string[] => [
+export const formatAssessmentCsv = ({ partitions }: LossAssessment): readonly string[] => [
   'topic,partition,state,lost,because',
-  ...partitions.map(({ topic, partition, state, lost, because }) => [topic, partition, state, lost, because].map(cell).join(',')),
+  ...partitions.map(({ topic, partition, state, lost, because }) => [topic, partition, state, lost, because].map(escapeCsvCell).join(',')),
 ]
 
-const timeWords = (at: Instant): string => formatInstant(at).replace('T', ' ').replace(/\.\d+/, '')
+const formatUtcTime = (at: Instant): string => formatInstant(at).replace('T', ' ').replace(/\.\d+/, '')
 
 /** `0-2,5` */
-const ranges = (numbers: readonly number[]): string => {
+const formatRanges = (numbers: readonly number[]): string => {
   const parts: string[] = []
   for (let at = 0; at < numbers.length; at += 1) {
     const first = numbers[at] ?? 0
@@ -66,63 +63,68 @@ const ranges = (numbers: readonly number[]): string => {
   return parts.join(',')
 }
 
-const isWell = ({ lost, sure }: JudgedPartition): boolean => lost === 0 && sure
+const isSurelyIntact = ({ lost, sure }: PartitionAssessment): boolean => lost === 0 && sure
 
-interface Row {
+interface LossRow {
   readonly topic: string
-  readonly state: PartitionState
-  readonly partitions: readonly JudgedPartition[]
+  readonly state: PartitionLossState
+  readonly partitions: readonly PartitionAssessment[]
 }
 
 /** Groups the partitions of a topic with the same state; the greatest loss comes first. */
-const rowsOf = (partitions: readonly JudgedPartition[]): readonly Row[] => {
-  const rows = new Map<string, JudgedPartition[]>()
+const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly LossRow[] => {
+  const rows = new Map<string, PartitionAssessment[]>()
   for (const partition of partitions) {
     const key = `${partition.topic} ${partition.state} ${partition.lost === null ? '?' : partition.lost > 0}`
     const row = rows.get(key)
     if (row === undefined) rows.set(key, [partition])
     else row.push(partition)
   }
-  const lostIn = (row: readonly JudgedPartition[]): number => row.reduce((sum, { lost }) => sum + (lost ?? 0.5), 0)
+  const lostIn = (row: readonly PartitionAssessment[]): number => row.reduce((sum, { lost }) => sum + (lost ?? 0.5), 0)
   return [...rows.values()]
     .sort((a, b) => lostIn(b) - lostIn(a))
     .map((all) => ({ topic: all[0]?.topic ?? '', state: all[0]?.state ?? 'not-comparable', partitions: all }))
 }
 
-const MOST_ROWS = 20
+const MAX_ROWS = 20
 
-const lostWords = (partitions: readonly JudgedPartition[]): string => {
+const formatLostCount = (partitions: readonly PartitionAssessment[]): string => {
   if (partitions.every(({ lost }) => lost === null)) return 'loss unknown'
   const lost = partitions.reduce((sum, row) => sum + (row.lost ?? 0), 0)
-  return lost === 0 ? 'nothing lost' : `${countWords(lost)} lost`
+  return lost === 0 ? 'nothing lost' : `${formatThousands(lost)} lost`
 }
 
-const rowLines = ({ topic, state, partitions }: Row, columns: number): readonly string[] => {
+const formatLossRow = ({ topic, state, partitions }: LossRow, columns: number): readonly string[] => {
   const [worst] = [...partitions].sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
-  const which = partitions.length === 1 || worst === undefined ? '' : `${partitionName(worst)}: `
+  const which = partitions.length === 1 || worst === undefined ? '' : `${formatPartition(worst)}: `
   return [
-    ...wrap(`${topic} ${ranges(partitions.map(({ partition }) => partition))}: ${state}, ${lostWords(partitions)}`, columns, '  ', '    '),
-    ...wrap(`${which}${worst?.because ?? ''}`, columns, '    ', '    '),
+    ...wrapText(`${topic} ${formatRanges(partitions.map(({ partition }) => partition))}: ${state}, ${formatLostCount(partitions)}`, columns, '  ', '    '),
+    ...wrapText(`${which}${worst?.because ?? ''}`, columns, '    ', '    '),
   ]
 }
 
-const partitionLines = (partitions: readonly JudgedPartition[], columns: number): readonly string[] => {
-  const rows = rowsOf(partitions.filter((row) => !isWell(row)))
+const formatPartitionLosses = (partitions: readonly PartitionAssessment[], columns: number): readonly string[] => {
+  const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
   if (rows.length === 0) return []
-  const left = rows.length - MOST_ROWS
-  return ['', 'Partitions:', ...rows.slice(0, MOST_ROWS).flatMap((row) => rowLines(row, columns)), ...(left > 0 ? [`  and ${left} more: --output csv`] : [])]
+  const left = rows.length - MAX_ROWS
+  return [
+    '',
+    'Partitions:',
+    ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)),
+    ...(left > 0 ? [`  and ${left} more: --output csv`] : []),
+  ]
 }
 
-const GROUP_WORDS: Readonly<Record<JudgedGroup['state'], string>> = {
+const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
   'beyond-end': 'is past the end of the log: its consumers start by their reset policy, or skip new records',
   skips: 'was committed before the loss: its consumers skip new records',
   'before-start': 'is before the start of the log: those records were deleted unread',
   missing: 'is gone: its consumers start by their reset policy',
 }
 
-const groupLines = (groups: Assessment['groups'], commands: PlatformCommands, columns: number): readonly string[] => {
+const formatGroupProblems = (groups: LossAssessment['groups'], commands: PlatformCommands, columns: number): readonly string[] => {
   if (groups === null || groups.length === 0) return []
-  const left = groups.length - MOST_ROWS
+  const left = groups.length - MAX_ROWS
   const repaired = groups.find(({ next }) => next !== null)
   const args = [
     '--reset-offsets',
@@ -138,23 +140,23 @@ const groupLines = (groups: Assessment['groups'], commands: PlatformCommands, co
     '',
     'Consumer groups:',
     ...groups
-      .slice(0, MOST_ROWS)
-      .flatMap((row) => wrap(`${row.group} ${partitionName(row)}: offset ${row.offset} ${GROUP_WORDS[row.state]}`, columns, '  ', '    ')),
+      .slice(0, MAX_ROWS)
+      .flatMap((row) => wrapText(`${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`, columns, '  ', '    ')),
     ...(left > 0 ? [`  and ${left} more: --output json`] : []),
     ...(repaired === undefined ? [] : ['Stop the consumers of the group, then set its offset:', `  ${commands.kafka('kafka-consumer-groups', args)}`]),
   ]
 }
 
-const headOf = ({ verdict, examined, groups, against, records: { lost, sure } }: Assessment, style: Style): string => {
+const formatHeadline = ({ verdict, examined, groups, against, records: { lost, sure } }: LossAssessment, style: TextStyle): string => {
   if (lost === null) return style.yellow(`${style.warn} kdr cannot tell whether records were lost`)
   if (verdict === 'unknown' || examined === null) return style.yellow(`${style.warn} No record was lost, but the consumer groups are not checked`)
   if (lost === 0 && groups !== null && groups.length > 0)
     return style.yellow(`${style.warn} No record was lost, but see ${plural(groups.length, 'offset')} of consumer groups below`)
-  if (lost === 0) return style.green(`${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${timeWords(against.takenAt)}`)
-  return style.red(`${style.bad} ${plural(lost, 'record').replace(/^\d+/, countWords(lost))} lost${sure ? '' : ' (an estimate)'}`)
+  if (lost === 0) return style.green(`${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${formatUtcTime(against.takenAt)}`)
+  return style.red(`${style.bad} ${plural(lost, 'record').replace(/^\d+/, formatThousands(lost))} lost${sure ? '' : ' (an estimate)'}`)
 }
 
-const countStates = (partitions: readonly JudgedPartition[]): string => {
+const formatStateCounts = (partitions: readonly PartitionAssessment[]): string => {
   const counts = new Map<string, number>()
   for (const { state, offsets, lost } of partitions) {
     const word = offsets === 0 && lost === 0 ? 'without records' : state
@@ -162,38 +164,43 @@ const countStates = (partitions: readonly JudgedPartition[]): string => {
   }
   return [...counts]
     .sort(([, a], [, b]) => b - a)
-    .map(([state, count]) => `${countWords(count)} ${state}`)
+    .map(([state, count]) => `${formatThousands(count)} ${state}`)
     .join(', ')
 }
 
-export interface Shown {
+export interface AssessmentLayout {
   /** Why kdr chose this survey or backup, if the operator named none. */
   readonly because: string | null
   readonly commands: PlatformCommands
-  readonly style: Style
+  readonly style: TextStyle
   readonly columns: number
 }
 
-export const assessmentLines = (assessment: Assessment, { because, commands, style, columns }: Shown): readonly string[] => {
+export const formatAssessment = (assessment: LossAssessment, { because, commands, style, columns }: AssessmentLayout): readonly string[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const since = changed > 0 && records.lost === 0 ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`] : []
   const facts: (readonly [string, string])[] = [
     ['cluster', cluster],
     ['against', `${against.kind} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${kind} ${name}`] as const),
-    ['as of', `${timeWords(against.takenAt)}; later records are not counted`],
+    ['as of', `${formatUtcTime(against.takenAt)}; later records are not counted`],
     ...(window === null
       ? []
-      : [['written', `${timeWords(window.from)} to ${timeWords(window.to)} (${duration((window.to - window.from) / 1000)}), at the most`] as const]),
-    ['partitions', partitions.length === 0 ? 'none' : countStates(partitions)],
-    ...[...uncheckedIn(assessment), ...since].map((text) => ['not checked', text] as const),
+      : [
+          [
+            'written',
+            `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`,
+          ] as const,
+        ]),
+    ['partitions', partitions.length === 0 ? 'none' : formatStateCounts(partitions)],
+    ...[...listUnchecked(assessment), ...since].map((text) => ['not checked', text] as const),
   ]
-  const blind = against.kind === 'backup' && assessment.records.lost === null
+  const needsSurveys = against.kind === 'backup' && assessment.records.lost === null
   return [
-    headOf(assessment, style),
-    ...factLines(facts, columns),
-    ...partitionLines(partitions, columns),
-    ...groupLines(groups, commands, columns),
-    ...(blind ? ['', 'From now on, run kdr assess --save every minute: kdr can then compare with a survey.'] : []),
+    formatHeadline(assessment, style),
+    ...formatLabelledValues(facts, columns),
+    ...formatPartitionLosses(partitions, columns),
+    ...formatGroupProblems(groups, commands, columns),
+    ...(needsSurveys ? ['', 'From now on, run kdr assess --save every minute: kdr can then compare with a survey.'] : []),
   ]
 }

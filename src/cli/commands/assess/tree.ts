@@ -1,8 +1,8 @@
 // `kdr assess` and `kdr objectives` in the command tree.
 import type { Command } from 'commander'
-import { examples, type PlanCommand, TEXT_JSON_CSV } from '../../tree-parts.ts'
+import { type BindAction, formatExamples, TEXT_JSON_CSV_FORMATS } from '../../flags.ts'
 
-export const assess = (command: Command, plan: PlanCommand): void => {
+export const defineAssess = (command: Command, plan: BindAction): void => {
   plan(
     command
       .option(
@@ -14,7 +14,7 @@ export const assess = (command: Command, plan: PlanCommand): void => {
       .option('--overwrite', 'with --save: replace an existing file')
       .addHelpText(
         'after',
-        examples(
+        formatExamples(
           'kdr assess --save --cluster prod            # every minute, by cron',
           'kdr assess --cluster prod',
           'kdr assess --against 2026-11-23T02:59:00Z   # the newest from before then',
@@ -23,10 +23,10 @@ export const assess = (command: Command, plan: PlanCommand): void => {
         ),
       ),
     () => import('./assess.ts'),
-    TEXT_JSON_CSV,
+    TEXT_JSON_CSV_FORMATS,
   )
 }
 
-export const objectives = (command: Command, plan: PlanCommand): void => {
-  plan(command.addHelpText('after', examples('kdr objectives', 'kdr objectives --cluster prod --output json')), () => import('../objectives/objectives.ts'))
+export const defineObjectives = (command: Command, plan: BindAction): void => {
+  plan(command.addHelpText('after', formatExamples('kdr objectives', 'kdr objectives --cluster prod --output json')), () => import('../objectives.ts'))
 }

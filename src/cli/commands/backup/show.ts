@@ -1,40 +1,131 @@
 // kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
-import { backupStatus } from '../../../backup/format/manifest.ts'
-import type { Archive } from '../../../backup/read/read-archive.ts'
-import { type Exit, KdrError } from '../../../errors.ts'
-import type { Instant } from '../../../units.ts'
+import { type ArchiveManifest, type BackupManifest, type BackupStatus, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
+import type { BackupArchive } from '../../../backup/read/read-archive.ts'
+import { type ExitName, KdrError } from '../../../errors.ts'
+import { formatBytes, type Instant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { openerOf } from '../../wiring/backup-keys.ts'
-import { backupNamed, chooseStore } from '../../wiring/choose-store.ts'
-import { openStore } from '../../wiring/open-store.ts'
-import { type Shown, showLines, topicSums } from './one-backup.ts'
-import { gapsOf } from './output.ts'
+import { formatLabelledValues, formatTable, formatThousands, joinWithLimit, wrapText } from '../../output/text.ts'
+import { chooseBackupStore, loadDecryptionKeys, openBackupStore, resolveBackupName } from '../../wiring/backup-store.ts'
+import { formatBackupDate, formatBackupGap, formatBackupStatus, formatRecordTimestamp, listBackupGaps } from './output.ts'
+
+interface TopicTotals {
+  readonly topic: string
+  readonly partitions: number
+  readonly records: number
+  readonly bytes: number
+  readonly minTimestamp: number
+  readonly maxTimestamp: number
+}
+
+const minKnownTimestamp = (a: number, b: number): number => (a < 0 ? b : b < 0 ? a : Math.min(a, b))
+
+const sumByTopic = (partitions: readonly PartitionBackup[]): readonly TopicTotals[] => {
+  const sums = new Map<string, TopicTotals>()
+  for (const { topic, records, bytes, minTimestamp, maxTimestamp } of partitions) {
+    const sum = sums.get(topic)
+    sums.set(topic, {
+      topic,
+      partitions: (sum?.partitions ?? 0) + 1,
+      records: (sum?.records ?? 0) + records,
+      bytes: (sum?.bytes ?? 0) + bytes,
+      minTimestamp: minKnownTimestamp(sum?.minTimestamp ?? -1, minTimestamp),
+      maxTimestamp: Math.max(sum?.maxTimestamp ?? -1, maxTimestamp),
+    })
+  }
+  return [...sums.values()]
+}
+
+interface BackupDetailsView {
+  readonly manifest: ArchiveManifest
+  readonly sidecar: BackupManifest
+  readonly where: string
+  /** The names of the chain's backups up to this one, the full backup first. */
+  readonly links: readonly string[]
+  readonly status: BackupStatus
+  /** What it lacks, also an earlier backup that a restore needs. */
+  readonly incomplete: readonly string[]
+  /** What an archive of the old script lacks; null for a backup of kdr. */
+  readonly lossy: string | null
+  /**
+   * For each topic, which records Kafka would delete right after a restore; null if the topic settings are encrypted and kdr has
+   * no key.
+   */
+  readonly expires: ReadonlyMap<string, 'all' | 'part'> | null
+}
+
+const EXPIRY_LABELS = { all: 'all at once', part: 'its older part', none: '-' } as const
+
+const sumPartitions = (rows: readonly PartitionBackup[], getValue: (row: PartitionBackup) => number): number =>
+  rows.reduce((total, row) => total + getValue(row), 0)
+
+const formatBackupDetails = (
+  { manifest, sidecar, where, links, status, incomplete, lossy, expires }: BackupDetailsView,
+  columns: number,
+): readonly string[] => {
+  const { partitions } = manifest
+  const totals = sumByTopic(partitions)
+  const from = totals.reduce((least, row) => minKnownTimestamp(least, row.minTimestamp), -1)
+  const encryption =
+    manifest.encryption === null
+      ? 'no'
+      : `${manifest.encryption.scheme}, for ${manifest.encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}`
+  const facts: (readonly [string, string])[] = [
+    ['store', `${where}, ${plural(sidecar.parts.length, 'part')}, ${formatBytes(sidecar.bytes)}`],
+    ['taken', `${formatBackupDate(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, by kdr ${manifest.kdr_version}`],
+    ['chain', links.join(' + ')],
+    [
+      'holds',
+      `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${formatThousands(sumPartitions(partitions, (row) => row.records))} records, ${formatBytes(manifest.backup_size_bytes)} of batches`,
+    ],
+    ['records of', `${formatRecordTimestamp(from)} to ${formatRecordTimestamp(sidecar.max_timestamp)}`],
+    ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : joinWithLimit(manifest.consumer_groups)],
+    ['encrypted', encryption],
+  ]
+  if (manifest.left_out.length > 0) facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
+  const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) => [
+    topic,
+    String(count),
+    formatThousands(records),
+    formatBytes(bytes),
+    formatRecordTimestamp(maxTimestamp).slice(0, 16),
+    ...(expires === null ? [] : [EXPIRY_LABELS[expires.get(topic) ?? 'none']]),
+  ])
+  const gaps = listBackupGaps(partitions)
+  return [
+    `${manifest.name}: ${manifest.backup_type}, ${formatBackupStatus(lossy === null ? status : 'lossy')}`,
+    ...formatLabelledValues(facts, columns),
+    ...incomplete.flatMap((why) => wrapText(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
+    '',
+    ...formatTable([['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', ...(expires === null ? [] : ['EXPIRES'])], ...rows]),
+    ...(gaps.length === 0 ? [] : ['', 'Gaps:', ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  ', '    '))]),
+  ]
+}
 
 /** Kafka's default of `log.retention.hours`, for topics without their own retention. */
-const RETENTION = 7 * 24 * 3_600_000
+const DEFAULT_RETENTION_MS = 7 * 24 * 3_600_000
 
 /** Uses only the topics' own settings: a backup does not have the defaults of the brokers. */
-const expiryOf = async (archive: Archive, now: Instant, signal: AbortSignal): Promise<Shown['expires']> => {
-  const metadata = await archive.metadata(signal).catch((thrown: unknown) => {
+const findExpiringTopics = async (archive: BackupArchive, now: Instant, signal: AbortSignal): Promise<BackupDetailsView['expires']> => {
+  const metadata = await archive.metadata(signal).catch((error: unknown) => {
     // The settings are encrypted and kdr has no key. It can still show everything else.
-    if (thrown instanceof KdrError && thrown.exit === 'wrongKey') return null
-    throw thrown
+    if (error instanceof KdrError && error.exit === 'wrongKey') return null
+    throw error
   })
   if (metadata === null) return null
   const configs = new Map(metadata.topics.map((topic) => [topic.name, topic.configs ?? {}]))
   const expires = new Map<string, 'all' | 'part'>()
-  for (const { topic, minTimestamp, maxTimestamp, records } of topicSums(archive.manifest.partitions)) {
+  for (const { topic, minTimestamp, maxTimestamp, records } of sumByTopic(archive.manifest.partitions)) {
     const { 'retention.ms': retention, 'cleanup.policy': policy } = configs.get(topic) ?? {}
-    const kept = retention === undefined || retention === null ? RETENTION : Number(retention)
+    const retentionMs = retention === undefined || retention === null ? DEFAULT_RETENTION_MS : Number(retention)
     const deletes = policy === undefined || policy === null || policy.includes('delete')
-    if (!deletes || kept < 0 || records === 0 || maxTimestamp < 0) continue
-    if (maxTimestamp + kept < now) expires.set(topic, 'all')
-    else if (minTimestamp + kept < now) expires.set(topic, 'part')
+    if (!deletes || retentionMs < 0 || records === 0 || maxTimestamp < 0) continue
+    if (maxTimestamp + retentionMs < now) expires.set(topic, 'all')
+    else if (minTimestamp + retentionMs < now) expires.set(topic, 'part')
   }
   return expires
 }
 
-const shownJson = ({ manifest, sidecar, where, links, status, incomplete, lossy, expires }: Shown): unknown => ({
+const toBackupDetailsJson = ({ manifest, sidecar, where, links, status, incomplete, lossy, expires }: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
   type: manifest.backup_type,
@@ -53,44 +144,44 @@ const shownJson = ({ manifest, sidecar, where, links, status, incomplete, lossy,
   records: sidecar.records,
   parts: sidecar.parts,
   encryption: manifest.encryption,
-  topics: topicSums(manifest.partitions).map((row) => ({ ...row, expires: expires === null ? null : (expires.get(row.topic) ?? 'none') })),
+  topics: sumByTopic(manifest.partitions).map((row) => ({ ...row, expires: expires === null ? null : (expires.get(row.topic) ?? 'none') })),
   partitions: manifest.partitions.map(({ segments, ...partition }) => ({ ...partition, segments: segments.length })),
-  gaps: gapsOf(manifest.partitions),
+  gaps: listBackupGaps(manifest.partitions),
   groups: manifest.consumer_groups,
   leftOut: manifest.left_out,
 })
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, terminal, interruption } = invocation
   const [given = ''] = args
   const { signal } = interruption
-  const chosen = chooseStore(invocation, given)
-  const store = await openStore(chosen, { create: false })
+  const chosen = chooseBackupStore(invocation, given)
+  const store = await openBackupStore(chosen, { create: false })
   try {
-    const [{ openArchive }, { linksOf }, { openedLegacy }] = await Promise.all([
+    const [{ openArchive }, { readChainLinks }, { openIfLegacyArchive }] = await Promise.all([
       import('../../../backup/read/read-archive.ts'),
-      import('./chain-links.ts'),
+      import('./verify/chain.ts'),
       import('../../wiring/legacy-archives.ts'),
     ])
-    const name = await backupNamed(store, given, signal)
-    const legacy = await openedLegacy(store, name, signal)
-    const archive = legacy?.archive ?? (await openArchive(store, name, await openerOf(chosen), signal))
-    const chain = legacy === null ? await linksOf(store, name, signal) : [{ name, problem: null }]
+    const name = await resolveBackupName(store, given, signal)
+    const legacy = await openIfLegacyArchive(store, name, signal)
+    const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
+    const chain = legacy === null ? await readChainLinks(store, name, signal) : [{ name, problem: null }]
     const links = chain.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
     const broken = chain.flatMap(({ problem }) => (problem === null ? [] : [`${problem.where}: ${problem.what}`]))
-    const { sidecar } = archive
-    const shown: Shown = {
+    const { backupManifest } = archive
+    const view: BackupDetailsView = {
       manifest: archive.manifest,
-      sidecar,
-      where: store.where,
+      sidecar: backupManifest,
+      where: store.location,
       links,
-      status: broken.length === 0 ? backupStatus(sidecar) : 'incomplete',
+      status: broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete',
       incomplete: [...archive.manifest.incomplete, ...broken],
       lossy: legacy?.lossy ?? null,
-      expires: await expiryOf(archive, Date.now(), signal),
+      expires: await findExpiringTopics(archive, Date.now(), signal),
     }
-    if (terminal.format === 'json') terminal.json(shownJson(shown))
-    else for (const line of showLines(shown, terminal.columns)) terminal.out(line)
+    if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))
+    else for (const line of formatBackupDetails(view, terminal.columns)) terminal.out(line)
     return 'ok'
   } finally {
     await store.close()

@@ -1,74 +1,73 @@
 // A drill on Kubernetes: in a new namespace of a Kubernetes cluster that is marked disposable, or on a configured Kafka cluster
 // that is marked so. kdr checks the mark before it writes a single record.
-import { usage } from '../../../errors.ts'
-import { APPLICATION_TOPIC, LAB_VERSIONS, type LabService } from '../../../model/lab.ts'
-import { shellWord } from '../../../model/shell-word.ts'
-import { type Invocation, optionFlag, optionText } from '../../invocation.ts'
-import { keepBeside } from '../../output/whole-file.ts'
+import { usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { LAB_APPLICATION_TOPIC, LAB_VERSIONS, type LabService } from '../../../model/lab.ts'
+import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
-import { imageOf, openNamespace } from '../../wiring/namespace-lab.ts'
-import type { World } from '../../wiring/open-world.ts'
-import { openKubernetesLab, openWorld } from '../../wiring/open-world.ts'
-import type { DrillGround } from './cluster.ts'
-
-const DEFAULT_KAFKA = '4'
+import { createNamespaceLab, openDisposableFaults, readPodImage } from '../../wiring/labs.ts'
+import { openWorld, type World } from '../../wiring/world.ts'
+import { createDrillFileSaver, DEFAULT_DRILL_KAFKA_VERSION, type DrillCluster } from './cluster.ts'
 
 /** The application of `deploy/small/application.yaml`; null if it does not run. */
-const applicationIn = async ({ ports }: World, signal: AbortSignal): Promise<DrillGround['application']> => {
+const findSampleApplication = async ({ ports }: World, signal: AbortSignal): Promise<DrillCluster['application']> => {
   const name = 'deployment/app1'
   const all = (await ports.platform.rebuild?.applications([name], signal)) ?? []
-  return all.some((each) => each.name === name) ? { name, url: 'http://app1:8080', topic: APPLICATION_TOPIC } : null
+  return all.some((each) => each.name === name) ? { name, url: 'http://app1:8080', topic: LAB_APPLICATION_TOPIC } : null
 }
 
-const groundOf = async (world: World, kafka: string, invocation: Invocation): Promise<DrillGround> => {
+const toDrillCluster = async (world: World, kafka: string, invocation: Invocation): Promise<DrillCluster> => {
   const { env, interruption } = invocation
   const { platform } = world.settings
   if (world.write === null) throw new Error('a drill needs a world with a write half')
-  if (platform.kind !== 'kubernetes') throw usage(`${world.name} runs on ${platform.kind}, not on kubernetes`, 'remove --platform, or name another cluster')
-  const faults = await openKubernetesLab({ ...platform, cluster: world.name, env }, interruption.signal)
-  const application = await applicationIn(world, interruption.signal)
-  const keep = keepBeside(env, world.name)
+  if (platform.kind !== 'kubernetes')
+    throw usageError(`${world.name} runs on ${platform.kind}, not on kubernetes`, 'remove --platform, or name another cluster')
+  const faults = await openDisposableFaults({ ...platform, cluster: world.name, env }, interruption.signal)
+  const application = await findSampleApplication(world, interruption.signal)
+  const saveFile = createDrillFileSaver(env, world.name)
   const deployment = world.settings.rebuild?.deployment ?? []
-  return { world, write: world.write, faults, kafka, application, deployment, store: null, keep, phases: [], close: () => world.close() }
+  return { world, write: world.write, faults, kafka, application, deployment, store: null, saveFile, phases: [], close: () => world.close() }
 }
 
 /** The broker's image: Kafka itself does not report its version. */
-const kafkaOf = async ({ name, settings: { platform }, ports }: World, { env, interruption: { signal } }: Invocation): Promise<string> => {
+const readKafkaImage = async ({ name, settings: { platform }, ports }: World, { env, interruption: { signal } }: Invocation): Promise<string> => {
   const broker = (await ports.platform.members(signal)).find(({ roles }) => roles.includes('broker'))
-  return broker === undefined || platform.kind !== 'kubernetes' ? 'unknown' : imageOf({ ...platform, cluster: name, env }, broker.name, signal)
+  return broker === undefined || platform.kind !== 'kubernetes' ? 'unknown' : readPodImage({ ...platform, cluster: name, env }, broker.name, signal)
 }
 
 /**
- * Throws `not-disposable` (exit refused) before any change, and `usage` if --cluster names a cluster that is not on Kubernetes.
+ * Throws `not-disposable` (exit refused) before any change, and `usageError` if --cluster names a cluster that is not on Kubernetes.
  */
-const openNamed = async (invocation: Invocation): Promise<DrillGround> => {
+const openConfiguredCluster = async (invocation: Invocation): Promise<DrillCluster> => {
   const world = await openWorld(invocation, 'write')
   try {
-    const unused = ['kafka', 'image', 'profile'].filter((name) => optionText(invocation, name) !== undefined).map((name) => `--${name}`)
+    const unused = ['kafka', 'image', 'profile'].filter((name) => getTextOption(invocation, name) !== undefined).map((name) => `--${name}`)
     if (unused.length > 0) invocation.terminal.err(`note: ${unused.join(' and ')} has no effect: ${world.name} already exists`)
-    const ground = await groundOf(world, '', invocation)
-    return { ...ground, kafka: await kafkaOf(world, invocation) }
-  } catch (thrown) {
+    const drillCluster = await toDrillCluster(world, '', invocation)
+    return { ...drillCluster, kafka: await readKafkaImage(world, invocation) }
+  } catch (error) {
     await world.close()
-    throw thrown
+    throw error
   }
 }
 
-/** Throws `not-disposable` (exit refused) before kdr creates anything, and the errors of `namespaceUp`. */
-const openOwn = async (invocation: Invocation, services: readonly LabService[]): Promise<DrillGround> => {
+/** Throws `not-disposable` (exit refused) before kdr creates anything, and the errors of `startNamespaceLab`. */
+const openNewNamespace = async (invocation: Invocation, services: readonly LabService[]): Promise<DrillCluster> => {
   const { env, terminal, interruption } = invocation
   const progress = (line: string) => {
     if (!terminal.quiet) terminal.err(`lab: ${line}`)
   }
-  const text = optionText(invocation, 'kafka') ?? DEFAULT_KAFKA
-  const kafka = LAB_VERSIONS.find((version) => version === text) ?? DEFAULT_KAFKA
-  const images = (optionText(invocation, 'image') ?? '').split(',').filter((image) => image !== '')
+  const text = getTextOption(invocation, 'kafka') ?? DEFAULT_DRILL_KAFKA_VERSION
+  const kafka = LAB_VERSIONS.find((version) => version === text) ?? DEFAULT_DRILL_KAFKA_VERSION
+  const images = (getTextOption(invocation, 'image') ?? '').split(',').filter((image) => image !== '')
   const start = performance.now()
-  const { lab, settings } = await openNamespace({ env, kafka, images, services, progress, signal: interruption.signal })
+  const { lab, settings } = await createNamespaceLab({ env, kafka, images, services, progress, signal: interruption.signal })
   const phases = [{ name: 'lab up', seconds: (performance.now() - start) / 1000 }]
-  const leave = async (): Promise<void> => {
-    if (optionFlag(invocation, 'keep'))
-      return progress(`kept namespace ${lab.namespace}; to delete it: kubectl --context ${shellWord(lab.context)} delete namespace ${shellWord(lab.namespace)}`)
+  const cleanUp = async (): Promise<void> => {
+    if (isFlagSet(invocation, 'keep'))
+      return progress(
+        `kept namespace ${lab.namespace}; to delete it: kubectl --context ${shellQuote(lab.context)} delete namespace ${shellQuote(lab.namespace)}`,
+      )
     progress(`removing namespace ${lab.namespace}`)
     await lab.down()
   }
@@ -76,16 +75,16 @@ const openOwn = async (invocation: Invocation, services: readonly LabService[]):
     const world = await composeWorld({ name: lab.namespace, kind: 'lab', settings }, 'write', invocation)
     const close = async (): Promise<void> => {
       await world.close()
-      await leave()
+      await cleanUp()
     }
-    const ground = await groundOf(world, kafka, invocation)
-    const deployment = ground.keep('deployment.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }))
-    return { ...ground, deployment: [deployment], phases, close }
-  } catch (thrown) {
-    await leave().catch((second: unknown) => progress(String(second)))
-    throw thrown
+    const drillCluster = await toDrillCluster(world, kafka, invocation)
+    const deployment = drillCluster.saveFile('deployment.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }))
+    return { ...drillCluster, deployment: [deployment], phases, close }
+  } catch (error) {
+    await cleanUp().catch((second: unknown) => progress(String(second)))
+    throw error
   }
 }
 
-export const openKubernetesGround = (invocation: Invocation, services: readonly LabService[]): Promise<DrillGround> =>
-  invocation.globals.cluster === undefined ? openOwn(invocation, services) : openNamed(invocation)
+export const openKubernetesDrillCluster = (invocation: Invocation, services: readonly LabService[]): Promise<DrillCluster> =>
+  invocation.globals.cluster === undefined ? openNewNamespace(invocation, services) : openConfiguredCluster(invocation)

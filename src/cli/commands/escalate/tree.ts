@@ -1,12 +1,12 @@
 // `kdr contacts` and `kdr escalate` in the command tree.
 import type { Command } from 'commander'
-import { examples, type PlanCommand } from '../../tree-parts.ts'
+import { type BindAction, formatExamples } from '../../flags.ts'
 
-export const contacts = (command: Command, plan: PlanCommand): void => {
-  plan(command.addHelpText('after', examples('kdr contacts', 'kdr contacts --cluster prod --output json')), () => import('./contacts.ts'))
+export const defineContacts = (command: Command, plan: BindAction): void => {
+  plan(command.addHelpText('after', formatExamples('kdr contacts', 'kdr contacts --cluster prod --output json')), () => import('../contacts.ts'))
 }
 
-export const escalate = (command: Command, plan: PlanCommand): void => {
+export const defineEscalate = (command: Command, plan: BindAction): void => {
   plan(
     command
       .option('--role <role>', 'call this role; all calls every role')
@@ -14,12 +14,12 @@ export const escalate = (command: Command, plan: PlanCommand): void => {
       .option('--dry-run', 'show what would be sent, and to whom')
       .addHelpText(
         'after',
-        examples(
+        formatExamples(
           'kdr escalate --test',
           "kdr escalate 'Two brokers are down, I need a second pair of eyes'",
           "kdr escalate --role 'Platform engineer' 'Please join'",
         ),
       ),
-    () => import('./escalate.ts'),
+    () => import('../escalate.ts'),
   )
 }

@@ -1,15 +1,15 @@
 // kdr lab down: stops the processes of a lab and deletes its folder.
-import type { Exit } from '../../../errors.ts'
+import type { ExitName } from '../../../errors.ts'
 import type { Invocation } from '../../invocation.ts'
-import { labsHome } from '../../wiring/choose-cluster.ts'
-import { openLabs } from '../../wiring/open-world.ts'
-import { labName } from './name.ts'
+import { getLabsFolder } from '../../wiring/cluster-names.ts'
+import { loadLabApi } from '../../wiring/labs.ts'
+import { resolveLabName } from './status.ts'
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal, env } = invocation
-  const name = await labName(invocation)
-  const { labDown } = await openLabs()
-  await labDown(name, labsHome(env))
+  const name = await resolveLabName(invocation)
+  const { labDown } = await loadLabApi()
+  await labDown(name, getLabsFolder(env))
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-down/1', name })
   else terminal.out(`${name} is removed`)
   return 'ok'

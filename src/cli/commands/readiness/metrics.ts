@@ -1,28 +1,68 @@
-// The metrics of a cluster: what the alert rules of kdr readiness install watch, and the result of each check. What could not be seen
-// has no value: kdr_unseen names it, and an alert rule watches that, too.
-
-import { brokerStatus } from '../../../judgement/diagnosis/status.ts'
-import type { Facts } from '../../../judgement/readiness/check.ts'
-import type { Judged } from '../../../judgement/readiness/readiness.ts'
-import type { GroupProgress } from '../../../model/groups.ts'
+// The Prometheus metrics of a cluster: what the alert rules of kdr readiness install watch, and the result of each
+// check. A value that kdr could not see is left out: kdr_unseen names it, and an alert rule watches that, too.
+// The text format suits the node exporter's textfile collector. Labels may have any characters: they are names of
+// groups, topics and folders.
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
+import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
+import type { ReadinessFacts } from '../../../judgement/readiness/check.ts'
+import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
+import type { GroupProgress } from '../../../model/contents.ts'
 import type { Known } from '../../../model/known.ts'
-import { minIsrOf } from '../../../model/partitions.ts'
-import type { Metric, Sample } from './exposition.ts'
+import { getEffectiveMinIsr } from '../../../model/partitions.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { minutes } from '../../../units.ts'
+import type { Invocation } from '../../invocation.ts'
 
-interface Input {
+interface GaugeSample {
+  readonly labels: Readonly<Record<string, string>>
+  readonly value: number
+}
+
+interface GaugeMetric {
+  readonly name: string
+  readonly help: string
+  readonly samples: readonly GaugeSample[]
+}
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern looks for them
+const CONTROL_CHARACTER_PATTERN = /[\u0000-\u001f\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g
+
+/** Only a backslash, a quote and a line end have an escape; other control characters become text. */
+const escapeLabelValue = (text: string): string =>
+  text
+    .replaceAll(CONTROL_CHARACTER_PATTERN, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+    .replaceAll(/\p{Surrogate}/gu, '\ufffd')
+    .replaceAll('\\', '\\\\')
+    .replaceAll('"', '\\"')
+
+const formatLabels = (labels: GaugeSample['labels']): string => {
+  const pairs = Object.entries(labels).map(([name, value]) => `${name}="${escapeLabelValue(value)}"`)
+  return pairs.length === 0 ? '' : `{${pairs.join(',')}}`
+}
+
+/** Metrics without a sample are left out. Two samples with the same labels would make the whole file invalid: the last one counts. */
+export const formatPrometheusText = (metrics: readonly GaugeMetric[]): readonly string[] =>
+  metrics.flatMap(({ name, help, samples }) => {
+    const lines = new Map(samples.map(({ labels, value }) => [`${name}${formatLabels(labels)}`, value]))
+    return lines.size === 0 ? [] : [`# HELP ${name} ${help}`, `# TYPE ${name} gauge`, ...Array.from(lines, ([series, value]) => `${series} ${value}`)]
+  })
+
+interface MetricsInput {
   readonly cluster: string
-  readonly facts: Facts
-  readonly judged: readonly Judged[]
+  readonly facts: ReadinessFacts
+  readonly judged: readonly ReadinessResult[]
   readonly groups: Known<readonly GroupProgress[]>
 }
 
-const seconds = (at: number): number => Math.floor(at / 1000)
+const toUnixSeconds = (at: number): number => Math.floor(at / 1000)
 
-const partitionsOf = ({ survey: { partitions } }: Facts) => {
+const countPartitionStates = ({ survey: { partitions } }: ReadinessFacts) => {
   if (!partitions.known) return null
   const counts = { all: partitions.value.size, under: 0, offline: 0, refusing: 0 }
   for (const row of partitions.value.rows()) {
-    const minIsr = minIsrOf(partitions.value, row)
+    const minIsr = getEffectiveMinIsr(partitions.value, row)
     if (row.isr.length < row.replicas.length) counts.under += 1
     if (row.leader < 0) counts.offline += 1
     if (minIsr.known && row.isr.length < minIsr.value) counts.refusing += 1
@@ -31,19 +71,19 @@ const partitionsOf = ({ survey: { partitions } }: Facts) => {
 }
 
 /** Records that each group has not read yet, by topic. A partition without a leader has an alert of its own. */
-const lagOf = ({ group, partitions }: GroupProgress) => {
+const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
   const topics = new Map<string, number>()
   for (const { topic, committed, end } of partitions) if (end !== null) topics.set(topic, (topics.get(topic) ?? 0) + Math.max(0, Number(end - committed)))
   return Array.from(topics, ([topic, records]) => ({ group, topic, records }))
 }
 
-export const metricsOf = ({ cluster, facts, judged, groups }: Input): readonly Metric[] => {
+export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: MetricsInput): readonly GaugeMetric[] => {
   const { survey, backups, drills, drillsUnseen } = facts
-  const one = (value: number | null | undefined, labels: Sample['labels'] = {}): readonly Sample[] =>
+  const one = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]
   const brokers = survey.brokers.known ? survey.brokers.value : []
-  const status = brokers.map(({ id }) => ({ broker: String(id), ...brokerStatus(survey, id) }))
-  const partitions = partitionsOf(facts)
+  const status = brokers.map(({ id }) => ({ broker: String(id), ...getBrokerStatus(survey, id) }))
+  const partitions = countPartitionStates(facts)
   const dirs = brokers.flatMap(({ id, logDirs }) => (logDirs.known ? logDirs.value.map((dir) => ({ broker: String(id), ...dir })) : []))
   const unseen = [
     ...(survey.brokers.known ? [] : ['brokers']),
@@ -53,7 +93,7 @@ export const metricsOf = ({ cluster, facts, judged, groups }: Input): readonly M
     ...(backups.known ? [] : ['backups']),
   ]
   return [
-    { name: 'kdr_look_timestamp_seconds', help: 'When kdr last looked at the cluster.', samples: one(seconds(survey.takenAt)) },
+    { name: 'kdr_look_timestamp_seconds', help: 'When kdr last looked at the cluster.', samples: one(toUnixSeconds(survey.takenAt)) },
     { name: 'kdr_unseen', help: '1 for each thing that kdr could not see.', samples: unseen.flatMap((what) => one(1, { what })) },
     {
       name: 'kdr_broker_up',
@@ -74,22 +114,22 @@ export const metricsOf = ({ cluster, facts, judged, groups }: Input): readonly M
     {
       name: 'kdr_consumer_lag_records',
       help: 'Records of a topic that a consumer group has not read yet.',
-      samples: groups.known ? groups.value.flatMap(lagOf).flatMap(({ group, topic, records }) => one(records, { group, topic })) : [],
+      samples: groups.known ? groups.value.flatMap(sumLagByTopic).flatMap(({ group, topic, records }) => one(records, { group, topic })) : [],
     },
     {
       name: 'kdr_backup_timestamp_seconds',
       help: 'When the last complete backup of the cluster began; 0 if there is none.',
-      samples: backups.known ? one(seconds(backups.value.last?.at ?? 0)) : [],
+      samples: backups.known ? one(toUnixSeconds(backups.value.last?.at ?? 0)) : [],
     },
     {
       name: 'kdr_backup_verified_timestamp_seconds',
       help: 'When a backup of the cluster was last found intact; 0 if never.',
-      samples: backups.known ? one(backups.value.verified?.outcome === 'intact' ? seconds(backups.value.verified.at) : 0) : [],
+      samples: backups.known ? one(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0) : [],
     },
     {
       name: 'kdr_drill_timestamp_seconds',
       help: 'When the scenario was last drilled; 0 if never.',
-      samples: drillsUnseen === undefined ? drills.flatMap(({ scenario, last }) => one(seconds(last ?? 0), { scenario })) : [],
+      samples: drillsUnseen === undefined ? drills.flatMap(({ scenario, last }) => one(toUnixSeconds(last ?? 0), { scenario })) : [],
     },
     {
       name: 'kdr_readiness_check',
@@ -97,4 +137,47 @@ export const metricsOf = ({ cluster, facts, judged, groups }: Input): readonly M
       samples: judged.flatMap(({ id, severity, result, accepted }) => one(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() })),
     },
   ]
+}
+
+const REFRESH_INTERVAL_MS = minutes(1)
+
+/**
+ * Serves the metrics to Prometheus until a signal comes, for clusters without a node exporter. Each response has the last result of `measure`. If that keeps
+ * failing, the metrics grow old, and an alert rule watches their age. Throws `port-taken`.
+ */
+export const serveMetrics = async (
+  { terminal, interruption: { signal } }: Invocation,
+  clock: Clock,
+  port: number,
+  measure: () => Promise<string>,
+): Promise<ExitName> => {
+  let last: string | null = null
+  const server = createServer((request, response) => {
+    if (request.url !== '/metrics') response.writeHead(404).end('see /metrics\n')
+    else if (last === null) response.writeHead(503).end('kdr has not looked at the cluster yet\n')
+    else response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' }).end(last)
+  })
+  try {
+    await once(server.listen(port), 'listening')
+  } catch (cause) {
+    throw new KdrError(`kdr cannot serve on port ${port}: ${errorMessage(cause)}`, { code: 'port-taken', exit: 'usage', hint: 'name a free port', cause })
+  }
+  terminal.err(`Serving http://localhost:${port}/metrics, with a new look every minute`)
+  try {
+    while (!signal.aborted) {
+      try {
+        last = await measure()
+      } catch (error) {
+        signal.throwIfAborted()
+        terminal.err(`kdr could not look: ${errorMessage(error)}`)
+      }
+      await clock.sleep(REFRESH_INTERVAL_MS, signal)
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error
+  } finally {
+    server.close()
+    server.closeAllConnections()
+  }
+  return 'ok'
 }

@@ -1,82 +1,275 @@
-// kdr readiness: what would hurt if disaster struck now, by severity, with evidence and fix. As text, JSON, or metrics for Prometheus.
-import { didYouMean } from '../../../config/suggest.ts'
-import { type Exit, usage, wordsOf } from '../../../errors.ts'
-import type { Facts } from '../../../judgement/readiness/check.ts'
-import { CHECK_IDS, type Judged, judgeReadiness, outcomeOf } from '../../../judgement/readiness/readiness.ts'
-import { known, unknown } from '../../../model/known.ts'
-import { readProgress } from '../../../survey/groups.ts'
-import { formatInstant } from '../../../units.ts'
-import { type Invocation, optionNumber, optionText } from '../../invocation.ts'
-import { styleFor } from '../../output/text.ts'
-import { writeWhole } from '../../output/whole-file.ts'
-import { openKeeping, openWorld, type World } from '../../wiring/open-world.ts'
-import { exposition } from './exposition.ts'
-import { gatherFacts } from './gather.ts'
-import { metricsOf } from './metrics.ts'
-import { readinessLines } from './output.ts'
+// kdr readiness: says what would hurt if disaster struck now, the worst first, with evidence and fix. Prints text,
+// JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
+// backups and drills.
+import { X509Certificate } from 'node:crypto'
+import { formatDidYouMean } from '../../../config/suggest.ts'
+import type { StoredDrill } from '../../../drill/report.ts'
+import { type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
+import { type BackupFacts, DEFAULT_READINESS_LIMITS, type DrillFacts, type ReadinessFacts, type ReadinessLimits } from '../../../judgement/readiness/check.ts'
+import { READINESS_BROKER_CONFIGS } from '../../../judgement/readiness/cluster.ts'
+import { checkReadiness, READINESS_CHECK_IDS, type ReadinessResult, summarizeReadiness } from '../../../judgement/readiness/readiness.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
+import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
+import { readGroupProgress } from '../../../survey/contents.ts'
+import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } from '../../../units.ts'
+import { getNumberOption, getTextOption, type Invocation } from '../../invocation.ts'
+import { writeOutputFile } from '../../output/atomic-file.ts'
+import { joinWithLimit, loadTextStyle, type TextStyle, wrapText } from '../../output/text.ts'
+import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
+import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
+import { substituteClusterFlags } from '../../wiring/cluster-names.ts'
+import { openLocalState, openWorld, surveyAllAspects, type World } from '../../wiring/world.ts'
+import { buildReadinessMetrics, formatPrometheusText } from './metrics.ts'
 
-const EXITS: Readonly<Record<ReturnType<typeof outcomeOf>, Exit>> = { ready: 'ok', findings: 'failed', unknown: 'unknown' }
+/** What cannot be read is unknown, with the reason. Rejects only with the interruption's reason. */
+const readOrUnknown = async <T>(interruption: AbortSignal, by: string, work: () => Promise<T>): Promise<Known<T>> => {
+  try {
+    return known(await work(), by)
+  } catch (error) {
+    interruption.throwIfAborted()
+    return unknown(errorMessage(error), by, error instanceof KdrError ? error.hint : undefined)
+  }
+}
 
-const groupsOf = async ({ ports, within }: World, interruption: AbortSignal) => {
+const readFromStore = <T>(invocation: Invocation, work: (store: BackupStoreReader, signal: AbortSignal) => Promise<T>): Promise<Known<T>> => {
+  const { signal } = invocation.interruption
+  return readOrUnknown(signal, 'backup store', async () => {
+    const store = await openBackupStore(chooseBackupStore(invocation), { create: false })
+    return work(store, signal).finally(() => store.close())
+  })
+}
+
+const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Promise<Known<BackupFacts>> =>
+  readFromStore(invocation, async (store, signal) => {
+    if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
+    const [{ scanBackupStore }, { listRestorableBackups }, { listVerifications }] = await Promise.all([
+      import('../../../backup/read/catalog.ts'),
+      import('../../../backup/read/catalog.ts'),
+      import('../../../backup/verify/results.ts'),
+    ])
+    const [listing, traces] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
+    const last = listRestorableBackups(listing, clusterId.value).at(-1)
+    const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
+    const [newest] = traces.filter(({ backup }) => own.has(backup)).sort((a, b) => b.at - a.at)
+    return {
+      last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
+      ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
+      verified: newest === undefined ? null : { name: newest.backup, at: newest.at, outcome: newest.outcome },
+    }
+  })
+
+/** Drills on other machines leave their results in the store. Without a store, there are none. */
+const readStoredDrills = async (invocation: Invocation): Promise<Known<readonly StoredDrill[]>> => {
+  const { listStoredDrills } = await import('../../../drill/report.ts')
+  try {
+    chooseBackupStore(invocation)
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'no-store') return known([], 'configuration')
+  }
+  return readFromStore(invocation, listStoredDrills)
+}
+
+/**
+ * The last drill of each scenario, on this machine or in the store. Reads from the newest run back, and only until each scenario is found: metrics do this
+ * every minute.
+ */
+export const readDrillFacts = async (invocation: Invocation): Promise<Pick<ReadinessFacts, 'drills' | 'drillsUnseen'>> => {
+  const [{ store }, stored] = await Promise.all([openLocalState(invocation.env), readStoredDrills(invocation)])
+  const last = new Map<string, Instant>()
+  for (const run of store.list()) {
+    const pending = SCENARIOS_BY_RTO.filter(({ id }) => !last.has(id))
+    if (pending.length === 0) break
+    if (!pending.some(({ id }) => run.includes(`-${id}-`))) continue
+    const summary = readRunSummary(store, run)
+    const { started, finished } = summary
+    if (started?.mode === 'drill' && started.platform !== 'simulated' && finished !== null && hasRunRecovered(summary))
+      last.set(started.scenario, parseInstant(finished.at))
+  }
+  for (const { scenario, at } of stored.known ? stored.value : []) last.set(scenario, Math.max(at, last.get(scenario) ?? 0))
+  const drills: readonly DrillFacts[] = SCENARIOS_BY_RTO.map(({ id }) => ({ scenario: id, last: last.get(id) ?? null }))
+  return stored.known ? { drills } : { drills, drillsUnseen: stored.why }
+}
+
+const getClientCertExpiry = ({ settings: { tls } }: World): Instant | null => {
+  try {
+    return tls === null || tls.cert === null ? null : toInstantOrNull(new X509Certificate(tls.cert).validTo)
+  } catch {
+    // Then no connection works either, and the survey says so.
+    return null
+  }
+}
+
+export const buildReadinessLimits = ({ settings }: Pick<World, 'settings'>): ReadinessLimits => {
+  const { backup, verified, drill, certificate, replicas } = settings.readiness ?? {}
+  const given = { backup, verified, drill, certificate, replicas, diskUsed: settings.thresholds.diskUsed }
+  return { ...DEFAULT_READINESS_LIMITS, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) }
+}
+
+/** With the flags that name this cluster here, and the configuration that the operator gave. */
+const createCommandFormatter =
+  ({ globals: { config } }: Invocation, { name, flags }: World): ReadinessFacts['kdr'] =>
+  (...words) =>
+    ['kdr', ...substituteClusterFlags(flags, [...words, '--cluster', name]), ...(config === undefined ? [] : ['--config', config])].map(shellQuote).join(' ')
+
+const gatherReadinessFacts = async (invocation: Invocation, world: World): Promise<ReadinessFacts> => {
+  const { signal } = invocation.interruption
+  const { ports, settings } = world
+  const readWithTimeout = <T>(by: string, work: (until: AbortSignal) => Promise<T>) =>
+    readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
+  const survey = await surveyAllAspects(world, signal)
+  const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
+  const { precautions } = ports.platform
+  const { servers } = ports.kafka
+  const [taken, configs, facts, backups, drills] = await Promise.all([
+    precautions === undefined ? null : readWithTimeout('platform', precautions),
+    readWithTimeout('DescribeConfigs', (until) => ports.kafka.configs('broker', ids, READINESS_BROKER_CONFIGS, until)),
+    servers === undefined ? null : readWithTimeout('ApiVersions', servers),
+    readBackupFacts(invocation, survey.clusterId),
+    readDrillFacts(invocation),
+  ])
+  return {
+    survey,
+    diagnosis: diagnoseCluster(survey),
+    commands: ports.platform.commands,
+    kdr: createCommandFormatter(invocation, world),
+    precautions: taken,
+    settings: configs.known ? configs.value : new Map(ids.map((id) => [id, configs])),
+    servers: facts,
+    loginUntil: getClientCertExpiry(world),
+    backups,
+    ...drills,
+    limits: buildReadinessLimits({ settings }),
+  }
+}
+
+const INDENT = '          '
+/** A finding about many topics has a command for each: JSON has them all. */
+const MAX_COMMANDS_SHOWN = 3
+
+const formatSeverity = ({ result, severity }: ReadinessResult): string => (result === 'UNKNOWN' ? 'unknown' : severity).toUpperCase().padEnd(INDENT.length)
+
+const getSeverityColour = (style: TextStyle, { result, severity }: ReadinessResult) =>
+  severity === 'low' ? style.dim : result === 'UNKNOWN' || severity === 'medium' ? style.yellow : style.red
+
+/** One cause, such as brokers that do not answer, makes many checks unknown. kdr prints it once, at the worst of them. */
+const groupByCause = (open: readonly ReadinessResult[]): readonly (readonly ReadinessResult[])[] => {
+  const groups = new Map<string, ReadinessResult[]>()
+  for (const each of open) {
+    const key = each.result === 'UNKNOWN' ? each.evidence : each.id
+    groups.set(key, [...(groups.get(key) ?? []), each])
+  }
+  return [...groups.values()]
+}
+
+const formatFindingGroup = (group: readonly ReadinessResult[], style: TextStyle, columns: number): readonly string[] => {
+  const [finding, ...others] = group
+  if (finding === undefined) return []
+  const { id, title, evidence, fix, commands } = finding
+  const more = commands.length - MAX_COMMANDS_SHOWN
+  const word = getSeverityColour(style, finding)(formatSeverity(finding))
+  return [
+    ...(others.length === 0 ? [`${word}${style.bold(title)} (${id})`] : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, columns, '', INDENT)),
+    ...wrapText(evidence, columns, INDENT),
+    ...(fix === null ? [] : wrapText(`fix: ${fix}${commands.length > 0 ? ':' : ''}`, columns, INDENT)),
+    // Whole, so that they can be copied.
+    ...commands.slice(0, MAX_COMMANDS_SHOWN).map((command) => `  ${command}`),
+    ...(more > 0 ? wrapText(`and ${plural(more, 'more command')}: --output json has them all`, columns, INDENT) : []),
+    '',
+  ]
+}
+
+export const formatReadiness = (
+  cluster: string,
+  judged: readonly ReadinessResult[],
+  style: TextStyle,
+  columns: number,
+  verbose: boolean,
+): readonly string[] => {
+  const open = judged.filter(({ result, accepted }) => result !== 'PASS' && !accepted)
+  const passed = judged.filter(({ result }) => result === 'PASS')
+  const accepted = judged.filter((each) => each.accepted)
+  const found = open.filter(({ result }) => result === 'FAIL').length
+  const counts = [plural(found, 'finding'), ...(open.length > found ? [`${open.length - found} unknown`] : []), `${passed.length} checks passed`]
+  return [
+    ...groupByCause(open).flatMap((group) => formatFindingGroup(group, style, columns)),
+    ...(verbose ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  ')) : []),
+    ...(accepted.length === 0 ? [] : wrapText(`Accepted by the configuration: ${joinWithLimit(accepted.map(({ id }) => id))}.`, columns)),
+    ...wrapText(`${cluster}: ${counts.join(', ')}.`, columns),
+  ]
+}
+
+const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, ExitName>> = { ready: 'ok', findings: 'failed', unknown: 'unknown' }
+
+const tryReadGroupProgress = async ({ ports, surveyTimeout }: World, interruption: AbortSignal) => {
   const by = 'OffsetFetch'
   try {
-    return known(await readProgress(ports, ports.clock.deadline(within, interruption)), by)
-  } catch (thrown) {
+    return known(await readGroupProgress(ports, ports.clock.deadline(surveyTimeout, interruption)), by)
+  } catch (error) {
     interruption.throwIfAborted()
-    return unknown<never>(wordsOf(thrown), by)
+    return unknown<never>(errorMessage(error), by)
   }
 }
 
 /** A mistyped id would accept nothing, and only the next disaster would show it. */
-const acceptedIn = ({ settings: { name, readiness } }: World): readonly string[] => {
+const getAcceptedCheckIds = ({ settings: { name, readiness } }: World): readonly string[] => {
   const { accept = [] } = readiness ?? {}
-  const odd = accept.find((id) => !CHECK_IDS.includes(id))
-  if (odd === undefined) return accept
-  throw usage(`clusters.${name}.readiness.accept: there is no finding ${odd}${didYouMean(odd, CHECK_IDS)}`, `the ids are ${CHECK_IDS.join(', ')}`, 'bad-config')
+  const invalid = accept.find((id) => !READINESS_CHECK_IDS.includes(id))
+  if (invalid === undefined) return accept
+  throw usageError(
+    `clusters.${name}.readiness.accept: there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`,
+    `the ids are ${READINESS_CHECK_IDS.join(', ')}`,
+    'bad-config',
+  )
 }
 
-/** One look at the cluster, with a world of its own. */
-const look = async <T>(invocation: Invocation, work: (world: World, facts: Facts, judged: readonly Judged[]) => Promise<T>): Promise<T> => {
+/** Opens a world, judges the cluster once, calls `work`, and closes the world again. */
+const withReadiness = async <T>(
+  invocation: Invocation,
+  work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>,
+): Promise<T> => {
   const world = await openWorld(invocation, 'read')
   try {
-    const accepted = acceptedIn(world)
-    const facts = await gatherFacts(invocation, world)
-    return await work(world, facts, judgeReadiness(facts, accepted))
+    const accepted = getAcceptedCheckIds(world)
+    const facts = await gatherReadinessFacts(invocation, world)
+    return await work(world, facts, checkReadiness(facts, accepted))
   } finally {
     await world.close()
   }
 }
 
-/** Findings are in the metrics; a timer that fails every minute would only hide real failures. */
-const measure = async (invocation: Invocation): Promise<Exit> => {
+/** Exits 0 even with findings, which are in the metrics: a timer that fails every minute would only hide real failures. */
+const publishMetrics = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
-  const [file, port] = [optionText(invocation, 'file'), optionNumber(invocation, 'serve')]
+  const [file, port] = [getTextOption(invocation, 'file'), getNumberOption(invocation, 'serve')]
   const text = () =>
-    look(invocation, async (world, facts, judged) => {
-      const groups = await groupsOf(world, interruption.signal)
-      return `${exposition(metricsOf({ cluster: world.name, facts, judged, groups }))
+    withReadiness(invocation, async (world, facts, judged) => {
+      const groups = await tryReadGroupProgress(world, interruption.signal)
+      return `${formatPrometheusText(buildReadinessMetrics({ cluster: world.name, facts, judged, groups }))
         .map(terminal.redact)
         .join('\n')}\n`
     })
-  if (port !== null) return (await import('./serve.ts')).serveMetrics(invocation, (await openKeeping(env)).clock, port, text)
+  if (port !== null) return (await import('./metrics.ts')).serveMetrics(invocation, (await openLocalState(env)).clock, port, text)
   if (file === undefined) terminal.out((await text()).trimEnd())
   // The node exporter runs as another user.
-  else writeWhole(file, await text(), true, 0o644)
+  else writeOutputFile(file, await text(), true, 0o644)
   return 'ok'
 }
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const [file, port] = [optionText(invocation, 'file'), optionNumber(invocation, 'serve')]
-  if (file !== undefined && port !== null) throw usage('--file and --serve contradict each other', 'use one of them')
-  if (optionText(invocation, 'format') === 'prometheus') return measure(invocation)
-  if (file !== undefined) throw usage('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
-  if (port !== null) throw usage('--serve is for metrics', 'add --format prometheus')
-  return look(invocation, async (world, facts, judged) => {
-    const outcome = outcomeOf(judged)
+  const [file, port] = [getTextOption(invocation, 'file'), getNumberOption(invocation, 'serve')]
+  if (file !== undefined && port !== null) throw usageError('--file and --serve contradict each other', 'use one of them')
+  if (getTextOption(invocation, 'format') === 'prometheus') return publishMetrics(invocation)
+  if (file !== undefined) throw usageError('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
+  if (port !== null) throw usageError('--serve is for metrics', 'add --format prometheus')
+  return withReadiness(invocation, async (world, facts, judged) => {
+    const outcome = summarizeReadiness(judged)
     if (terminal.format === 'json')
       terminal.json({ schema: 'kdr/readiness/1', cluster: world.name, takenAt: formatInstant(facts.survey.takenAt), outcome, checks: judged })
-    else for (const line of readinessLines(world.name, judged, await styleFor(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
-    return EXITS[outcome]
+    else for (const line of formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
+    return EXIT_BY_OUTCOME[outcome]
   })
 }

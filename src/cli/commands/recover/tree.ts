@@ -1,45 +1,46 @@
 // `kdr recover` in the command tree. The scenarios define which flags they take and what the flags mean.
 import { type Command, InvalidArgumentError } from 'commander'
-import { FOR_PEOPLE } from '../../../scenarios/index.ts'
-import type { Flag } from '../../../scenarios/scenario.ts'
-import { ALL, brokerId, examples, grants, instant, type PlanCommand, repeat } from '../../tree-parts.ts'
+import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
+import type { ScenarioFlag } from '../../../scenarios/scenario.ts'
+import { addApprovalFlags, type BindAction, collectRepeated, formatExamples, parseBrokerIdFlag, parseTimeFlag, STREAMING_FORMATS } from '../../flags.ts'
 
 /** Reads everything that kdr itself prints after `--gone`: broker ids, names of nodes and volumes, data directories. */
-const goneNodes = (value: string): readonly (number | string)[] =>
+const parseGoneFlag = (value: string): readonly (number | string)[] =>
   value.split(',').map((each) => {
-    if (/^\d+$/.test(each)) return brokerId(each)
+    if (/^\d+$/.test(each)) return parseBrokerIdFlag(each)
     if (/^(?:\/.+|[\w.][\w.-]*)$/.test(each)) return each
     throw new InvalidArgumentError('Write broker ids, as 3,4; for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.')
   })
 
 /** The syntax and the parser of each flag. */
-const FLAGS: Readonly<Record<Flag, readonly [syntax: string, read?: (value: string, before: never) => unknown]>> = {
-  broker: ['--broker <id>', brokerId],
-  gone: ['--gone <ids>', goneNodes],
+const SCENARIO_FLAGS: Readonly<Record<ScenarioFlag, readonly [syntax: string, read?: (value: string, before: never) => unknown]>> = {
+  broker: ['--broker <id>', parseBrokerIdFlag],
+  gone: ['--gone <ids>', parseGoneFlag],
   schemas: ['--schemas <file>'],
   snapshot: ['--snapshot <paths>'],
   backup: ['--backup <name>'],
-  toTime: ['--to-time <time>', instant],
-  deployment: ['--deployment <path>', repeat],
+  toTime: ['--to-time <time>', parseTimeFlag],
+  deployment: ['--deployment <path>', collectRepeated],
 }
 
 /** The meaning of the flag in each scenario that takes it. */
-const helpOf = (flag: Flag): string => FOR_PEOPLE.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
+const formatFlagHelp = (flag: ScenarioFlag): string =>
+  SCENARIOS_BY_RTO.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
 
-const IDS = FOR_PEOPLE.map(({ id }) => id)
-export const SCENARIO_IDS = `${IDS.slice(0, -1).join(', ')} or ${IDS.at(-1)}`
+const SCENARIO_ID_LIST = SCENARIOS_BY_RTO.map(({ id }) => id)
+export const SCENARIO_IDS_TEXT = `${SCENARIO_ID_LIST.slice(0, -1).join(', ')} or ${SCENARIO_ID_LIST.at(-1)}`
 
-export const recover = (command: Command, plan: PlanCommand): void => {
-  for (const [flag, [syntax, read]] of Object.entries(FLAGS) as [Flag, (typeof FLAGS)[Flag]][]) {
-    if (read === undefined) command.option(syntax, helpOf(flag))
-    else command.option(syntax, helpOf(flag), read as (value: string) => unknown)
+export const defineRecover = (command: Command, plan: BindAction): void => {
+  for (const [flag, [syntax, read]] of Object.entries(SCENARIO_FLAGS) as [ScenarioFlag, (typeof SCENARIO_FLAGS)[ScenarioFlag]][]) {
+    if (read === undefined) command.option(syntax, formatFlagHelp(flag))
+    else command.option(syntax, formatFlagHelp(flag), read as (value: string) => unknown)
   }
-  grants(command.option('-n, --dry-run', 'show every step, question and refusal; change nothing')).addHelpText(
+  addApprovalFlags(command.option('-n, --dry-run', 'show every step, question and refusal; change nothing')).addHelpText(
     'after',
     [
       '\nScenarios:',
-      ...FOR_PEOPLE.map(({ id, title }) => `  ${id.padEnd(17)}${title}`),
-      examples(
+      ...SCENARIOS_BY_RTO.map(({ id, title }) => `  ${id.padEnd(17)}${title}`),
+      formatExamples(
         'kdr recover single-broker --cluster prod --dry-run',
         'kdr recover single-broker --cluster prod --broker 2',
         'kdr recover multi-broker --cluster prod',
@@ -48,5 +49,5 @@ export const recover = (command: Command, plan: PlanCommand): void => {
       ),
     ].join('\n'),
   )
-  plan(command, () => import('./recover.ts'), ALL)
+  plan(command, () => import('./recover.ts'), STREAMING_FORMATS)
 }

@@ -1,64 +1,63 @@
-// kdr runs handover [run]: one screen for the next shift, from the journal of a run, a look at the cluster, and its lock.
-import { type Exit, wordsOf } from '../../../errors.ts'
-import { shellWord } from '../../../model/shell-word.ts'
-import { type Handover, handoverOf, type LockState, type Now } from '../../../report/handover.ts'
-import { diagnose } from '../../../scenarios/diagnose.ts'
+// kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its lock.
+import { type ExitName, errorMessage } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
+import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { clip, styleFor, wrap } from '../../output/text.ts'
-import { duration } from '../../output/words.ts'
-import { allRuns, type RunSummary, resumable, whyUnreadable } from '../../run/past-runs.ts'
-import { namedBy, onClusterOf } from '../../wiring/cluster-flags.ts'
-import { openKeeping, openWorld, surveyOnce, type World } from '../../wiring/open-world.ts'
-import { chosenRun } from './report.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { clipText, loadTextStyle, wrapText } from '../../output/text.ts'
+import { chooseRunToReport, describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
+import { substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { openLocalState, openWorld, surveyAllAspects, type World } from '../../wiring/world.ts'
 
 /** The next shift reads the journal at once if the cluster does not answer. */
-const PATIENCE = seconds(20)
+const SURVEY_TIMEOUT_MS = seconds(20)
 
-interface Look {
-  readonly now: Now | string
-  readonly lock: LockState | string | null
+interface HandoverClusterState {
+  readonly now: HandoverDiagnosis | string
+  readonly lock: HandoverLock | string | null
 }
 
-const lockOf = async (world: World, target: Parameters<World['lock']['inspect']>[0]): Promise<Look['lock']> => {
+const readLockState = async (world: World, target: Parameters<World['lock']['inspect']>[0]): Promise<HandoverClusterState['lock']> => {
   try {
     const held = await world.lock.inspect(target)
     if (held === null) return null
     const { run, user, host, pid, since } = held.holder
     return { run, user, host, pid, since: formatInstant(since), alive: held.alive }
-  } catch (thrown) {
-    return wordsOf(thrown)
+  } catch (error) {
+    return errorMessage(error)
   }
 }
 
-/** Looks at the cluster of the run. If that fails, the reason stands in its place. */
-const lookAt = async (invocation: Invocation, { started }: RunSummary): Promise<Look> => {
-  const none = (why: string): Look => ({ now: why, lock: why })
-  if (started === null) return none('the journal does not name it')
-  if (started.platform === 'store') return none('the run worked on a backup store, and on no cluster')
-  if (started.platform === 'simulated') return none('a simulated cluster ends with its run')
+/** Surveys the cluster of the run. If that fails, both fields have the reason. */
+const readClusterState = async (invocation: Invocation, { started }: RunSummary): Promise<HandoverClusterState> => {
+  const unavailable = (why: string): HandoverClusterState => ({ now: why, lock: why })
+  if (started === null) return unavailable('the journal does not name it')
+  if (started.platform === 'store') return unavailable('the run worked on a backup store, and on no cluster')
+  if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
     const config = invocation.globals.config ?? started.config
     const configured = { ...invocation, globals: { ...invocation.globals, ...(config === undefined ? {} : { config }) } }
-    const world = await openWorld(onClusterOf(configured, { cluster: started.cluster, words: started.clusterFlags }), 'read')
+    const world = await openWorld(withClusterOfRun(configured, { cluster: started.cluster, words: started.clusterFlags }), 'read')
     try {
-      const survey = await surveyOnce(world, world.ports.clock.deadline(PATIENCE, invocation.interruption.signal))
-      if (survey.target.identity !== started.identity) return none(`${started.cluster} is now another cluster, or kdr cannot identify it`)
-      const { verdict, because, next, instead, doNot } = diagnose(survey)
-      const command = next.length === 0 ? instead : `kdr ${namedBy(world.flags, next).map(shellWord).join(' ')}`
-      return { now: { verdict, because, next: command, doNot }, lock: await lockOf(world, survey.target) }
+      const survey = await surveyAllAspects(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal))
+      if (survey.target.identity !== started.identity) return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
+      const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
+      const command = next.length === 0 ? instead : `kdr ${substituteClusterFlags(world.flags, next).map(shellQuote).join(' ')}`
+      return { now: { verdict, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
     } finally {
       await world.close()
     }
-  } catch (thrown) {
+  } catch (error) {
     invocation.interruption.signal.throwIfAborted()
-    return none(wordsOf(thrown))
+    return unavailable(errorMessage(error))
   }
 }
 
 /** `isShared`: the lock is a Lease in the cluster. A lock file says nothing about runs on other machines. */
-const lockWords = ({ lock, lockUnknown, now }: Handover, isShared: boolean): string => {
+const formatLockState = ({ lock, lockUnknown, now }: Handover, isShared: boolean): string => {
   // The line about the cluster has the same reason.
   if (lockUnknown !== null) return now[0]?.endsWith(lockUnknown) === true ? 'not known' : `not known: ${lockUnknown}`
   if (lock === null) return isShared ? 'free' : 'free on this machine'
@@ -67,57 +66,57 @@ const lockWords = ({ lock, lockUnknown, now }: Handover, isShared: boolean): str
 }
 
 /** The rows of each part: with the heading, a terminal of 24 rows has room for all of them and for the prompt. */
-const ROWS = { heading: 2, happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
+const MAX_ROWS_BY_SECTION = { heading: 2, happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
 
 /** The longest texts are cut first, so that each one keeps at least a line. */
-const fitted = (texts: readonly string[], rows: number, width: number): readonly string[] => {
-  const wrapped = texts.slice(0, rows).map((text) => wrap(text, width))
-  const room = wrapped.map(({ length }) => length)
-  while (room.reduce((sum, each) => sum + each, 0) > rows) room[room.indexOf(Math.max(...room))] = Math.max(...room) - 1
+const fitToRows = (texts: readonly string[], rows: number, width: number): readonly string[] => {
+  const wrapped = texts.slice(0, rows).map((text) => wrapText(text, width))
+  const rowCounts = wrapped.map(({ length }) => length)
+  while (rowCounts.reduce((sum, each) => sum + each, 0) > rows) rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
   return wrapped.flatMap((lines, at) => {
-    const kept = room[at] ?? 1
-    return lines.length <= kept ? lines : [...lines.slice(0, kept - 1), clip(lines.slice(kept - 1).join(' '), width)]
+    const kept = rowCounts[at] ?? 1
+    return lines.length <= kept ? lines : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width)]
   })
 }
 
-const linesOf = (handover: Handover, isLockShared: boolean, columns: number, bold: (text: string) => string): readonly string[] => {
+const formatHandover = (handover: Handover, isLockShared: boolean, columns: number, bold: (text: string) => string): readonly string[] => {
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
-    fitted(texts, rows, columns - 11).map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
+    fitToRows(texts, rows, columns - 11).map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const { elapsedSeconds: used, rtoTargetSeconds: target, startedAt } = handover
   const time =
     used === null || target === null
       ? ''
-      : `, ${duration(Math.round(used))} of ${duration(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
+      : `, ${formatDurationSeconds(Math.round(used))} of ${formatDurationSeconds(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
   const heading = `${handover.title ?? handover.run} on ${handover.cluster ?? 'an unknown cluster'}: ${handover.result}${time}`
   return [
-    ...fitted([heading], ROWS.heading, columns).map((line) => bold(line)),
-    clip(`Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`, columns),
-    ...part('Happened', handover.happened, ROWS.happened),
-    ...part('Now', handover.now, ROWS.now),
-    ...part('Under way', [handover.underWay ?? 'nothing'], ROWS.underWay),
-    ...part('Next', [handover.next ?? 'nothing'], ROWS.next),
-    ...part('Do not', handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')), ROWS.doNot),
-    ...part('Lock', [lockWords(handover, isLockShared)], ROWS.lock),
+    ...fitToRows([heading], MAX_ROWS_BY_SECTION.heading, columns).map((line) => bold(line)),
+    clipText(`Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`, columns),
+    ...part('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
+    ...part('Now', handover.now, MAX_ROWS_BY_SECTION.now),
+    ...part('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
+    ...part('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
+    ...part('Do not', handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')), MAX_ROWS_BY_SECTION.doNot),
+    ...part('Lock', [formatLockState(handover, isLockShared)], MAX_ROWS_BY_SECTION.lock),
   ]
 }
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, env, terminal } = invocation
-  const { store, clock } = await openKeeping(env)
+  const { store, clock } = await openLocalState(env)
   // The next shift takes over what is open; without that, the latest run.
-  const summary = (args[0] === undefined ? allRuns(store).find(resumable) : undefined) ?? chosenRun(store, args[0])
-  const id = shellWord(summary.run)
-  const handover = handoverOf({
+  const summary = (args[0] === undefined ? listRunSummaries(store).find(isResumable) : undefined) ?? chooseRunToReport(store, args[0])
+  const id = shellQuote(summary.run)
+  const handover = buildHandover({
     ...summary,
-    ...(await lookAt(invocation, summary)),
+    ...(await readClusterState(invocation, summary)),
     at: formatInstant(clock.now()),
-    unreadable: whyUnreadable(summary),
-    resumable: resumable(summary) ? `kdr runs resume ${id}` : null,
+    unreadable: describeUnreadableRun(summary),
+    resumable: isResumable(summary) ? `kdr runs resume ${id}` : null,
     doNot: SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis.flatMap((row) => row.doNot) ?? [],
     follow: `kdr runs show ${id} --follow`,
     report: `kdr runs report ${id}`,
   })
   if (terminal.format === 'json') terminal.json(handover)
-  else terminal.out(...linesOf(handover, summary.started?.platform === 'kubernetes', terminal.columns, (await styleFor(terminal)).bold))
+  else terminal.out(...formatHandover(handover, summary.started?.platform === 'kubernetes', terminal.columns, (await loadTextStyle(terminal)).bold))
   return summary.broken === null ? 'ok' : 'corrupt'
 }

@@ -1,25 +1,25 @@
 // kdr runs list: prints all runs, newest first.
-import type { Exit } from '../../../errors.ts'
-import { shellWord } from '../../../model/shell-word.ts'
-import { hasObjectives, hasVerified, kindOf, resultWords } from '../../../report/result.ts'
+import type { ExitName } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
 import type { Invocation } from '../../invocation.ts'
-import { table, wrap } from '../../output/text.ts'
-import { duration } from '../../output/words.ts'
-import { allRuns, type RunSummary, resumable, whyUnreadable } from '../../run/past-runs.ts'
-import { openKeeping } from '../../wiring/open-world.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { formatTable, wrapText } from '../../output/text.ts'
+import { describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
+import { openLocalState } from '../../wiring/world.ts'
 
-const resultOf = (summary: RunSummary): string => {
+const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines } = summary
-  const words = state === 'finished' && finished !== null ? resultWords(lines, finished) : state
-  return resumable(summary) ? `${words}, can be resumed` : words
+  const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
+  return isResumable(summary) ? `${text}, can be resumed` : text
 }
 
-export const rowOf = (summary: RunSummary) => {
+export const toRunListJson = (summary: RunSummary) => {
   const { started, finished } = summary
   return {
     run: summary.run,
     scenario: started?.scenario ?? null,
-    kind: started === null ? null : kindOf(started),
+    kind: started === null ? null : getRunKind(started),
     cluster: started?.cluster ?? null,
     platform: started?.platform ?? null,
     mode: started?.mode ?? null,
@@ -27,47 +27,47 @@ export const rowOf = (summary: RunSummary) => {
     finishedAt: finished?.at ?? null,
     state: summary.state,
     outcome: finished?.outcome ?? null,
-    result: resultOf(summary),
+    result: formatRunResult(summary),
     exitCode: finished?.exitCode ?? null,
     rtoSeconds: finished?.rtoSeconds ?? null,
     rpoRecords: finished?.rpoRecords ?? null,
     rpoSeconds: finished?.rpoSeconds ?? null,
     lossAccepted: finished?.lossAccepted ?? [],
-    resumable: resumable(summary),
+    resumable: isResumable(summary),
     path: summary.path,
   }
 }
 
-const rtoOf = ({ state, started, finished }: RunSummary): string => {
-  const isTimed = state === 'finished' && started !== null && hasObjectives(kindOf(started)) && hasVerified(finished)
-  return isTimed ? duration(finished?.rtoSeconds ?? 0) : '-'
+const formatRto = ({ state, started, finished }: RunSummary): string => {
+  const isTimed = state === 'finished' && started !== null && hasObjectives(getRunKind(started)) && hasVerifiedRecovery(finished)
+  return isTimed ? formatDurationSeconds(finished?.rtoSeconds ?? 0) : '-'
 }
 
 /** The end of the id, which is enough to name the run. */
-const shortId = (run: string): string => /^\d{8}-\d{6}-.+-([0-9a-f]{6})$/.exec(run)?.[1] ?? run
+const shortenRunId = (run: string): string => /^\d{8}-\d{6}-.+-([0-9a-f]{6})$/.exec(run)?.[1] ?? run
 
-export const run = async ({ env, terminal }: Invocation): Promise<Exit> => {
-  const { store } = await openKeeping(env)
-  const runs = allRuns(store)
+export const run = async ({ env, terminal }: Invocation): Promise<ExitName> => {
+  const { store } = await openLocalState(env)
+  const runs = listRunSummaries(store)
   if (terminal.format === 'json') {
-    terminal.json({ schema: 'kdr/runs/1', runs: runs.map(rowOf) })
+    terminal.json({ schema: 'kdr/runs/1', runs: runs.map(toRunListJson) })
     return 'ok'
   }
   if (runs.length === 0) terminal.err('No runs yet.')
   const rows = runs.map((summary) => [
-    shortId(summary.run),
+    shortenRunId(summary.run),
     summary.started?.at.slice(0, 16).replace('T', ' ') ?? '?',
     summary.started?.scenario ?? '?',
     summary.started?.cluster ?? '?',
-    rtoOf(summary),
-    resultOf(summary),
+    formatRto(summary),
+    formatRunResult(summary),
   ])
-  if (rows.length > 0) for (const line of table([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows])) terminal.out(line)
+  if (rows.length > 0) for (const line of formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows])) terminal.out(line)
   for (const summary of runs) {
-    const why = whyUnreadable(summary)
-    if (why !== null) terminal.err(...wrap(`Skipped: ${summary.run}: ${why}`, terminal.columns, '', '  '))
+    const why = describeUnreadableRun(summary)
+    if (why !== null) terminal.err(...wrapText(`Skipped: ${summary.run}: ${why}`, terminal.columns, '', '  '))
   }
-  const open = runs.find(resumable)
-  if (open !== undefined) terminal.err(`Unfinished: kdr runs resume ${shellWord(open.run)}`)
+  const open = runs.find(isResumable)
+  if (open !== undefined) terminal.err(`Unfinished: kdr runs resume ${shellQuote(open.run)}`)
   return 'ok'
 }

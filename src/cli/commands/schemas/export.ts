@@ -2,45 +2,45 @@
 // file. Only the owner can read the file. kdr overwrites an existing file only with --overwrite.
 import fs from 'node:fs'
 import { resolve } from 'node:path'
-import { writeManifest } from '../../../backup/format/schema-manifest.ts'
-import { type Exit, KdrError, usage } from '../../../errors.ts'
-import { claim, examined } from '../../../model/evidence.ts'
-import type { SchemaManifest } from '../../../model/schemas.ts'
+import { serializeSchemaManifest } from '../../../backup/format/schema-manifest.ts'
+import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import type { SchemaManifest } from '../../../model/schema-registry.ts'
 import { seconds } from '../../../units.ts'
-import { type Invocation, optionFlag } from '../../invocation.ts'
-import { exists, writeWhole } from '../../output/whole-file.ts'
-import { openWorld, surveyOnce } from '../../wiring/open-world.ts'
+import { type Invocation, isFlagSet } from '../../invocation.ts'
+import { fileExistsError, writeOutputFile } from '../../output/atomic-file.ts'
+import { openWorld, surveyAllAspects } from '../../wiring/world.ts'
 
 /** Enough for a registry with thousands of versions, through a tunnel. */
-const PATIENCE = seconds(300)
+const EXPORT_TIMEOUT_MS = seconds(300)
 
-const nameFor = (cluster: string, { takenAt }: SchemaManifest): string =>
+const buildExportFileName = (cluster: string, { takenAt }: SchemaManifest): string =>
   `schemas-${cluster.replaceAll(/[^\w.-]+/g, '-')}-${takenAt.replaceAll(':', '').replace(/\.\d+/, '')}.json`
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal, interruption, args } = invocation
-  const overwrite = optionFlag(invocation, 'overwrite')
+  const overwrite = isFlagSet(invocation, 'overwrite')
   const [named] = args
   // Checked first: reading the registry may take minutes.
-  if (named !== undefined && !overwrite && fs.existsSync(resolve(named))) throw exists(resolve(named), undefined)
+  if (named !== undefined && !overwrite && fs.existsSync(resolve(named))) throw fileExistsError(resolve(named), undefined)
   const world = await openWorld(invocation, 'read')
   try {
-    const survey = await surveyOnce(world, interruption.signal)
+    const survey = await surveyAllAspects(world, interruption.signal)
     if (!survey.registry.known)
       throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, { code: 'nothing-seen', exit: 'unknown', hint: 'kdr doctor' })
     const view = survey.registry.value
-    if (view === null) throw usage(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
+    if (view === null) throw usageError(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
     const { exportSchemas } = await import('../../../survey/export-schemas.ts')
     const clusterId = survey.clusterId.known ? survey.clusterId.value : null
-    const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(PATIENCE, interruption.signal))
-    const path = resolve(named ?? nameFor(world.name, manifest))
-    writeWhole(path, writeManifest(manifest), overwrite)
+    const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal))
+    const path = resolve(named ?? buildExportFileName(world.name, manifest))
+    writeOutputFile(path, serializeSchemaManifest(manifest), overwrite)
     const subjects = new Set(manifest.versions.map(({ subject }) => subject)).size
     const { versions } = manifest
     // A registry that ever ran has written to its topic. Without a version and without a record, the file proves nothing.
-    const evidence = examined(versions.length, 'schema version') ?? examined(manifest.raw?.records.length ?? 0, 'record')
+    const evidence = toEvidence(versions.length, 'schema version') ?? toEvidence(manifest.raw?.records.length ?? 0, 'record')
     const missing = evidence === null && manifest.missing.length === 0 ? [`neither the registry nor ${view.topic} has any schema or record`] : manifest.missing
-    const status = evidence !== null && missing.length === 0 ? claim('complete', evidence) : 'incomplete'
+    const status = evidence !== null && missing.length === 0 ? claimGoodNews('complete', evidence) : 'incomplete'
     if (terminal.format === 'json')
       terminal.json({
         schema: 'kdr/schemas-export/1',

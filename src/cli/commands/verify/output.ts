@@ -1,50 +1,49 @@
 // Prints a verification as text, as JSON (docs/json.md) and for JUnit.
-
-import { type Grade, overall } from '../../../judgement/health/graded.ts'
-import { type Plain, plain } from '../../../model/evidence.ts'
-import type { PartName } from '../../../scenarios/verify/id.ts'
-import type { Judged, PartReport } from '../../../scenarios/verify/options.ts'
+import { computeOverallGrade, type VerifyGrade } from '../../../judgement/findings.ts'
+import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import type { VerifyPart } from '../../../scenarios/verify/id.ts'
+import type { ReportedCheck, VerifyPartReport } from '../../../scenarios/verify/report.ts'
 import { formatInstant, type Instant, plural } from '../../../units.ts'
-import { junitText } from '../../output/junit.ts'
-import { type Style, wrap } from '../../output/text.ts'
+import { formatJunitXml } from '../../output/junit.ts'
+import { type TextStyle, wrapText } from '../../output/text.ts'
 
 export interface VerificationView {
   readonly run: string
   readonly cluster: string
   readonly at: Instant
   readonly exitCode: number
-  readonly parts: readonly PartReport[]
+  readonly parts: readonly VerifyPartReport[]
   /** The command that says how to repair what has failed. */
   readonly next: string
 }
 
-const HEADS: Readonly<Record<PartName, string>> = { system: 'System', application: 'Applications', performance: 'Performance' }
-const WIDTH = 'INCONCLUSIVE'.length + 2
+const PART_HEADINGS: Readonly<Record<VerifyPart, string>> = { system: 'System', application: 'Applications', performance: 'Performance' }
+const GRADE_COLUMN_WIDTH = 'INCONCLUSIVE'.length + 2
 
-const checksOf = ({ parts }: VerificationView): readonly Judged[] => parts.flatMap(({ checks }) => checks)
+const listChecks = ({ parts }: VerificationView): readonly ReportedCheck[] => parts.flatMap(({ checks }) => checks)
 
-const resultsOf = ({ checks }: PartReport): readonly Judged[] => checks.filter(({ result }) => result !== 'NOT_CHECKED')
+const listGradedChecks = ({ checks }: VerifyPartReport): readonly ReportedCheck[] => checks.filter(({ result }) => result !== 'NOT_CHECKED')
 
 /** What the cluster does not have, and the checks that had nothing to examine. */
-const notCheckedOf = ({ checks, notChecked }: PartReport): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
+const listNotChecked = ({ checks, notChecked }: VerifyPartReport): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
   ...checks.flatMap(({ id, result, title, detail }) => (result === 'NOT_CHECKED' ? [{ id, what: title, why: detail }] : [])),
   ...notChecked,
 ]
 
-const painted = (grade: Grade, { green, red, yellow }: Style): string => {
-  const word = grade.padEnd(WIDTH)
+const formatGrade = (grade: VerifyGrade, { green, red, yellow }: TextStyle): string => {
+  const word = grade.padEnd(GRADE_COLUMN_WIDTH)
   return grade === 'PASS' ? green(word) : grade === 'FAIL' ? red(word) : yellow(word)
 }
 
-/** Commands are for what needs a second look, and for people who want everything. */
-const checkLines = ({ result, title, detail, commands }: Judged, style: Style, columns: number, verbose: boolean): readonly string[] => {
-  const indent = ' '.repeat(WIDTH)
-  const [first = '', ...more] = wrap(`${title}: ${detail}`, columns, indent)
-  const ways = !verbose && result !== 'FAIL' && result !== 'UNKNOWN' ? [] : commands.map((command) => `${indent}${style.dim(`$ ${command}`)}`)
-  return [`${painted(result, style)}${first.slice(WIDTH)}`, ...more, ...ways]
+/** Shows the commands only for a failed or unknown check, or with -v. */
+const formatCheck = ({ result, title, detail, commands }: ReportedCheck, style: TextStyle, columns: number, verbose: boolean): readonly string[] => {
+  const indent = ' '.repeat(GRADE_COLUMN_WIDTH)
+  const [first = '', ...more] = wrapText(`${title}: ${detail}`, columns, indent)
+  const commandLines = !verbose && result !== 'FAIL' && result !== 'UNKNOWN' ? [] : commands.map((command) => `${indent}${style.dim(`$ ${command}`)}`)
+  return [`${formatGrade(result, style)}${first.slice(GRADE_COLUMN_WIDTH)}`, ...more, ...commandLines]
 }
 
-const COUNTED = [
+const GRADE_LABELS = [
   ['FAIL', 'failed'],
   ['UNKNOWN', 'unknown'],
   ['INCONCLUSIVE', 'inconclusive'],
@@ -52,52 +51,53 @@ const COUNTED = [
 ] as const
 
 /** `FAIL: 1 failed, 20 passed`. */
-const verdictLine = (view: VerificationView): string => {
-  const checks = view.parts.flatMap(resultsOf)
-  const counts = COUNTED.flatMap(([grade, word]) => {
+const formatVerdictLine = (view: VerificationView): string => {
+  const checks = view.parts.flatMap(listGradedChecks)
+  const counts = GRADE_LABELS.flatMap(([grade, word]) => {
     const count = checks.filter(({ result }) => result === grade).length
     return count === 0 ? [] : [`${count} ${word}`]
   })
   const words = checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
-  return `${overall(checksOf(view))}: ${words}`
+  return `${computeOverallGrade(listChecks(view))}: ${words}`
 }
 
-const nextLines = (view: VerificationView, { bold }: Style): readonly string[] =>
-  ['FAIL', 'UNKNOWN'].includes(overall(checksOf(view))) ? [`Next: ${bold(view.next)}`] : []
+const formatNextStep = (view: VerificationView, { bold }: TextStyle): readonly string[] =>
+  ['FAIL', 'UNKNOWN'].includes(computeOverallGrade(listChecks(view))) ? [`Next: ${bold(view.next)}`] : []
 
-/** The result as one line, for logs. */
-export const verificationLine = (view: VerificationView): string => {
-  const bad = checksOf(view).filter(({ result }) => result === 'FAIL' || result === 'UNKNOWN')
+export const formatVerificationLogLine = (view: VerificationView): string => {
+  const bad = listChecks(view).filter(({ result }) => result === 'FAIL' || result === 'UNKNOWN')
   const words = bad.map(({ result, title, detail }) => `${result} ${title}: ${detail}`)
-  return `${formatInstant(view.at)} ${verdictLine(view)}${words.length === 0 ? '' : `; ${words.join('; ')}`}`
+  return `${formatInstant(view.at)} ${formatVerdictLine(view)}${words.length === 0 ? '' : `; ${words.join('; ')}`}`
 }
 
-export const verificationLines = (view: VerificationView, style: Style, columns: number, verbose: boolean): readonly string[] => [
+export const formatVerification = (view: VerificationView, style: TextStyle, columns: number, verbose: boolean): readonly string[] => [
   ...view.parts.flatMap((report) => [
-    style.bold(HEADS[report.part]),
-    ...resultsOf(report).flatMap((check) => checkLines(check, style, columns, verbose)),
-    ...notCheckedOf(report).flatMap(({ what, why }) => wrap(`${'not checked'.padEnd(WIDTH)}${what}: ${why}`, columns, '', ' '.repeat(WIDTH))),
+    style.bold(PART_HEADINGS[report.part]),
+    ...listGradedChecks(report).flatMap((check) => formatCheck(check, style, columns, verbose)),
+    ...listNotChecked(report).flatMap(({ what, why }) =>
+      wrapText(`${'not checked'.padEnd(GRADE_COLUMN_WIDTH)}${what}: ${why}`, columns, '', ' '.repeat(GRADE_COLUMN_WIDTH)),
+    ),
     '',
   ]),
-  ...wrap(verdictLine(view), columns, '', '  '),
-  ...nextLines(view, style),
+  ...wrapText(formatVerdictLine(view), columns, '', '  '),
+  ...formatNextStep(view, style),
 ]
 
 /** The result first, then what has not passed: a terminal is too short for every check. */
-export const screenLines = (view: VerificationView, style: Style, columns: number): readonly string[] => [
-  ...wrap(verdictLine(view), columns, '', '  '),
-  ...nextLines(view, style),
-  ...COUNTED.flatMap(([grade]) =>
-    checksOf(view)
+export const formatVerificationScreen = (view: VerificationView, style: TextStyle, columns: number): readonly string[] => [
+  ...wrapText(formatVerdictLine(view), columns, '', '  '),
+  ...formatNextStep(view, style),
+  ...GRADE_LABELS.flatMap(([grade]) =>
+    listChecks(view)
       .filter(({ result }) => result === grade && grade !== 'PASS')
-      .flatMap((check) => checkLines(check, style, columns, false)),
+      .flatMap((check) => formatCheck(check, style, columns, false)),
   ),
 ]
 
 /** Changes only with the result of a check, so that --watch prints only changes. */
-export const verificationKey = (view: VerificationView): string => JSON.stringify(checksOf(view).map(({ id, result }) => [id, result]))
+export const computeVerificationKey = (view: VerificationView): string => JSON.stringify(listChecks(view).map(({ id, result }) => [id, result]))
 
-export const verificationJson = (view: VerificationView): unknown => {
+export const toVerificationJson = (view: VerificationView): unknown => {
   const { run, cluster, at, exitCode, parts } = view
   const load = parts.find((each) => each.load !== null)?.load ?? null
   return {
@@ -105,12 +105,12 @@ export const verificationJson = (view: VerificationView): unknown => {
     run,
     cluster,
     at: formatInstant(at),
-    result: overall(checksOf(view)),
+    result: computeOverallGrade(listChecks(view)),
     exitCode,
     checks: parts.flatMap((report) =>
-      resultsOf(report).map(({ id, title, result, detail, source, commands }) => ({ part: report.part, id, title, result, detail, source, commands })),
+      listGradedChecks(report).map(({ id, title, result, detail, source, commands }) => ({ part: report.part, id, title, result, detail, source, commands })),
     ),
-    notChecked: parts.flatMap((report) => notCheckedOf(report).map((each) => ({ part: report.part, ...each }))),
+    notChecked: parts.flatMap((report) => listNotChecked(report).map((each) => ({ part: report.part, ...each }))),
     groups: parts
       .flatMap(({ groups }) => groups)
       .map(({ group, state, behind, trend, caughtUpIn }) => ({
@@ -124,7 +124,7 @@ export const verificationJson = (view: VerificationView): unknown => {
   }
 }
 
-const JUNIT: Readonly<Record<Plain<Grade>, 'passed' | 'failure' | 'error' | 'skipped'>> = {
+const JUNIT_RESULT_BY_GRADE: Readonly<Record<PlainWord<VerifyGrade>, 'passed' | 'failure' | 'error' | 'skipped'>> = {
   PASS: 'passed',
   FAIL: 'failure',
   UNKNOWN: 'error',
@@ -133,10 +133,16 @@ const JUNIT: Readonly<Record<Plain<Grade>, 'passed' | 'failure' | 'error' | 'ski
 }
 
 /** A case for each check. UNKNOWN is an error, and a check without a result counts as skipped. */
-export const verificationJunit = (parts: readonly PartReport[]): string =>
-  junitText(
+export const toVerificationJunit = (parts: readonly VerifyPartReport[]): string =>
+  formatJunitXml(
     'verify',
     parts.flatMap(({ part, checks }) =>
-      checks.map(({ title, result, detail }) => ({ name: title, group: `verify.${part}`, seconds: 0, result: JUNIT[plain(result)], says: detail })),
+      checks.map(({ title, result, detail }) => ({
+        name: title,
+        group: `verify.${part}`,
+        seconds: 0,
+        result: JUNIT_RESULT_BY_GRADE[toPlainWord(result)],
+        message: detail,
+      })),
     ),
   )

@@ -1,61 +1,271 @@
-// kdr verify: checks a cluster after a recovery, or on any other day. Repeats with --watch.
-
-import { EXIT_CODES, type Exit, KdrError, usage } from '../../../errors.ts'
-import { overall } from '../../../judgement/health/graded.ts'
-import { type Plain, plain } from '../../../model/evidence.ts'
-import { shellWord } from '../../../model/shell-word.ts'
-import { PARTS, type PartName } from '../../../scenarios/verify/id.ts'
-import { type Millis, seconds } from '../../../units.ts'
-import { type Invocation, optionFlag, optionText } from '../../invocation.ts'
-import { busyLine } from '../../output/busy.ts'
+// kdr verify: checks a cluster after a recovery, or on any other day. Repeats with --watch. Each verification is a run
+// of the engine: its probes write, so each has an intent in the journal first. It asks nothing and stops for nothing.
+import { createHash } from 'node:crypto'
+import fs from 'node:fs'
+import { join, resolve } from 'node:path'
+import * as v from 'valibot'
+import { parseChecksummedJson } from '../../../backup/format/json.ts'
+import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
+import { loadConfig, resolveStateDir } from '../../../config/load.ts'
+import type { EventSink } from '../../../engine/events.ts'
+import type { Approver, RunDeps, RunResult } from '../../../engine/interaction.ts'
+import { startRun } from '../../../engine/runner.ts'
+import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
+import { computeOverallGrade } from '../../../judgement/findings.ts'
+import { withChecksum } from '../../../model/checksum.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import type { TargetIdentity } from '../../../model/node.ts'
+import type { RunLock } from '../../../ports/run-store.ts'
+import type { MetricsReader } from '../../../ports/services.ts'
+import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
+import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
+import { DEFAULT_VERIFY_THRESHOLDS, getVerifyStepId, type VerifyOptions, type VerifyPartReport } from '../../../scenarios/verify/report.ts'
+import { buildVerifyRunbook } from '../../../scenarios/verify/runbook.ts'
+import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
+import { formatInstant, type Millis, parseInstant, seconds } from '../../../units.ts'
+import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { writeOutputFile } from '../../output/atomic-file.ts'
 import { writeJunit } from '../../output/junit.ts'
-import { styleFor, wrap } from '../../output/text.ts'
-import { namedBy } from '../../wiring/cluster-flags.ts'
-import { openMetrics } from '../../wiring/open-metrics.ts'
-import { openKeeping, openWorld, type World } from '../../wiring/open-world.ts'
-import { intervalOf, watch } from '../diagnose/watch.ts'
-import { keepBaseline } from './baseline.ts'
-import { verifyOptions } from './options.ts'
-import { screenLines, type VerificationView, verificationJson, verificationJunit, verificationKey, verificationLine, verificationLines } from './output.ts'
-import { verifyOnce } from './run.ts'
+import { type BusyLine, openBusyLine } from '../../output/progress.ts'
+import { combineSinks } from '../../output/renderers.ts'
+import { loadTextStyle, wrapText } from '../../output/text.ts'
+import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
+import { STOP_ON_FAILURE } from '../../run/approval.ts'
+import { buildConfigRequest, substituteClusterFlags } from '../../wiring/cluster-names.ts'
+import { type LocalState, openClusterMetrics, openLocalState, openWorld, type World } from '../../wiring/world.ts'
+import {
+  computeVerificationKey,
+  formatVerification,
+  formatVerificationLogLine,
+  formatVerificationScreen,
+  toVerificationJson,
+  toVerificationJunit,
+  type VerificationView,
+} from './output.ts'
 
-const AGAIN: Millis = seconds(60)
+// A baseline has the speed, the schemas and the connectors of a healthy cluster. It stays on this machine, because the speed depends on where it is measured.
+
+export type VerifyBaseline = NonNullable<VerifyOptions['baseline']>
+
+const BASELINE_FORMAT = 'kdr/baseline/1'
+
+const baselineFileSchema = v.object({
+  schema: v.literal(BASELINE_FORMAT),
+  takenAt: v.pipe(
+    v.string(),
+    v.check((text) => !Number.isNaN(parseInstant(text))),
+  ),
+  bytesPerSecond: v.pipe(v.number(), v.minValue(1)),
+  p99Millis: v.pipe(v.number(), v.minValue(0)),
+  schemas: v.nullable(v.array(v.object({ subject: v.string(), version: v.number(), id: v.number(), deleted: v.boolean() }))),
+  connectors: v.nullable(v.array(v.string())),
+})
+
+/** A cluster that was rebuilt elsewhere under the same name has another baseline. */
+const getBaselinePath = (env: Invocation['env'], { cluster, identity }: TargetIdentity): string => {
+  const digest = createHash('sha256').update(identity).digest('hex').slice(0, 12)
+  return join(resolveStateDir(env), 'baselines', `${cluster.replaceAll(/[^\w.-]/g, '_')}-${digest}.json`)
+}
+
+/** null: none was kept. Throws `bad-baseline`. */
+export const readVerifyBaseline = (env: Invocation['env'], target: TargetIdentity): VerifyBaseline | null => {
+  const path = getBaselinePath(env, target)
+  if (!fs.existsSync(path)) return null
+  try {
+    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseChecksummedJson(
+      baselineFileSchema,
+      fs.readFileSync(path, 'utf8'),
+      (why) => new KdrError(why, { code: 'bad-baseline' }),
+    )
+    return { load: { at: parseInstant(takenAt), bytesPerSecond, p99: p99Millis }, schemas, connectors }
+  } catch (cause) {
+    const hint = 'delete the file, then keep a new baseline: kdr verify --save-baseline'
+    throw new KdrError(`the baseline ${path} cannot be read: ${errorMessage(cause)}`, { code: 'bad-baseline', exit: 'corrupt', hint, cause })
+  }
+}
+
+/** Returns the path. */
+export const writeVerifyBaseline = (env: Invocation['env'], target: TargetIdentity, { load, schemas, connectors }: VerifyBaseline): string => {
+  const path = getBaselinePath(env, target)
+  fs.mkdirSync(join(path, '..'), { recursive: true, mode: 0o700 })
+  const document = { schema: BASELINE_FORMAT, takenAt: formatInstant(load.at), bytesPerSecond: load.bytesPerSecond, p99Millis: load.p99, schemas, connectors }
+  writeOutputFile(path, `${JSON.stringify(withChecksum(document), null, 2)}\n`, true)
+  return path
+}
+
+/** `before`: the old baseline, for what this verification did not check. Returns a message for the operator. */
+const saveBaselineIfHealthy = (env: Invocation['env'], target: TargetIdentity, before: VerifyBaseline | null, parts: readonly VerifyPartReport[]): string => {
+  const failed = parts.flatMap(({ checks }) => checks).find(({ id, result }) => result === 'FAIL' && id !== 'throughput' && id !== 'latency')
+  if (failed !== undefined) return `No baseline kept, because a check has failed: ${failed.title}`
+  const load = parts.find((part) => part.load !== null)?.load ?? null
+  if (load === null) return 'No baseline kept, because the speed could not be measured'
+  const now = parts.find(({ inventory }) => inventory !== null)?.inventory
+  const kept = { schemas: now?.schemas ?? before?.schemas ?? null, connectors: now?.connectors ?? before?.connectors ?? null }
+  return `Baseline kept in ${writeVerifyBaseline(env, target, { load, ...kept })}`
+}
+
+/** Throws `file-unreadable`, `bad-manifest`. */
+const readSchemasFlag = async (invocation: Invocation, { ports: { files } }: World): Promise<VerifyOptions['schemas']> => {
+  const named = getTextOption(invocation, 'schemas')
+  if (named === undefined) return null
+  const path = resolve(named)
+  const text = await files.read(path)
+  parseSchemaManifest(text, path)
+  return { path, sha256: await files.digest(text) }
+}
+
+/** A test load slows other clients. kdr sends it only if there is a baseline to compare it with, or if the operator asked for it. */
+const shouldSendLoad = (invocation: Invocation, parts: readonly VerifyPart[], hasBaseline: boolean): boolean => {
+  if (!parts.includes('performance')) return false
+  if (parts.length === 1 || isFlagSet(invocation, 'saveBaseline')) return true
+  return hasBaseline && invocation.options['watch'] === undefined
+}
+
+const buildVerifyOptions = async (invocation: Invocation, world: World, parts: readonly VerifyPart[], target: TargetIdentity): Promise<VerifyOptions> => {
+  const { settings } = world
+  const { applications = [], event = null } = settings.rebuild ?? {}
+  const baseline = readVerifyBaseline(invocation.env, target)
+  const configured = Object.entries(settings.thresholds).filter(([, value]) => value !== undefined)
+  return {
+    parts,
+    thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, ...Object.fromEntries(configured) },
+    platform: settings.platform.kind !== 'none',
+    schemas: await readSchemasFlag(invocation, world),
+    applications,
+    event,
+    baseline,
+    load: shouldSendLoad(invocation, parts, baseline !== null) ? DEFAULT_LOAD_TEST_LIMITS : null,
+  }
+}
+
+const VERIFY_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
+
+/** No step of a verification has an effect that needs an answer. */
+const NEVER_ASKED_APPROVER: Approver = {
+  ask: async () => {
+    throw new Error('a verification asks nothing')
+  },
+}
+
+/**
+ * A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs leave alone, or may
+ * delete.
+ */
+const createReadOnlyLock = (lock: RunLock, actor: LocalState['actor']): RunLock => ({
+  covers: lock.covers,
+  inspect: (target) => lock.inspect(target),
+  acquire: async (target, run) => {
+    // Without permission to read the lock, kdr verifies anyway: it harms no recovery.
+    const found = await lock.inspect(target).catch(() => null)
+    if (found?.alive === true)
+      throw new KdrError(`run ${found.holder.run} works on ${target.cluster}`, {
+        code: 'locked',
+        exit: 'locked',
+        hint: `wait for it: kdr runs show ${shellQuote(found.holder.run)} --follow`,
+      })
+    return { holder: { ...actor, run, processStart: '', since: 0, fence: 0 }, check: () => {}, release: async () => {} }
+  },
+})
+
+interface VerifyRunResult {
+  readonly result: RunResult
+  /** Empty if the run ended before the first result. */
+  readonly parts: readonly VerifyPartReport[]
+}
+
+interface VerifyRunDeps {
+  readonly world: World
+  readonly localState: LocalState
+  readonly metrics: MetricsReader | null
+  readonly options: VerifyOptions
+  readonly busy: BusyLine
+  /** Ends the run between two effects. */
+  readonly signal: AbortSignal
+}
+
+const runVerification = async (invocation: Invocation, { world, localState, metrics, options, busy, signal }: VerifyRunDeps): Promise<VerifyRunResult> => {
+  const { terminal, interruption } = invocation
+  if (world.write === null) throw new Error('a verification needs a world with a write half')
+  const parts: VerifyPartReport[] = []
+  const ids = options.parts.map(getVerifyStepId)
+  let title = ''
+  const follow: EventSink = (event) => {
+    if (event.type === 'step.started') title = event.title
+    if (event.type === 'step.started') busy.update(title)
+    // A log needs no line for every sample.
+    else if (event.type === 'step.progress' && terminal.live) busy.update(`${title}: ${event.detail}`)
+    else if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
+  }
+  const deps: RunDeps<VerifyOptions> = {
+    scenario: buildVerifyRunbook(metrics, world.ports.kafka),
+    options,
+    ports: world.ports,
+    observe: world.observe,
+    diagnose: diagnoseCluster,
+    events: combineSinks(interruption.watch, follow),
+    interrupt: { signal, cause: () => interruption.cause() },
+    redact: terminal.redact,
+    actor: localState.actor,
+    force: [],
+    write: world.write,
+    store: localState.store,
+    lock: createReadOnlyLock(world.lock, localState.actor),
+    approver: NEVER_ASKED_APPROVER,
+    failureHandler: STOP_ON_FAILURE,
+    mode: 'scripted',
+    takeOver: null,
+    config: world.kind === 'lab' ? null : loadConfig(buildConfigRequest(invocation)).path,
+    clusterFlags: world.flags,
+    pastRunsSeconds: [],
+    pace: VERIFY_PACE,
+    timeout: world.timeout,
+  }
+  return { result: await startRun(deps), parts }
+}
+
+const WATCH_INTERVAL_MS: Millis = seconds(60)
 
 /** Commander has checked the name. */
-const partsOf = ({ args: [named] }: Invocation): readonly PartName[] => PARTS.filter((part) => named === undefined || part === named)
+const selectParts = ({ args: [named] }: Invocation): readonly VerifyPart[] => VERIFY_PARTS.filter((part) => named === undefined || part === named)
 
-const EXITS: Readonly<Record<Plain<ReturnType<typeof overall>>, Exit>> = { FAIL: 'failed', UNKNOWN: 'unknown', PASS: 'ok', INCONCLUSIVE: 'ok' }
+const EXIT_BY_GRADE: Readonly<Record<PlainWord<ReturnType<typeof computeOverallGrade>>, ExitName>> = {
+  FAIL: 'failed',
+  UNKNOWN: 'unknown',
+  PASS: 'ok',
+  INCONCLUSIVE: 'ok',
+}
 
-type Verify = (signal: AbortSignal) => Promise<VerificationView & { readonly exit: Exit }>
+type ClusterVerifier = (signal: AbortSignal) => Promise<VerificationView & { readonly exit: ExitName }>
 
-const diagnoseOf = ({ globals: { config } }: Invocation, { name, flags }: World): string => {
-  const words = ['kdr', 'diagnose', ...namedBy(flags, ['--cluster', name]), ...(config === undefined ? [] : ['--config', config])]
-  return words.map(shellWord).join(' ')
+const formatDiagnoseCommand = ({ globals: { config } }: Invocation, { name, flags }: World): string => {
+  const words = ['kdr', 'diagnose', ...substituteClusterFlags(flags, ['--cluster', name]), ...(config === undefined ? [] : ['--config', config])]
+  return words.map(shellQuote).join(' ')
 }
 
 /** Opens what each verification needs, and returns a function that runs one. */
-const verifier = async (invocation: Invocation, world: World, parts: readonly PartName[]): Promise<Verify> => {
+const createVerifier = async (invocation: Invocation, world: World, parts: readonly VerifyPart[]): Promise<ClusterVerifier> => {
   const { terminal, env, interruption } = invocation
-  const [keeping, metrics, target] = await Promise.all([openKeeping(env), openMetrics(world), world.ports.platform.identity(interruption.signal)])
-  const options = await verifyOptions(invocation, world, parts, target)
-  const saves = optionFlag(invocation, 'saveBaseline')
-  const file = optionText(invocation, 'junit')
+  const [localState, metrics, target] = await Promise.all([openLocalState(env), openClusterMetrics(world), world.ports.platform.identity(interruption.signal)])
+  const options = await buildVerifyOptions(invocation, world, parts, target)
+  const saves = isFlagSet(invocation, 'saveBaseline')
+  const file = getTextOption(invocation, 'junit')
   // Written first, so that a wrong path is a usage error before kdr does anything.
-  if (file !== undefined) writeJunit(file, verificationJunit([]))
-  const style = await styleFor(terminal)
+  if (file !== undefined) writeJunit(file, toVerificationJunit([]))
+  const style = await loadTextStyle(terminal)
   return async (signal) => {
-    const busy = busyLine(terminal, style)
-    const { result, parts: found } = await verifyOnce(invocation, { world, keeping, metrics, options, busy, signal }).finally(() => busy.close())
+    const busy = openBusyLine(terminal, style)
+    const { result, parts: found } = await runVerification(invocation, { world, localState, metrics, options, busy, signal }).finally(() => busy.close())
     if (found.length < parts.length) {
       signal.throwIfAborted()
       throw new KdrError(result.why, { code: 'not-verified', exit: result.exit, ...(result.hint === null ? {} : { hint: result.hint }) })
     }
     const checks = found.flatMap((part) => part.checks)
-    const exit = EXITS[plain(overall(checks))]
-    if (file !== undefined) writeJunit(file, terminal.redact(verificationJunit(found)))
-    if (saves) terminal.err(...wrap(keepBaseline(env, target, options.baseline, found), terminal.columns, '', '  '))
+    const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
+    if (file !== undefined) writeJunit(file, terminal.redact(toVerificationJunit(found)))
+    if (saves) terminal.err(...wrapText(saveBaselineIfHealthy(env, target, options.baseline, found), terminal.columns, '', '  '))
     return {
-      next: diagnoseOf(invocation, world),
+      next: formatDiagnoseCommand(invocation, world),
       run: result.run,
       cluster: world.name,
       at: world.ports.clock.now(),
@@ -67,39 +277,44 @@ const verifier = async (invocation: Invocation, world: World, parts: readonly Pa
 }
 
 /** While a recovery runs, there is nothing to verify yet. */
-const unlessLocked = async (verify: Verify, signal: AbortSignal, { terminal }: Invocation): Promise<Awaited<ReturnType<Verify>> | null> => {
+const verifyUnlessLocked = async (
+  verify: ClusterVerifier,
+  signal: AbortSignal,
+  { terminal }: Invocation,
+): Promise<Awaited<ReturnType<ClusterVerifier>> | null> => {
   try {
     return await verify(signal)
-  } catch (thrown) {
-    if (!(thrown instanceof KdrError && thrown.exit === 'locked')) throw thrown
-    terminal.err(...wrap(`${thrown.message}; kdr checks again later`, terminal.columns, '', '  '))
+  } catch (error) {
+    if (!(error instanceof KdrError && error.exit === 'locked')) throw error
+    terminal.err(...wrapText(`${error.message}; kdr checks again later`, terminal.columns, '', '  '))
     return null
   }
 }
 
-export const run = async (invocation: Invocation): Promise<Exit> => {
+export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const [interval, parts] = [intervalOf(invocation, AGAIN), partsOf(invocation)]
-  if (optionFlag(invocation, 'saveBaseline') && !parts.includes('performance'))
-    throw usage('--save-baseline needs the performance part', 'kdr verify --save-baseline, or kdr verify performance --save-baseline')
-  if (optionText(invocation, 'schemas') !== undefined && !parts.includes('system'))
-    throw usage('--schemas needs the system part', 'kdr verify system --schemas <file>')
+  const [interval, parts] = [getWatchInterval(invocation, WATCH_INTERVAL_MS), selectParts(invocation)]
+  if (isFlagSet(invocation, 'saveBaseline') && !parts.includes('performance'))
+    throw usageError('--save-baseline needs the performance part', 'kdr verify --save-baseline, or kdr verify performance --save-baseline')
+  if (getTextOption(invocation, 'schemas') !== undefined && !parts.includes('system'))
+    throw usageError('--schemas needs the system part', 'kdr verify system --schemas <file>')
   const world = await openWorld(invocation, 'write')
   try {
-    const verify = await verifier(invocation, world, parts)
+    const verify = await createVerifier(invocation, world, parts)
     if (interval !== null)
-      return await watch(invocation, world.ports.clock, interval, {
-        look: (signal) => unlessLocked(verify, signal, invocation),
+      return await watchUntilQuit(invocation, world.ports.clock, interval, {
+        poll: (signal) => verifyUnlessLocked(verify, signal, invocation),
         at: ({ at }) => at,
-        screen: (view, style) => screenLines(view, style, terminal.columns),
-        line: verificationLine,
-        json: verificationJson,
-        key: verificationKey,
+        screen: (view, style) => formatVerificationScreen(view, style, terminal.columns),
+        line: formatVerificationLogLine,
+        json: toVerificationJson,
+        key: computeVerificationKey,
         exit: ({ exit }) => exit,
       })
     const view = await verify(invocation.interruption.signal)
-    if (terminal.format === 'text') for (const line of verificationLines(view, await styleFor(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
-    else terminal.json(verificationJson(view))
+    if (terminal.format === 'text')
+      for (const line of formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
+    else terminal.json(toVerificationJson(view))
     return view.exit
   } finally {
     await world.close()

@@ -3,7 +3,7 @@ import { createServer, type RequestListener, type Server } from 'node:http'
 import { type AddressInfo, connect as connectSocket } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
 import { openConnect } from '../../../../src/adapters/connect/open-connect.ts'
-import { closedAddress } from '../../../helpers/closed.ts'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
 
 const servers: Server[] = []
 afterEach(() => {
@@ -68,7 +68,7 @@ describe('the connectors of a worker', () => {
   })
 
   it('are unknown if the port is closed or the answer takes too long', async () => {
-    await expect(reader().connectors(`http://${await closedAddress()}`, soon())).rejects.toMatchObject({ code: 'connect-unreachable' })
+    await expect(reader().connectors(`http://${await findClosedAddress()}`, soon())).rejects.toMatchObject({ code: 'connect-unreachable' })
     const silent = await listening(() => {})
     await expect(reader(null, 200).connectors(silent, soon())).rejects.toMatchObject({ code: 'connect-silent' })
   })

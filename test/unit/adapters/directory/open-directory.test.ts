@@ -4,9 +4,9 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, sy
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeEach, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../src/adapters/directory/open-directory.ts'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
-import { contentOf, namesOf, of } from '../../../contract/backup-store.contract.ts'
+import { listObjectNames, readObject, toSource } from '../../../contract/backup-store.contract.ts'
 
 const scratch = mkdtempSync(path.join(tmpdir(), 'kdr-directory-'))
 afterAll(() => rmSync(scratch, { recursive: true, force: true }))
@@ -15,22 +15,22 @@ let folder: string
 let store: BackupStore
 beforeEach(() => {
   folder = mkdtempSync(path.join(scratch, 'store-'))
-  store = openDirectory({ path: folder })
+  store = openDirectoryStore({ path: folder })
 })
 
 describe('openDirectory', () => {
   it('creates its folder with the first object, not before', async () => {
     const later = path.join(folder, 'a', 'b')
-    const made = openDirectory({ path: later, create: true })
-    expect(await namesOf(made)).toEqual([])
+    const made = openDirectoryStore({ path: later, create: true })
+    expect(await listObjectNames(made)).toEqual([])
     expect(await made.head('x', signal)).toBeNull()
     expect(readdirSync(folder)).toEqual([])
-    await made.put('x', of('x'), signal)
-    expect(await namesOf(openDirectory({ path: later }))).toEqual(['x'])
+    await made.put('x', toSource('x'), signal)
+    expect(await listObjectNames(openDirectoryStore({ path: later }))).toEqual(['x'])
   })
 
   it('writes objects that only their owner can read', async () => {
-    await store.put('x', of('x'), signal)
+    await store.put('x', toSource('x'), signal)
     expect(statSync(path.join(folder, 'x')).mode & 0o777).toBe(0o600)
     expect(readdirSync(folder)).toEqual(['x'])
   })
@@ -39,7 +39,10 @@ describe('openDirectory', () => {
     const file = path.join(folder, 'file')
     writeFileSync(file, '')
     for (const at of [file, path.join(file, 'below')]) {
-      const attempts = [() => namesOf(openDirectory({ path: at })), () => openDirectory({ path: at, create: true }).put('x', of('x'), signal)]
+      const attempts = [
+        () => listObjectNames(openDirectoryStore({ path: at })),
+        () => openDirectoryStore({ path: at, create: true }).put('x', toSource('x'), signal),
+      ]
       for (const attempt of attempts) await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
     }
   })
@@ -48,9 +51,9 @@ describe('openDirectory', () => {
     mkdirSync(path.join(folder, 'folder'))
     spawnSync('mkfifo', [path.join(folder, 'pipe')])
     symlinkSync('nowhere', path.join(folder, 'link'))
-    expect(await namesOf(store)).toEqual([])
-    for (const name of ['folder', 'pipe', 'link']) await expect(contentOf(store, name)).rejects.toMatchObject({ code: 'no-such-object' })
-    await expect(store.put('link', of('x'), signal)).rejects.toMatchObject({ code: 'object-exists' })
+    expect(await listObjectNames(store)).toEqual([])
+    for (const name of ['folder', 'pipe', 'link']) await expect(readObject(store, name)).rejects.toMatchObject({ code: 'no-such-object' })
+    await expect(store.put('link', toSource('x'), signal)).rejects.toMatchObject({ code: 'object-exists' })
   })
 })
 
@@ -63,7 +66,7 @@ describe('its lock', () => {
   const attempt = () =>
     store.lock('chain', 'bob', signal).then(
       () => 'taken',
-      (thrown) => thrown.code,
+      (error) => error.code,
     )
 
   it('is taken over if its process no longer runs on this machine', async () => {

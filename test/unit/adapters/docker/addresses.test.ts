@@ -1,50 +1,56 @@
 // How long a stopped container has to wait, so that no node looks for another one at its address.
 import { expect, it } from 'vitest'
-import { untilForgotten } from '../../../../src/adapters/docker/addresses.ts'
-import type { Container } from '../../../../src/adapters/docker/containers.ts'
+import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
+import { computeStaleDnsWindow } from '../../../../src/adapters/docker/nodes.ts'
 
 const NOW = Date.UTC(2026, 10, 24, 3, 15)
 const ago = (seconds: number): number => NOW - seconds * 1000
 
-const container = (id: string, [startedAt, finishedAt]: readonly [number, number | null], status = 'exited', address?: string, network = 'kafka'): Container =>
+const container = (
+  id: string,
+  [startedAt, finishedAt]: readonly [number, number | null],
+  status = 'exited',
+  address?: string,
+  network = 'kafka',
+): DockerContainer =>
   ({
     id,
     startedAt,
     finishedAt,
     status,
     inspected: { NetworkSettings: { Networks: { [network]: { IPAMConfig: address && { IPv4Address: address } } } } },
-  }) as unknown as Container
+  }) as unknown as DockerContainer
 const runs = container('1', [ago(900), null], 'running')
 const stopped = container('2', [ago(900), ago(10)])
 
 it('waits for nothing where no other address is free: the container gets its own again', () => {
-  expect(untilForgotten(stopped, [runs, stopped], NOW)).toBe(0)
+  expect(computeStaleDnsWindow(stopped, [runs, stopped], NOW)).toBe(0)
 })
 
 it('waits until a node that stopped with it is forgotten, whose address it may get', () => {
-  expect(untilForgotten(stopped, [runs, stopped, container('3', [ago(900), ago(4)])], NOW)).toBe(26_000)
+  expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(900), ago(4)])], NOW)).toBe(26_000)
 })
 
 it('waits until it is forgotten itself, where another one has started since', () => {
-  expect(untilForgotten(stopped, [runs, stopped, container('3', [ago(2), ago(12)], 'running')], NOW)).toBe(20_000)
+  expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(2), ago(12)], 'running')], NOW)).toBe(20_000)
 })
 
 it('waits no longer for what stopped long ago, or never ran', () => {
   const old = container('2', [ago(900), ago(31)])
-  expect(untilForgotten(old, [old, container('3', [ago(900), ago(600)]), container('4', [0, null], 'created')], NOW)).toBe(0)
+  expect(computeStaleDnsWindow(old, [old, container('3', [ago(900), ago(600)]), container('4', [0, null], 'created')], NOW)).toBe(0)
 })
 
 it('waits for nothing where compose gives it an address', () => {
   const fixed = container('2', [ago(900), ago(10)], 'exited', '172.20.0.12')
-  expect(untilForgotten(fixed, [fixed, container('3', [ago(900), ago(4)])], NOW)).toBe(0)
+  expect(computeStaleDnsWindow(fixed, [fixed, container('3', [ago(900), ago(4)])], NOW)).toBe(0)
 })
 
 it('never waits longer than names are remembered, whatever the clocks say', () => {
-  expect(untilForgotten(stopped, [stopped, container('3', [ago(900), ago(-5000)])], NOW)).toBe(30_000)
+  expect(computeStaleDnsWindow(stopped, [stopped, container('3', [ago(900), ago(-5000)])], NOW)).toBe(30_000)
 })
 
 it('waits for nothing on the network of the machine, or for containers on another one', () => {
   const host = container('2', [ago(900), ago(10)], 'exited', undefined, 'host')
-  expect(untilForgotten(host, [host, container('3', [ago(900), ago(4)], 'exited', undefined, 'host')], NOW)).toBe(0)
-  expect(untilForgotten(stopped, [stopped, container('3', [ago(900), ago(4)], 'exited', undefined, 'web')], NOW)).toBe(0)
+  expect(computeStaleDnsWindow(host, [host, container('3', [ago(900), ago(4)], 'exited', undefined, 'host')], NOW)).toBe(0)
+  expect(computeStaleDnsWindow(stopped, [stopped, container('3', [ago(900), ago(4)], 'exited', undefined, 'web')], NOW)).toBe(0)
 })

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { resolveEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
-import { sshArguments } from '../../../../src/adapters/docker/ssh.ts'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import { buildDialStdioArgs } from '../../../../src/adapters/docker/engine.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 let home = ''
@@ -27,13 +27,13 @@ const current = (name: string): void => {
 }
 const NOTHING = { host: null, context: null }
 const resolve = (said: { host?: string; context?: string } = {}, env: Record<string, string> = {}) =>
-  resolveEndpoint({ ...NOTHING, ...said }, { HOME: home, ...env })
+  resolveDockerEndpoint({ ...NOTHING, ...said }, { HOME: home, ...env })
 const codeOf = (act: () => unknown): string => {
   try {
     act()
-  } catch (thrown) {
-    if (thrown instanceof KdrError) return `${thrown.code} ${thrown.exit}`
-    throw thrown
+  } catch (error) {
+    if (error instanceof KdrError) return `${error.code} ${error.exit}`
+    throw error
   }
   return 'nothing was thrown'
 }
@@ -87,6 +87,6 @@ describe('an engine behind ssh', () => {
     ['ssh://me@box/run/user/1000/docker.sock', 'ssh://me@box docker --host unix:///run/user/1000/docker.sock system dial-stdio'],
     ['ssh://me@box/run/my%20own.sock', "ssh://me@box docker --host 'unix:///run/my own.sock' system dial-stdio"],
   ])('%s is reached with %s', (host, words) => {
-    expect(sshArguments(host).join(' ')).toBe(`-o BatchMode=yes -T -- ${words}`)
+    expect(buildDialStdioArgs(host).join(' ')).toBe(`-o BatchMode=yes -T -- ${words}`)
   })
 })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { collect, linesOf, unframe } from '../../../../src/adapters/docker/frames.ts'
+import { demuxFrames, readStreamUpTo, splitOutputLines } from '../../../../src/adapters/docker/engine.ts'
 
 const frame = (stream: 1 | 2, text: string): Buffer => {
   const content = Buffer.from(text)
@@ -12,29 +12,29 @@ const frame = (stream: 1 | 2, text: string): Buffer => {
 describe('multiplexed output', () => {
   it('reads 20,000 frames in one buffer', () => {
     const frames = Array.from({ length: 20_000 }, (_, at) => frame(at % 2 === 0 ? 1 : 2, `line ${at}\n`))
-    const { stdout, stderr, both } = unframe(Buffer.concat(frames))
-    const lines = linesOf(both.toString())
+    const { stdout, stderr, both } = demuxFrames(Buffer.concat(frames))
+    const lines = splitOutputLines(both.toString())
     expect(lines).toHaveLength(20_000)
     expect([lines[0], lines.at(-1)]).toEqual(['line 0', 'line 19999'])
-    expect(linesOf(stdout.toString())).toHaveLength(10_000)
-    expect(linesOf(stderr.toString())[0]).toBe('line 1')
+    expect(splitOutputLines(stdout.toString())).toHaveLength(10_000)
+    expect(splitOutputLines(stderr.toString())[0]).toBe('line 1')
   })
 
   it('joins a line that came in two frames, and keeps the start of a frame that was cut off', () => {
     const whole = Buffer.concat([frame(1, 'half a '), frame(1, 'line\nré'), frame(1, 'cut off here')])
-    expect(linesOf(unframe(whole.subarray(0, -5)).stdout.toString())).toEqual(['half a line', 'récut off'])
-    expect(unframe(Buffer.alloc(0)).both).toHaveLength(0)
+    expect(splitOutputLines(demuxFrames(whole.subarray(0, -5)).stdout.toString())).toEqual(['half a line', 'récut off'])
+    expect(demuxFrames(Buffer.alloc(0)).both).toHaveLength(0)
   })
 
   it('keeps no more of a stream than its limit', async () => {
     const chunks = async function* () {
       for (let at = 0; at < 100; at += 1) yield Buffer.alloc(1000, at)
     }
-    expect(await collect(chunks(), 2500)).toHaveLength(2500)
+    expect(await readStreamUpTo(chunks(), 2500)).toHaveLength(2500)
   })
 
   it('does not count a final line end as a line', () => {
-    expect(linesOf('a\r\nb\n')).toEqual(['a', 'b'])
-    expect(linesOf('')).toEqual([])
+    expect(splitOutputLines('a\r\nb\n')).toEqual(['a', 'b'])
+    expect(splitOutputLines('')).toEqual([])
   })
 })

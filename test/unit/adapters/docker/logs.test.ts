@@ -1,16 +1,16 @@
 // Where the log lines of one start begin.
 import { describe, expect, it } from 'vitest'
-import { beginOf } from '../../../../src/adapters/docker/logs.ts'
+import { computeLogBoundary } from '../../../../src/adapters/docker/logs.ts'
 
 describe('the lines of a start', () => {
   it('begin after the previous run ended, even if the engine recorded the start late', () => {
-    expect(beginOf(10_000, [2000, 9000])).toBe(9100)
-    expect(beginOf(10_000, [9900])).toBe(9950)
+    expect(computeLogBoundary(10_000, [2000, 9000])).toBe(9100)
+    expect(computeLogBoundary(10_000, [9900])).toBe(9950)
   })
 
   it('begin 100 ms before the start if no previous end is known', () => {
-    expect(beginOf(10_000, [])).toBe(9900)
-    expect(beginOf(10_000, [12_000])).toBe(9900)
-    expect(beginOf(Number.NEGATIVE_INFINITY, [12_000])).toBe(Number.NEGATIVE_INFINITY)
+    expect(computeLogBoundary(10_000, [])).toBe(9900)
+    expect(computeLogBoundary(10_000, [12_000])).toBe(9900)
+    expect(computeLogBoundary(Number.NEGATIVE_INFINITY, [12_000])).toBe(Number.NEGATIVE_INFINITY)
   })
 })

@@ -1,23 +1,29 @@
 // What the engine would do to a container as `docker inspect` shows it, and what to write or type to change that.
 import { expect, it } from 'vitest'
-import { typing } from '../../../../src/adapters/docker/commands.ts'
-import type { Container } from '../../../../src/adapters/docker/containers.ts'
-import { precautionsOf } from '../../../../src/adapters/docker/precautions.ts'
-import type { Role } from '../../../../src/model/member.ts'
+import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
+import { listDockerPrecautions } from '../../../../src/adapters/docker/nodes.ts'
+import { createDockerFormatter } from '../../../../src/adapters/docker/open-docker.ts'
+import type { NodeRole } from '../../../../src/model/node.ts'
 
-const container = (roles: readonly Role[], config: object, host: object, env: Readonly<Record<string, string>> = {}): Container =>
-  ({ name: 'kafka-1', service: 'kafka-1', roles, env: new Map(Object.entries(env)), inspected: { Config: config, HostConfig: host } }) as unknown as Container
-const docker = typing({ host: null, context: 'prod' })
+const container = (roles: readonly NodeRole[], config: object, host: object, env: Readonly<Record<string, string>> = {}): DockerContainer =>
+  ({
+    name: 'kafka-1',
+    service: 'kafka-1',
+    roles,
+    env: new Map(Object.entries(env)),
+    inspected: { Config: config, HostConfig: host },
+  }) as unknown as DockerContainer
+const docker = createDockerFormatter({ host: null, context: 'prod' })
 
 it("knows Docker's own 10 s, and a limit of memory", () => {
-  const [kafka] = precautionsOf([container(['broker'], { StopTimeout: null }, { Memory: 2e9 }, { KAFKA_HEAP_OPTS: '-Xmx1G' })], docker)
+  const [kafka] = listDockerPrecautions([container(['broker'], { StopTimeout: null }, { Memory: 2e9 }, { KAFKA_HEAP_OPTS: '-Xmx1G' })], docker)
   expect(kafka).toMatchObject({ grace: { value: 10_000 }, memory: { value: 2e9 }, heap: { value: 1024 ** 3 }, boots: false })
   expect(kafka?.remedies.restart?.commands).toEqual(['docker --context prod update --restart unless-stopped kafka-1'])
 })
 
 it('takes what the container says, and no limit for none', () => {
-  const [zookeeper] = precautionsOf([container(['zookeeper'], { StopTimeout: 120 }, { Memory: 0, RestartPolicy: { Name: 'unless-stopped' } })], docker)
+  const [zookeeper] = listDockerPrecautions([container(['zookeeper'], { StopTimeout: 120 }, { Memory: 0, RestartPolicy: { Name: 'unless-stopped' } })], docker)
   expect(zookeeper).toMatchObject({ grace: { value: 120_000 }, memory: { value: null }, boots: true })
 })
 
-it('leaves out containers without data', () => expect(precautionsOf([container(['schema-registry'], {}, {})], docker)).toEqual([]))
+it('leaves out containers without data', () => expect(listDockerPrecautions([container(['schema-registry'], {}, {})], docker)).toEqual([]))

@@ -1,9 +1,9 @@
 // Which address kdr dials for an advertised address. The containers have the fields of docker inspect that matter here.
 import { describe, expect, it } from 'vitest'
-import type { Container } from '../../../../src/adapters/docker/containers.ts'
-import { resolveEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
-import { routeTo } from '../../../../src/adapters/docker/route.ts'
-import type { Address } from '../../../../src/adapters/system/late-socket.ts'
+import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
+import { resolveContainerRoute } from '../../../../src/adapters/docker/dial.ts'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import type { SocketAddress } from '../../../../src/adapters/system/streams.ts'
 
 interface Cut {
   readonly status?: string
@@ -13,7 +13,7 @@ interface Cut {
   readonly mode?: string
 }
 
-const container = (service: string, { status = 'running', ip = '172.18.0.9', ports = {}, aliases = [], mode = 'lab_net' }: Cut = {}): Container =>
+const container = (service: string, { status = 'running', ip = '172.18.0.9', ports = {}, aliases = [], mode = 'lab_net' }: Cut = {}): DockerContainer =>
   ({
     id: `${service}0123456789ab`,
     name: `lab-${service}-1`,
@@ -27,67 +27,68 @@ const container = (service: string, { status = 'running', ip = '172.18.0.9', por
         Networks: ip === null ? {} : { lab_net: { IPAddress: status === 'running' ? ip : '', GlobalIPv6Address: '', Aliases: aliases } },
       },
     },
-  }) as unknown as Container
+  }) as unknown as DockerContainer
 
 const HOST_PORT = { '9092/tcp': [{ HostIp: '127.0.0.1', HostPort: '9093' }] }
 const OPEN_PORT = { '9092/tcp': [{ HostIp: '0.0.0.0', HostPort: '9093' }] }
-const here = { endpoint: resolveEndpoint({ host: 'unix:///x.sock', context: null }, {}), reachesContainers: true, absent: [] }
-const far = { endpoint: resolveEndpoint({ host: 'tcp://far.example:2376', context: null }, {}), reachesContainers: false, absent: [] }
+const here = { endpoint: resolveDockerEndpoint({ host: 'unix:///x.sock', context: null }, {}), reachesContainers: true, absent: [] }
+const far = { endpoint: resolveDockerEndpoint({ host: 'tcp://far.example:2376', context: null }, {}), reachesContainers: false, absent: [] }
 const desktop = { ...here, reachesContainers: false }
-const at = (text: string): Address => ({ host: text.slice(0, text.lastIndexOf(':')), port: Number(text.slice(text.lastIndexOf(':') + 1)) })
+const at = (text: string): SocketAddress => ({ host: text.slice(0, text.lastIndexOf(':')), port: Number(text.slice(text.lastIndexOf(':') + 1)) })
 
 describe('the engine is on this host', () => {
   const all = [container('kafka-1', { ip: '172.18.0.5' }), container('kafka-2', { ports: HOST_PORT, aliases: ['broker-two'] })]
 
   it.each(['kafka-2', 'lab-kafka-2-1', 'broker-two', 'KAFKA-2.', 'kafka-20123456789ab'.slice(0, 12), '172.18.0.9'])('finds the container by %s', (name) => {
-    expect(routeTo({ host: name, port: 29092 }, all, here)).toEqual(at('172.18.0.9:29092'))
+    expect(resolveContainerRoute({ host: name, port: 29092 }, all, here)).toEqual(at('172.18.0.9:29092'))
   })
 
   it('prefers the published port, otherwise dials the container', () => {
-    expect(routeTo(at('kafka-2:9092'), all, here)).toEqual(at('127.0.0.1:9093'))
-    expect(routeTo(at('localhost:9093'), all, here)).toEqual(at('127.0.0.1:9093'))
-    expect(routeTo(at('kafka-1:29092'), all, here)).toEqual(at('172.18.0.5:29092'))
+    expect(resolveContainerRoute(at('kafka-2:9092'), all, here)).toEqual(at('127.0.0.1:9093'))
+    expect(resolveContainerRoute(at('localhost:9093'), all, here)).toEqual(at('127.0.0.1:9093'))
+    expect(resolveContainerRoute(at('kafka-1:29092'), all, here)).toEqual(at('172.18.0.5:29092'))
   })
 
   it('does not change an address that belongs to no container', () => {
-    expect(routeTo(at('kafka.example:9092'), all, here)).toEqual(at('kafka.example:9092'))
-    expect(routeTo(at('127.0.0.1:8081'), all, here)).toEqual(at('127.0.0.1:8081'))
+    expect(resolveContainerRoute(at('kafka.example:9092'), all, here)).toEqual(at('kafka.example:9092'))
+    expect(resolveContainerRoute(at('127.0.0.1:8081'), all, here)).toEqual(at('127.0.0.1:8081'))
   })
 
   it('refuses the address of a stopped or removed container: another server could answer there', () => {
     const stopped = [container('kafka-2', { status: 'exited', ports: HOST_PORT })]
-    for (const address of ['kafka-2:29092', 'localhost:9093']) expect(routeTo(at(address), stopped, here)).toHaveProperty('refused')
-    expect(routeTo(at('kafka-3:29092'), all, { ...here, absent: ['kafka-3'] })).toHaveProperty('refused')
+    for (const address of ['kafka-2:29092', 'localhost:9093']) expect(resolveContainerRoute(at(address), stopped, here)).toHaveProperty('refused')
+    expect(resolveContainerRoute(at('kafka-3:29092'), all, { ...here, absent: ['kafka-3'] })).toHaveProperty('refused')
   })
 
   it('cannot reach a container without a network', () => {
     const cutOff = [container('kafka-2', { ip: null, ports: HOST_PORT })]
-    for (const address of ['kafka-2:29092', 'kafka-2:9092', 'localhost:9093']) expect(routeTo(at(address), cutOff, here)).toHaveProperty('unreachable')
+    for (const address of ['kafka-2:29092', 'kafka-2:9092', 'localhost:9093'])
+      expect(resolveContainerRoute(at(address), cutOff, here)).toHaveProperty('unreachable')
   })
 
   it('dials the running container of a service, not the stopped one', () => {
     const twins = [container('kafka', { status: 'exited' }), { ...container('kafka', { ip: '172.18.0.7' }), id: 'feedfeedfeedfeed', name: 'lab-kafka-2' }]
-    expect(routeTo(at('kafka:9092'), twins, here)).toEqual(at('172.18.0.7:9092'))
+    expect(resolveContainerRoute(at('kafka:9092'), twins, here)).toEqual(at('172.18.0.7:9092'))
   })
 
   it('dials a container on the host network at the address of its engine', () => {
-    expect(routeTo(at('kafka-1:9092'), [container('kafka-1', { mode: 'host' })], far)).toEqual(at('far.example:9092'))
+    expect(resolveContainerRoute(at('kafka-1:9092'), [container('kafka-1', { mode: 'host' })], far)).toEqual(at('far.example:9092'))
   })
 })
 
 describe('the engine is remote, or its containers have no reachable address', () => {
   it('dials published ports and localhost on the host of the engine', () => {
     const all = [container('kafka-2', { ports: OPEN_PORT })]
-    expect(routeTo(at('kafka-2:9092'), all, far)).toEqual(at('far.example:9093'))
-    expect(routeTo(at('localhost:9093'), all, far)).toEqual(at('far.example:9093'))
-    expect(routeTo(at('localhost:8081'), all, far)).toEqual(at('far.example:8081'))
-    expect(routeTo(at('kafka-2:9092'), all, desktop)).toEqual(at('127.0.0.1:9093'))
+    expect(resolveContainerRoute(at('kafka-2:9092'), all, far)).toEqual(at('far.example:9093'))
+    expect(resolveContainerRoute(at('localhost:9093'), all, far)).toEqual(at('far.example:9093'))
+    expect(resolveContainerRoute(at('localhost:8081'), all, far)).toEqual(at('far.example:8081'))
+    expect(resolveContainerRoute(at('kafka-2:9092'), all, desktop)).toEqual(at('127.0.0.1:9093'))
   })
 
   it('cannot reach a port that is unpublished, or published on the remote loopback only', () => {
-    expect(routeTo(at('kafka-2:29092'), [container('kafka-2')], far)).toHaveProperty('unreachable')
-    expect(routeTo(at('kafka-2:9092'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
-    expect(routeTo(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
-    expect(routeTo(at('kafka-2:29092'), [container('kafka-2')], desktop)).toHaveProperty('unreachable')
+    expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], far)).toHaveProperty('unreachable')
+    expect(resolveContainerRoute(at('kafka-2:9092'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
+    expect(resolveContainerRoute(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
+    expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], desktop)).toHaveProperty('unreachable')
   })
 })

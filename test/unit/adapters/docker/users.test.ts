@@ -1,10 +1,10 @@
 // Which services of a compose project use its cluster, according to their configuration.
 import type Docker from 'dockerode'
 import { describe, expect, it } from 'vitest'
-import type { Container } from '../../../../src/adapters/docker/containers.ts'
-import type { Engine } from '../../../../src/adapters/docker/engine.ts'
-import { usersOf } from '../../../../src/adapters/docker/users.ts'
-import { environmentOf, rolesOf } from '../../../../src/adapters/nodes/configured.ts'
+import { findClientServices } from '../../../../src/adapters/docker/applications.ts'
+import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
+import type { DockerEngine } from '../../../../src/adapters/docker/engine.ts'
+import { detectNodeRoles, parseNodeEnvironment } from '../../../../src/adapters/nodes/environment.ts'
 import { known } from '../../../../src/model/known.ts'
 
 const BROKER = {
@@ -13,8 +13,8 @@ const BROKER = {
   KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT://kafka-1:29092,OUTSIDE://localhost:9092,VPN://kafka.example.com:9095',
 }
 
-const container = (service: string, variables: Readonly<Record<string, string>>, args: readonly string[] = [], network = 'shop_default'): Container => {
-  const env = environmentOf(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
+const container = (service: string, variables: Readonly<Record<string, string>>, args: readonly string[] = [], network = 'shop_default'): DockerContainer => {
+  const env = parseNodeEnvironment(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
   const inspected = { Path: args[0] ?? 'run', Args: args.slice(1), Config: { Hostname: 'abc' }, HostConfig: { NetworkMode: network } }
   return {
     id: service,
@@ -22,7 +22,7 @@ const container = (service: string, variables: Readonly<Record<string, string>>,
     service,
     labels: {},
     env,
-    roles: rolesOf(env),
+    roles: detectNodeRoles(env),
     status: 'running',
     startedAt: 1,
     finishedAt: null,
@@ -30,10 +30,10 @@ const container = (service: string, variables: Readonly<Record<string, string>>,
   }
 }
 
-const found = async (all: readonly Container[], named: readonly string[] = []) => {
+const found = async (all: readonly DockerContainer[], named: readonly string[] = []) => {
   // No other project is involved, so kdr does not call the engine.
-  const look = { engine: {} as Engine, all: [container('kafka-1', BROKER), ...all], wanted: known([], 'files') }
-  const users = await usersOf(
+  const look = { engine: {} as DockerEngine, all: [container('kafka-1', BROKER), ...all], wanted: known([], 'files') }
+  const users = await findClientServices(
     { ...look, node: { name: 'n', reachesContainers: true }, disk: async () => ({ id: known(1, ''), volumes: [] }), exits: new Map() },
     'shop',
     named,

@@ -4,8 +4,8 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { nodesOn } from '../../../../src/adapters/hosts/members.ts'
-import type { Ssh } from '../../../../src/adapters/hosts/ssh.ts'
+import { listHostNodes } from '../../../../src/adapters/hosts/nodes.ts'
+import type { SshClient } from '../../../../src/adapters/hosts/ssh.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -14,7 +14,7 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 /** `dead` hosts do not answer; the others are this machine. */
-const ssh = (dead: readonly string[] = []): Ssh => ({
+const ssh = (dead: readonly string[] = []): SshClient => ({
   run: (host, [program = '', ...args], signal) =>
     new Promise((resolve, reject) => {
       if (dead.includes(host)) return reject(new Error(`ssh ${host} failed: no route to host`))
@@ -38,7 +38,7 @@ const service = (settings: string, shown = 'ActiveState=failed\nResult=oom-kill\
   chmodSync(path.join(folder, 'bin', 'systemctl'), 0o755)
 }
 
-const look = (hosts: readonly string[], dead?: readonly string[]) => nodesOn(ssh(dead), hosts, [], AbortSignal.timeout(20_000))
+const look = (hosts: readonly string[], dead?: readonly string[]) => listHostNodes(ssh(dead), hosts, [], AbortSignal.timeout(20_000))
 
 describe('a service of systemd', () => {
   it('is known by its settings and its disk, with the way in which it ended', async () => {

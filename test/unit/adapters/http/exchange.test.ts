@@ -8,10 +8,10 @@ import { type AddressInfo, connect, createServer as createPlain, type Server as 
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
-import { exchange, type HttpConnection } from '../../../../src/adapters/http/exchange.ts'
+import { type HttpConnection, sendHttpRequest } from '../../../../src/adapters/http/client.ts'
 import { openSchemaRegistry } from '../../../../src/adapters/schema-registry/open-registry.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import { closedAddress } from '../../../helpers/closed.ts'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
 
 const open: (Server | PlainServer)[] = []
 afterEach(() => {
@@ -32,7 +32,7 @@ const serving = async (answer: RequestListener): Promise<string> => `http://127.
 const here: HttpConnection = { dial: (_, port) => connect({ host: '127.0.0.1', port }), ca: null, auth: null, timeout: 1000 }
 const soon = () => AbortSignal.timeout(5000)
 const get = (at: string, connection: Partial<HttpConnection> = {}, signal = soon()) =>
-  exchange('it', at, { method: 'GET', path: '/x?y=z', accept: 'application/json' }, { ...here, ...connection }, signal)
+  sendHttpRequest('it', at, { method: 'GET', path: '/x?y=z', accept: 'application/json' }, { ...here, ...connection }, signal)
 
 describe('a request', () => {
   it('is sent unchanged, and its answer returned unchanged', async () => {
@@ -45,7 +45,7 @@ describe('a request', () => {
       })
     })
     const body = { type: 'application/thing', json: { snow: '雪' } }
-    const answer = await exchange('it', at, { method: 'PUT', path: '/a%2Fb?c', accept: '*/*', body }, here, soon())
+    const answer = await sendHttpRequest('it', at, { method: 'PUT', path: '/a%2Fb?c', accept: '*/*', body }, here, soon())
     expect([answer.status, JSON.parse(answer.text)]).toEqual([418, { method: 'PUT', url: '/a%2Fb?c', type: 'application/thing', body: '{"snow":"雪"}' }])
   })
 
@@ -69,7 +69,7 @@ describe('a request', () => {
   })
 
   it('to a closed port is unreachable; to a server that hangs up, it failed', async () => {
-    await expect(get(`http://${await closedAddress()}`)).rejects.toMatchObject({ code: 'it-unreachable' })
+    await expect(get(`http://${await findClosedAddress()}`)).rejects.toMatchObject({ code: 'it-unreachable' })
     const hangsUp = `http://127.0.0.1:${await listen(createPlain((socket) => socket.destroy()))}`
     await expect(get(hangsUp)).rejects.toMatchObject({ code: 'it-failed' })
   })
@@ -146,7 +146,7 @@ describe('over TLS', () => {
   const failure = (attempt: Promise<unknown>): Promise<KdrError> =>
     attempt.then(
       () => Promise.reject(new Error('it was answered')),
-      (thrown: unknown) => (thrown instanceof KdrError ? thrown : Promise.reject(thrown)),
+      (error: unknown) => (error instanceof KdrError ? error : Promise.reject(error)),
     )
 
   it('accepts only the server with the requested name and a trusted certificate', async () => {

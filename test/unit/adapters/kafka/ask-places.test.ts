@@ -1,9 +1,8 @@
 // Questions to the leaders in Metadata that kdr has just read. Another broker may lead since then.
 import { expect, test } from 'vitest'
-import { askLeaders } from '../../../../src/adapters/kafka/ask-places.ts'
-import type { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import type { Place } from '../../../../src/adapters/kafka/leaders.ts'
-import { ListOffsets } from '../../../../src/adapters/kafka/messages/offsets.ts'
+import type { BrokerRoute, ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { requestFromLeaders } from '../../../../src/adapters/kafka/connection/routing.ts'
+import { ListOffsets } from '../../../../src/adapters/kafka/messages/records.ts'
 
 const never = new AbortController().signal
 const NOT_LEADER = 6
@@ -15,9 +14,9 @@ interface Asked {
 }
 
 /** Each broker answers for what it leads by `LEADERS`. `recent` is what kdr has read before. */
-const clusterOf = (recent: readonly Place[] | null) => {
+const clusterOf = (recent: readonly BrokerRoute[] | null) => {
   const asked: string[] = []
-  const placeOf = ({ topic }: { topic: string }): Place => {
+  const placeOf = ({ topic }: { topic: string }): BrokerRoute => {
     const endpoint = LEADERS[topic]
     return endpoint == null ? { why: 'the partition has no leader' } : { endpoint }
   }
@@ -29,12 +28,12 @@ const clusterOf = (recent: readonly Place[] | null) => {
     asked.push(`${endpoint}: ${partitions.map(({ topic }) => topic).join(' ')}`)
     return partitions.map((row) => ({ ...row, error: LEADERS[row.topic] === endpoint ? 0 : NOT_LEADER, offset: 7n })).reverse()
   }
-  return { asked, cluster: { recentLeaders: () => recent, leaders, ask } as unknown as Cluster }
+  return { asked, cluster: { recentLeaders: () => recent, leaders, ask } as unknown as ClusterClient }
 }
 
-const errorsOf = async (cluster: Cluster) => {
+const errorsOf = async (cluster: ClusterClient) => {
   const question = (partitions: Asked['partitions']) => ({ replica: -1, isolation: 0, timestamp: -1n, partitions })
-  const told = await askLeaders(cluster, ROWS, ListOffsets, question, never)
+  const told = await requestFromLeaders(cluster, ROWS, ListOffsets, question, never)
   return told.map((one) => ('answer' in one ? `${one.answer.topic} ${one.answer.error} ${one.by}` : one.why))
 }
 

@@ -3,8 +3,8 @@
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { readCommitted, writeBatch } from '../../../../src/adapters/kafka/batches.ts'
-import { crc32c } from '../../../../src/model/batches/crc.ts'
+import { decodeCommittedRecords, encodePlainBatch } from '../../../../src/adapters/kafka/data/records.ts'
+import { crc32c } from '../../../../src/model/batches/batch.ts'
 
 const AT = 1_700_000_000_000
 const TRANSACTIONAL = 0x10
@@ -26,15 +26,15 @@ const at = (offset: bigint, batch: Buffer, change: { attributes?: number; produc
 }
 
 const text = (...values: string[]) =>
-  writeBatch(
+  encodePlainBatch(
     values.map((value) => ({ key: null, value: Buffer.from(value) })),
     AT,
   )
 const marker = (offset: bigint, producerId: bigint, commit: boolean) => {
   const key = Buffer.from([0, 0, 0, commit ? 1 : 0])
-  return at(offset, writeBatch([{ key, value: Buffer.alloc(6) }], AT), { attributes: CONTROL | TRANSACTIONAL, producerId })
+  return at(offset, encodePlainBatch([{ key, value: Buffer.alloc(6) }], AT), { attributes: CONTROL | TRANSACTIONAL, producerId })
 }
-const values = (read: Awaited<ReturnType<typeof readCommitted>>) => read.records.map((record) => `${record.offset}:${record.value}`)
+const values = (read: Awaited<ReturnType<typeof decodeCommittedRecords>>) => read.records.map((record) => `${record.offset}:${record.value}`)
 
 /** The same batch with compressed records. */
 const gzipped = (batch: Buffer): Buffer => {
@@ -47,7 +47,7 @@ const gzipped = (batch: Buffer): Buffer => {
 
 describe('a batch', () => {
   test("has Kafka's layout, byte by byte", () => {
-    const batch = writeBatch([{ key: Buffer.from('k'), value: Buffer.from('v') }], 1)
+    const batch = encodePlainBatch([{ key: Buffer.from('k'), value: Buffer.from('v') }], 1)
     expect(batch.subarray(0, FIELD.crc).toString('hex')).toBe('0000000000000000' + '0000003a' + 'ffffffff' + '02')
     expect(batch.subarray(FIELD.signed, FIELD.payload).toString('hex')).toBe(
       ['0000', '00000000', '0000000000000001'.repeat(2), 'ffffffffffffffff', 'ffff', 'ffffffff', '00000001'].join(''),
@@ -60,8 +60,8 @@ describe('a batch', () => {
     const input = fc.array(fc.record({ key: bytes, value: bytes }), { minLength: 1, maxLength: 20 })
     await fc.assert(
       fc.asyncProperty(input, fc.boolean(), async (records, compress) => {
-        const plain = at(100n, writeBatch(records, AT))
-        const read = await readCommitted(compress ? gzipped(plain) : plain, 0n, [])
+        const plain = at(100n, encodePlainBatch(records, AT))
+        const read = await decodeCommittedRecords(compress ? gzipped(plain) : plain, 0n, [])
         expect(read.records).toEqual(records.map((record, delta) => ({ ...record, offset: 100n + BigInt(delta), timestamp: AT })))
         expect(read.next).toBe(100n + BigInt(records.length))
       }),
@@ -69,12 +69,12 @@ describe('a batch', () => {
   })
 
   test('that starts before the requested offset gives only records from that offset on', async () => {
-    expect(values(await readCommitted(at(5n, text('a', 'b', 'c')), 6n, []))).toEqual(['6:b', '7:c'])
+    expect(values(await decodeCommittedRecords(at(5n, text('a', 'b', 'c')), 6n, []))).toEqual(['6:b', '7:c'])
   })
 
   test('that is cut off is read by the next fetch', async () => {
     const bytes = Buffer.concat([at(0n, text('a')), at(1n, text('b')).subarray(0, 65)])
-    const read = await readCommitted(bytes, 0n, [])
+    const read = await decodeCommittedRecords(bytes, 0n, [])
     expect(values(read)).toEqual(['0:a'])
     expect(read.next).toBe(1n)
   })
@@ -83,27 +83,27 @@ describe('a batch', () => {
     const batch = at(3n, text('abc'))
     const last = batch.length - 2
     batch[last] = (batch[last] ?? 0) ^ 1
-    await expect(readCommitted(batch, 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch', message: expect.stringContaining('offset 3') })
+    await expect(decodeCommittedRecords(batch, 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch', message: expect.stringContaining('offset 3') })
   })
 
   test('with an impossible length is refused, not read forever', async () => {
     const batch = text('abc')
     batch.writeInt32BE(-12, FIELD.length)
-    await expect(readCommitted(batch, 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch' })
+    await expect(decodeCommittedRecords(batch, 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch' })
   })
 
   test('in an old message format is refused, and the error says so', async () => {
     const batch = text('abc')
     batch[16] = 1
-    await expect(readCommitted(batch, 0n, [])).rejects.toMatchObject({ code: 'old-message-format' })
+    await expect(decodeCommittedRecords(batch, 0n, [])).rejects.toMatchObject({ code: 'old-message-format' })
   })
 
   test('compressed with an unknown codec is refused, and the error says so', async () => {
-    await expect(readCommitted(at(0n, text('a'), { attributes: 7 }), 0n, [])).rejects.toMatchObject({ code: 'codec-unknown' })
+    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 7 }), 0n, [])).rejects.toMatchObject({ code: 'codec-unknown' })
   })
 
   test('with damaged compressed records is refused', async () => {
-    await expect(readCommitted(at(0n, text('a'), { attributes: 1 }), 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch' })
+    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 1 }), 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch' })
   })
 })
 
@@ -117,17 +117,17 @@ describe('transactions', () => {
       marker(4n, 8n, true),
       marker(5n, 7n, true),
     ])
-    const read = await readCommitted(bytes, 0n, [{ producerId: 7n, firstOffset: 0n }])
+    const read = await decodeCommittedRecords(bytes, 0n, [{ producerId: 7n, firstOffset: 0n }])
     expect(values(read)).toEqual(['1:kept', '3:again'])
     expect(read.next).toBe(6n)
   })
 
   test('a fetch with only markers still advances `next`', async () => {
-    expect(await readCommitted(marker(9n, 7n, false), 9n, [])).toEqual({ records: [], next: 10n })
+    expect(await decodeCommittedRecords(marker(9n, 7n, false), 9n, [])).toEqual({ records: [], next: 10n })
   })
 
   test('records of the same producer outside a transaction are returned', async () => {
-    const read = await readCommitted(at(0n, text('plain'), { producerId: 7n }), 0n, [{ producerId: 7n, firstOffset: 0n }])
+    const read = await decodeCommittedRecords(at(0n, text('plain'), { producerId: 7n }), 0n, [{ producerId: 7n, firstOffset: 0n }])
     expect(values(read)).toEqual(['0:plain'])
   })
 })

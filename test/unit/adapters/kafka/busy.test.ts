@@ -2,19 +2,18 @@
 // ApiVersions and Metadata, and lists no topic.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
+import { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
 import { Metadata } from '../../../../src/adapters/kafka/messages/metadata.ts'
-import { WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 
 const API_VERSIONS = 18
 const never = new AbortController().signal
 let server: Server | undefined
-let cluster: Cluster | undefined
+let cluster: ClusterClient | undefined
 const sockets: Socket[] = []
 
 /** `after`: the time until the broker answers, in ms, for all topics and for none (a ping); null: it never does. */
-const brokerThatAnswers = async (after: { readonly all: number | null; readonly ping: number | null }): Promise<Cluster> => {
+const brokerThatAnswers = async (after: { readonly all: number | null; readonly ping: number | null }): Promise<ClusterClient> => {
   let port = 0
   const metadata = () =>
     new WireWriter()
@@ -52,7 +51,7 @@ const brokerThatAnswers = async (after: { readonly all: number | null; readonly 
   await new Promise<void>((resolve) => server?.listen(0, '127.0.0.1', resolve))
   const address = server.address()
   port = typeof address === 'object' ? (address?.port ?? 0) : 0
-  cluster = new Cluster([`127.0.0.1:${port}`], {
+  cluster = new ClusterClient([`127.0.0.1:${port}`], {
     clientId: 'kdr',
     tls: null,
     sasl: null,

@@ -4,10 +4,9 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { afterEach, expect, test } from 'vitest'
-import { Link, type WhenLate } from '../../../../src/adapters/kafka/link.ts'
-import { ListGroups } from '../../../../src/adapters/kafka/messages/access.ts'
-import { WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { BrokerLink, type LinkTimeoutMode } from '../../../../src/adapters/kafka/connection/link.ts'
+import { ListGroups } from '../../../../src/adapters/kafka/messages/groups.ts'
+import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 const API_VERSIONS = 18
@@ -53,9 +52,9 @@ const slowBroker = async (name = 'g') => {
   return { port: typeof address === 'object' ? (address?.port ?? 0) : 0, release }
 }
 
-const linkTo = (port: number, whenLate: WhenLate) => {
+const linkTo = (port: number, whenLate: LinkTimeoutMode) => {
   const dial = (host: string, to: number) => connect({ host, port: to })
-  return new Link(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 }, whenLate)
+  return new BrokerLink(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 }, whenLate)
 }
 
 const never = new AbortController().signal

@@ -2,10 +2,9 @@
 // The mock server has logs, and answers like ListOffsets v6.
 import { connect, createServer, type Server } from 'node:net'
 import { afterEach, expect, it } from 'vitest'
-import { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import { readOffsets } from '../../../../src/adapters/kafka/offsets.ts'
-import { WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { listPartitionOffsets } from '../../../../src/adapters/kafka/admin/offsets.ts'
+import { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 
 const never = new AbortController().signal
 const API_VERSIONS = 18
@@ -23,7 +22,7 @@ interface Partition {
 }
 
 let server: Server | undefined
-let cluster: Cluster | undefined
+let cluster: ClusterClient | undefined
 
 afterEach(() => {
   cluster?.close()
@@ -89,7 +88,7 @@ const offsets = (request: WireReader, partitions: readonly Partition[]): WireWri
     .tags()
 }
 
-const serve = async (partitions: readonly Partition[]): Promise<Cluster> => {
+const serve = async (partitions: readonly Partition[]): Promise<ClusterClient> => {
   let port = 0
   server = createServer((socket) => {
     socket.on('error', () => {})
@@ -127,7 +126,7 @@ const serve = async (partitions: readonly Partition[]): Promise<Cluster> => {
   const address = server.address()
   port = typeof address === 'object' ? (address?.port ?? 0) : 0
   const dial = (host: string, to: number) => connect({ host, port: to })
-  cluster = new Cluster([`127.0.0.1:${port}`], { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 2000 })
+  cluster = new ClusterClient([`127.0.0.1:${port}`], { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 2000 })
   return cluster
 }
 
@@ -143,7 +142,7 @@ it('the epoch is that of the record with the latest time, in any order of times'
     { leader: 1, log: at(6, 1n) },
   ])
   const partitions = [0, 1, 2, 3, 4, 5].map((partition) => ({ topic: 't', partition }))
-  const answers = await readOffsets(asked, { ask: 'local-epoch', broker: 1 }, partitions, never)
+  const answers = await listPartitionOffsets(asked, { ask: 'local-epoch', broker: 1 }, partitions, never)
   expect(answers.map(({ leaderEpoch }) => leaderEpoch)).toEqual([7, 5, null, 0, null, null])
   expect(answers.slice(4).map(({ offset }) => (offset.known ? null : offset.why))).toEqual([
     'KAFKA_STORAGE_ERROR',

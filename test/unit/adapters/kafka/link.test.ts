@@ -2,7 +2,7 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { afterEach, describe, expect, test } from 'vitest'
-import { type KafkaSettings, openKafka } from '../../../../src/adapters/kafka/open.ts'
+import { type KafkaSettings, openKafka } from '../../../../src/adapters/kafka/open-kafka.ts'
 
 const servers: { server: Server; sockets: Socket[] }[] = []
 

@@ -1,18 +1,18 @@
 // Requests about thousands of topics: their number, their size, and which topic an error belongs to.
 import { beforeEach, expect, test } from 'vitest'
-import { alterTopics } from '../../../../src/adapters/kafka/changes.ts'
-import type { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import type { ConfigChange } from '../../../../src/adapters/kafka/messages/configs.ts'
+import { alterTopicConfigs } from '../../../../src/adapters/kafka/admin/configs.ts'
+import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import type { ResourceConfigChange } from '../../../../src/adapters/kafka/messages/configs.ts'
 
 const NOT_CONTROLLER = 41
 const POLICY_VIOLATION = 44
 const signal = new AbortController().signal
 
 let lookedUp: number
-let asked: { readonly endpoint: string; readonly topics: readonly ConfigChange[] }[]
+let asked: { readonly endpoint: string; readonly topics: readonly ResourceConfigChange[] }[]
 /** The error for a topic. */
 let errorOf: (name: string) => number
-let cluster: Cluster
+let cluster: ClusterClient
 
 beforeEach(() => {
   lookedUp = 0
@@ -23,11 +23,11 @@ beforeEach(() => {
       lookedUp += 1
       return `controller-${lookedUp}`
     },
-    ask: async (endpoint: string, _lane: string, _message: unknown, topics: readonly ConfigChange[]) => {
+    ask: async (endpoint: string, _lane: string, _message: unknown, topics: readonly ResourceConfigChange[]) => {
       asked.push({ endpoint, topics })
       return topics.map(({ name }) => ({ name, error: errorOf(name), message: null }))
     },
-  } as unknown as Cluster
+  } as unknown as ClusterClient
 })
 
 const topics = (count: number, keys: number) => {
@@ -36,22 +36,22 @@ const topics = (count: number, keys: number) => {
 }
 
 test('the settings of many topics change in few requests, after one look for the controller', async () => {
-  expect((await alterTopics(cluster, topics(1000, 10), signal)).size).toBe(0)
+  expect((await alterTopicConfigs(cluster, topics(1000, 10), signal)).size).toBe(0)
   expect(asked.map((request) => request.topics.length)).toEqual(Array.from({ length: 10 }, () => 100))
   expect(new Set(asked.flatMap((request) => request.topics.map(({ name }) => name))).size).toBe(1000)
   expect(lookedUp).toBe(1)
 })
 
 test('no request has more changes than a controller accepts at once', async () => {
-  await alterTopics(cluster, topics(100, 30), signal)
+  await alterTopicConfigs(cluster, topics(100, 30), signal)
   expect(asked.map((request) => request.topics.length)).toEqual([66, 34])
-  expect(await alterTopics(cluster, new Map(), signal)).toEqual(new Map())
+  expect(await alterTopicConfigs(cluster, new Map(), signal)).toEqual(new Map())
   expect(asked).toHaveLength(2)
 })
 
 test('an error stays with its topic', async () => {
   errorOf = (name) => (name === 't7' || name === 't250' ? POLICY_VIOLATION : 0)
-  expect([...(await alterTopics(cluster, topics(300, 2), signal))]).toEqual([
+  expect([...(await alterTopicConfigs(cluster, topics(300, 2), signal))]).toEqual([
     ['t7', 'POLICY_VIOLATION'],
     ['t250', 'POLICY_VIOLATION'],
   ])
@@ -59,6 +59,6 @@ test('an error stays with its topic', async () => {
 
 test('a request to a broker that is no longer the controller goes to the new one', async () => {
   errorOf = () => (lookedUp === 1 ? NOT_CONTROLLER : 0)
-  expect((await alterTopics(cluster, topics(150, 1), signal)).size).toBe(0)
+  expect((await alterTopicConfigs(cluster, topics(150, 1), signal)).size).toBe(0)
   expect(asked.map(({ endpoint }) => endpoint)).toEqual(['controller-1', 'controller-2', 'controller-2'])
 })

@@ -1,8 +1,7 @@
 // Builds the cluster metadata from controller log records, in the layouts of Kafka's metadata/*.json.
 import { describe, expect, it } from 'vitest'
-import { MetadataImage } from '../../../../src/adapters/kafka/metadata-image.ts'
-import { readMetadataRecord } from '../../../../src/adapters/kafka/metadata-records.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { MetadataImage, parseMetadataRecord } from '../../../../src/adapters/kafka/admin/metadata-image.ts'
+import { WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 
 const ID = 'AAAAAAAAAAAAAAAAAAAAAg'
 const OTHER = 'AAAAAAAAAAAAAAAAAAAAAw'
@@ -60,7 +59,7 @@ const transaction = (key: 23 | 24 | 25) => record(key, 0, (writer) => writer.tag
 const imageOf = (...records: readonly Buffer[]): MetadataImage => {
   const image = new MetadataImage()
   for (const each of records) {
-    const read = readMetadataRecord(each)
+    const read = parseMetadataRecord(each)
     if (read !== null) image.apply(read)
   }
   return image
@@ -121,7 +120,7 @@ describe('the metadata log', () => {
   })
 
   it('rejects records of an unknown version, and skips record types that kdr does not need', () => {
-    expect(() => readMetadataRecord(partition(3, 0, ID, [1]))).toThrow(/record 3 in version 3/)
-    expect(readMetadataRecord(record(20, 0, (writer) => writer.tags()))).toBeNull()
+    expect(() => parseMetadataRecord(partition(3, 0, ID, [1]))).toThrow(/record 3 in version 3/)
+    expect(parseMetadataRecord(record(20, 0, (writer) => writer.tags()))).toBeNull()
   })
 })

@@ -2,28 +2,27 @@
 // answers have the layout of that version.
 import { connect, createServer, type Server } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
-import { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import { readQuorum } from '../../../../src/adapters/kafka/controller-queries.ts'
-import { Link } from '../../../../src/adapters/kafka/link.ts'
-import type { Message } from '../../../../src/adapters/kafka/message.ts'
-import { DescribeQuorum } from '../../../../src/adapters/kafka/messages/controller.ts'
+import { readKraftQuorum } from '../../../../src/adapters/kafka/admin/controller.ts'
+import { listAclBindings, listScramUsers } from '../../../../src/adapters/kafka/admin/security.ts'
+import { listAllTransactions } from '../../../../src/adapters/kafka/admin/transactions.ts'
+import { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { BrokerLink } from '../../../../src/adapters/kafka/connection/link.ts'
 import { FindCoordinator, OffsetFetch } from '../../../../src/adapters/kafka/messages/groups.ts'
-import { DescribeLogDirs } from '../../../../src/adapters/kafka/messages/log-dirs.ts'
 import { Metadata } from '../../../../src/adapters/kafka/messages/metadata.ts'
-import { ListOffsets, LOCAL, MAX_TIMESTAMP } from '../../../../src/adapters/kafka/messages/offsets.ts'
-import { readAcls, readScramUsers } from '../../../../src/adapters/kafka/rights.ts'
-import { readTransactions } from '../../../../src/adapters/kafka/transactions.ts'
-import { WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { DescribeQuorum } from '../../../../src/adapters/kafka/messages/quorum.ts'
+import { DEBUGGING_REPLICA_ID, ListOffsets, MAX_TIMESTAMP } from '../../../../src/adapters/kafka/messages/records.ts'
+import { DescribeLogDirs } from '../../../../src/adapters/kafka/messages/topics.ts'
+import type { WireMessage } from '../../../../src/adapters/kafka/protocol/message.ts'
+import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 const API_VERSIONS = 18
 const never = new AbortController().signal
 let server: Server | undefined
-let link: Link | undefined
+let link: BrokerLink | undefined
 
 /** Offers version `newest` of one API, and answers each of its requests with the next of `answers`. */
-const offering = async ({ key }: Pick<Message<never, unknown>, 'key'>, newest: number, answers: readonly WireWriter[]) => {
+const offering = async ({ key }: Pick<WireMessage<never, unknown>, 'key'>, newest: number, answers: readonly WireWriter[]) => {
   const asked: number[] = []
   server = createServer((socket) => {
     socket.on('error', () => {})
@@ -42,20 +41,26 @@ const offering = async ({ key }: Pick<Message<never, unknown>, 'key'>, newest: n
   const address = server.address()
   const port = typeof address === 'object' ? (address?.port ?? 0) : 0
   const dial = (host: string, to: number) => connect({ host, port: to })
-  link = new Link(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 2000 })
+  link = new BrokerLink(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 2000 })
   return { link, asked }
 }
 
 /** A cluster that offers only the requests in `answers`. */
-const clusterOf = (answers: Readonly<Record<string, unknown>>): Cluster => {
+const clusterOf = (answers: Readonly<Record<string, unknown>>): ClusterClient => {
   const by = 'kafka-1:9092'
   const answer = { brokers: [{ id: 1, host: 'kafka-1', port: 9092, rack: null }], clusterId: 'c', controllerId: 1, topics: [] }
-  const ask = async (_: string, _lane: string, { name }: Pick<Message<never, unknown>, 'name'>) => {
+  const ask = async (_: string, _lane: string, { name }: Pick<WireMessage<never, unknown>, 'name'>) => {
     if (name in answers) return answers[name]
     throw new KdrError(`${by} does not offer ${name} v0`, { code: 'api-not-offered' })
   }
-  const link = () => ({ offers: async ({ name }: Pick<Message<never, unknown>, 'name'>) => name in answers })
-  return { ask, link, controller: async () => by, freshest: async () => ({ answer, by }), registered: async () => new Map([[1, by]]) } as unknown as Cluster
+  const link = () => ({ offers: async ({ name }: Pick<WireMessage<never, unknown>, 'name'>) => name in answers })
+  return {
+    ask,
+    link,
+    controller: async () => by,
+    freshest: async () => ({ answer, by }),
+    registered: async () => new Map([[1, by]]),
+  } as unknown as ClusterClient
 }
 
 afterEach(() => {
@@ -101,7 +106,7 @@ describe('a broker of Kafka 2.8', () => {
         .tags(),
     )
     const broker = await offering(ListOffsets, 6, [row.tags()])
-    const question = { replica: LOCAL, isolation: 0, timestamp: MAX_TIMESTAMP, partitions: [{ topic: 't', partition: 0 }] }
+    const question = { replica: DEBUGGING_REPLICA_ID, isolation: 0, timestamp: MAX_TIMESTAMP, partitions: [{ topic: 't', partition: 0 }] }
     await expect(broker.link.ask(ListOffsets, question, never)).rejects.toMatchObject({ code: 'api-not-offered' })
     expect(await broker.link.ask(ListOffsets, { ...question, timestamp: -1n }, never)).toMatchObject([{ topic: 't', partition: 0, offset: 42n }])
     expect(broker.asked).toEqual([6])
@@ -129,8 +134,8 @@ describe('a broker of Kafka 2.8', () => {
 })
 
 test('2.8 cannot list transactions, which is another error than a coordinator that is not available', async () => {
-  await expect(readTransactions(clusterOf({}), never)).rejects.toMatchObject({ code: 'api-not-offered' })
-  await expect(readTransactions(clusterOf({ ListTransactions: { error: 15, transactions: [] } }), never)).rejects.toMatchObject({
+  await expect(listAllTransactions(clusterOf({}), never)).rejects.toMatchObject({ code: 'api-not-offered' })
+  await expect(listAllTransactions(clusterOf({ ListTransactions: { error: 15, transactions: [] } }), never)).rejects.toMatchObject({
     code: 'transactions-incomplete',
   })
 })
@@ -141,17 +146,23 @@ test.each([
 ])('%s is recognized by its version of DescribeQuorum', async (_, newest, why) => {
   // With ZooKeeper, brokers do not offer DescribeQuorum, so the mock offers another API.
   const { link: other } = await offering(newest === null ? OffsetFetch : DescribeQuorum, newest ?? 7, [])
-  const cluster = new Cluster([other.endpoint], { clientId: 'kdr', tls: null, sasl: null, dial: (host, port) => connect({ host, port }), requestTimeout: 2000 })
-  const asked = readQuorum(cluster, null, never)
+  const cluster = new ClusterClient([other.endpoint], {
+    clientId: 'kdr',
+    tls: null,
+    sasl: null,
+    dial: (host, port) => connect({ host, port }),
+    requestTimeout: 2000,
+  })
+  const asked = readKraftQuorum(cluster, null, never)
   if (why === null) expect(await asked).toBeNull()
   else await expect(asked).rejects.toMatchObject({ code: 'kraft-preview', message: expect.stringMatching(why) })
   cluster.close()
 })
 
 test('KRaft before 3.5 has no SCRAM users and gets no request for them', async () => {
-  expect(await readScramUsers(clusterOf({}), never)).toMatchObject({ known: true, value: [] })
+  expect(await listScramUsers(clusterOf({}), never)).toMatchObject({ known: true, value: [] })
   const refused = { error: 31, message: null, users: [] }
-  expect(await readScramUsers(clusterOf({ DescribeUserScramCredentials: refused }), never)).toMatchObject({ known: false })
+  expect(await listScramUsers(clusterOf({ DescribeUserScramCredentials: refused }), never)).toMatchObject({ known: false })
 })
 
 test.each([
@@ -160,12 +171,18 @@ test.each([
 ])('an empty list of ACLs is complete with %s: %s', async (authorizer, whole) => {
   const configs = [{ error: 0, message: null, name: '1', values: new Map([['authorizer.class.name', authorizer]]), own: new Map() }]
   const cluster = clusterOf({ DescribeAcls: { error: 0, message: null, bindings: [] }, DescribeConfigs: configs })
-  expect((await readAcls(cluster, never)).known).toBe(whole)
+  expect((await listAclBindings(cluster, never)).known).toBe(whole)
 })
 
 test('a broker before 2.8, or a controller, is not reported as down', async () => {
   const { link: other } = await offering(Metadata, 9, [])
-  const cluster = new Cluster([other.endpoint], { clientId: 'kdr', tls: null, sasl: null, dial: (host, port) => connect({ host, port }), requestTimeout: 2000 })
+  const cluster = new ClusterClient([other.endpoint], {
+    clientId: 'kdr',
+    tls: null,
+    sasl: null,
+    dial: (host, port) => connect({ host, port }),
+    requestTimeout: 2000,
+  })
   await expect(cluster.everyone(null, never)).rejects.toMatchObject({ hint: expect.stringContaining('2.8') })
   cluster.close()
   await expect(cluster.everyone(null, never)).rejects.toThrow(`${other.endpoint}: the Kafka connection is closed`)

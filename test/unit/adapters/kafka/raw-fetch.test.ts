@@ -1,13 +1,13 @@
 // Which broker a raw fetch uses and how it handles the answers, against mock brokers with given Fetch answers.
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import { RawFetcher } from '../../../../src/adapters/kafka/raw-fetch.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
-import { readingTo } from '../../../../src/adapters/system/intake.ts'
-import { AT } from '../../../../src/model/batches/batch.ts'
+import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { RawFetcher } from '../../../../src/adapters/kafka/data/raw-fetch.ts'
+import { WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
+import { buildOnReadOptions } from '../../../../src/adapters/system/streams.ts'
+import { BATCH_FIELD_OFFSET } from '../../../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../../../src/model/batches/records.ts'
-import { record } from '../../../helpers/batches.ts'
+import { makeStoredRecord } from '../../../helpers/batches.ts'
 
 const PLACE = { topic: 't', partition: 0 }
 const soon = (): AbortSignal => AbortSignal.timeout(10_000)
@@ -91,11 +91,11 @@ beforeEach(async () => {
     const partitions = [{ partition: 0, leader: leads, leaderEpoch: 0, replicas: [1, 2] }]
     return { answer: { brokers, topics: [{ name: 't', error: 0, partitions }] }, by: '' }
   }
-  fetcher = new RawFetcher({ freshest } as unknown as Cluster, {
+  fetcher = new RawFetcher({ freshest } as unknown as ClusterClient, {
     clientId: 'test',
     tls: null,
     sasl: null,
-    dial: (host, port, intake) => connect({ host, port, ...readingTo(intake) }),
+    dial: (host, port, intake) => connect({ host, port, ...buildOnReadOptions(intake) }),
     requestTimeout: 2000,
   })
 })
@@ -108,7 +108,7 @@ afterEach(() => {
   }
 })
 
-const batch = (): Buffer => encodeBatches([record(0n, 'one'), record(1n, 'two')], { codec: 0, maxBytes: 1000 })[0]!.batch
+const batch = (): Buffer => encodeBatches([makeStoredRecord(0n, 'one'), makeStoredRecord(1n, 'two')], { codec: 0, maxBytes: 1000 })[0]!.batch
 
 const fetch = async (rack: string | null = null, wait?: number) => {
   const { batches, error, release } = await fetcher.fetch(PLACE, 0n, { maxBytes: 1 << 20, rack, ...(wait === undefined ? {} : { wait }) }, soon())
@@ -136,7 +136,7 @@ describe('a raw fetch', () => {
     await fetch()
     leads = 2
     follower.says = [{ batches: batch() }]
-    fetcher.created('t')
+    fetcher.forgetTopic('t')
     expect((await fetch()).batches).toEqual(batch())
     expect([leader.waits.length, follower.waits.length]).toEqual([1, 1])
   })
@@ -162,7 +162,7 @@ describe('a raw fetch', () => {
 
   test('returns complete batches, and also everything after an impossible length', async () => {
     const bad = batch()
-    bad.writeInt32BE(-5, AT.length)
+    bad.writeInt32BE(-5, BATCH_FIELD_OFFSET.length)
     leader.says = [{ batches: Buffer.concat([batch(), bad]) }]
     expect((await fetch()).batches).toEqual(Buffer.concat([batch(), bad]))
     leader.says = [{ batches: Buffer.concat([batch(), batch().subarray(0, 40)]) }]

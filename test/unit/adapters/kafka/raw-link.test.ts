@@ -2,12 +2,12 @@
 import { createHash, createHmac, pbkdf2Sync, randomBytes } from 'node:crypto'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
-import type { LinkSettings } from '../../../../src/adapters/kafka/link.ts'
-import { joined } from '../../../../src/adapters/kafka/raw-frames.ts'
-import { RawLink } from '../../../../src/adapters/kafka/raw-link.ts'
-import { readingTo } from '../../../../src/adapters/system/intake.ts'
-import { Slabs } from '../../../../src/model/slabs.ts'
-import { closedAddress } from '../../../helpers/closed.ts'
+import type { LinkSettings } from '../../../../src/adapters/kafka/connection/link.ts'
+import { coalesceBuffers } from '../../../../src/adapters/kafka/connection/raw-frames.ts'
+import { RawLink } from '../../../../src/adapters/kafka/connection/raw-link.ts'
+import { buildOnReadOptions } from '../../../../src/adapters/system/streams.ts'
+import { SlabPool } from '../../../../src/model/memory.ts'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
 
 const ECHO = { name: 'Echo', key: 99, version: 0, flexible: false }
 const soon = (): AbortSignal => AbortSignal.timeout(5000)
@@ -73,12 +73,12 @@ const settings = (direct: boolean, sasl: LinkSettings['sasl'] = null): LinkSetti
   clientId: 'test',
   tls: null,
   sasl,
-  dial: (host, port, intake) => connect({ host, port, ...readingTo(direct ? intake : undefined) }),
+  dial: (host, port, intake) => connect({ host, port, ...buildOnReadOptions(direct ? intake : undefined) }),
   requestTimeout: 2000,
 })
 
 const open = (endpoint: string, direct = true, sasl: LinkSettings['sasl'] = null): RawLink =>
-  new RawLink(endpoint, settings(direct, sasl), new Slabs(64 << 20), 2000)
+  new RawLink(endpoint, settings(direct, sasl), new SlabPool(64 << 20), 2000)
 
 const ask = async (link: RawLink, body: Buffer, limit = 2000): Promise<Buffer> => {
   const { bytes, release } = await link.request(ECHO, [body.subarray(0, 3), body.subarray(3)], limit, soon())
@@ -106,7 +106,7 @@ describe.each([
 test('a request of many parts leaves in a few writes, and large parts are not copied', () => {
   const sizes = [10, 0, 400, 4000, 500, 100_000, 3, 20_000, 20_000, 7]
   const parts = sizes.map((size) => randomBytes(size))
-  const writes = [...joined(parts)]
+  const writes = [...coalesceBuffers(parts)]
   expect(Buffer.concat(writes).equals(Buffer.concat(parts))).toBe(true)
   expect(writes.map(({ length }) => length)).toEqual([4410, 500, 100_000, 3, 20_000, 20_000, 7])
   expect(writes[2]).toBe(parts[5])
@@ -139,7 +139,7 @@ describe('a connection', () => {
       return null
     })
     await expect(ask(open(cut), Buffer.from('abc'))).rejects.toMatchObject({ code: 'broker-refused' })
-    await expect(ask(open(await closedAddress()), Buffer.from('abc'))).rejects.toMatchObject({ code: 'broker-refused' })
+    await expect(ask(open(await findClosedAddress()), Buffer.from('abc'))).rejects.toMatchObject({ code: 'broker-refused' })
     const wrong = await serve((_, socket) => {
       socket.write(framed(77, Buffer.alloc(3)))
       return null
@@ -180,7 +180,7 @@ describe('a connection', () => {
       }),
     )
     await ask(link, Buffer.from('one'))
-    link.rest(150)
+    link.throttle(150)
     const began = performance.now()
     await Promise.all(['two', 'three', 'four'].map((word) => ask(link, Buffer.from(word), 100)))
     expect(performance.now() - began).toBeGreaterThan(140)

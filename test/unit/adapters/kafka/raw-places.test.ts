@@ -1,14 +1,14 @@
 // How often kdr asks for the leaders of partitions.
 import { beforeEach, describe, expect, test } from 'vitest'
-import type { Cluster } from '../../../../src/adapters/kafka/cluster.ts'
-import { Places } from '../../../../src/adapters/kafka/raw-places.ts'
+import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
+import { RawLeaderCache } from '../../../../src/adapters/kafka/data/raw-leaders.ts'
 
 const signal = new AbortController().signal
 const PARTITIONS = 20
 
 let asked: (readonly string[])[]
 let leader: (partition: number) => number
-let places: Places
+let places: RawLeaderCache
 
 beforeEach(() => {
   asked = []
@@ -28,7 +28,7 @@ beforeEach(() => {
     asked.push([...topics])
     return { answer: { brokers, topics: topics.map(topicOf) }, by: '' }
   }
-  places = new Places({ freshest } as unknown as Cluster)
+  places = new RawLeaderCache({ freshest } as unknown as ClusterClient)
 })
 
 const find = (topic: string, partition: number) => places.find({ topic, partition }, signal)
@@ -37,7 +37,7 @@ describe('the leaders of partitions', () => {
   test('are cached for every partition that an answer names', async () => {
     expect(await find('a', 4)).toEqual({ broker: 2, endpoint: 'kafka:9092', leaderEpoch: 4 })
     for (let partition = 0; partition < PARTITIONS; partition += 1) expect(await find('a', partition)).toMatchObject({ broker: (partition % 3) + 1 })
-    expect(places.known({ topic: 'a', partition: 19 })).toMatchObject({ broker: 2 })
+    expect(places.getCached({ topic: 'a', partition: 19 })).toMatchObject({ broker: 2 })
     expect(asked).toEqual([['a']])
   })
 
@@ -60,11 +60,11 @@ describe('the leaders of partitions', () => {
   test('are forgotten for a partition, a topic, or a broker that does not answer', async () => {
     await Promise.all([find('a', 0), find('b', 0)])
     places.forget({ topic: 'a', partition: 0 })
-    expect([0, 3].map((partition) => places.known({ topic: 'a', partition })?.broker)).toEqual([undefined, 1])
+    expect([0, 3].map((partition) => places.getCached({ topic: 'a', partition })?.broker)).toEqual([undefined, 1])
     places.forgetEndpoint('kafka:9091')
-    expect([3, 4].map((partition) => places.known({ topic: 'a', partition })?.broker)).toEqual([undefined, 2])
-    expect(places.known({ topic: 'b', partition: 0 })).toBeUndefined()
+    expect([3, 4].map((partition) => places.getCached({ topic: 'a', partition })?.broker)).toEqual([undefined, 2])
+    expect(places.getCached({ topic: 'b', partition: 0 })).toBeUndefined()
     places.forgetTopic('b')
-    expect(places.known({ topic: 'b', partition: 1 })).toBeUndefined()
+    expect(places.getCached({ topic: 'b', partition: 1 })).toBeUndefined()
   })
 })

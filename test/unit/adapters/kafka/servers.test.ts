@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { createServer } from 'node:tls'
 import { expect, it } from 'vitest'
-import { Link } from '../../../../src/adapters/kafka/link.ts'
-import { releaseOf } from '../../../../src/adapters/kafka/servers.ts'
+import { inferKafkaRelease } from '../../../../src/adapters/kafka/admin/brokers.ts'
+import { BrokerLink } from '../../../../src/adapters/kafka/connection/link.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import { refusingBroker } from '../../../helpers/refusing-broker.ts'
+import { startRefusingBroker } from '../../../helpers/refusing-broker.ts'
 
 it.each<readonly [release: string, produce: number, fetch: number, listOffsets: number, named: string | null]>([
   ['2.8.2', 9, 12, 6, '2.8'],
@@ -28,7 +28,7 @@ it.each<readonly [release: string, produce: number, fetch: number, listOffsets: 
   ['4.3.1', 13, 18, 11, null],
 ])('Kafka %s', (_, produce, fetch, listOffsets, named) => {
   const versions = Object.fromEntries([produce, fetch, listOffsets].map((maxVersion, key) => [key, { minVersion: 0, maxVersion }]))
-  expect(releaseOf(versions)).toBe(named)
+  expect(inferKafkaRelease(versions)).toBe(named)
 })
 
 it('knows until when the certificate of a broker is valid', async () => {
@@ -38,7 +38,7 @@ it('knows until when the certificate of a broker is valid', async () => {
   const made = ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '10', ...names]
   execFileSync('openssl', [...made, '-keyout', key ?? '', '-out', cert ?? ''], { stdio: 'ignore' })
   const pem = readFileSync(cert ?? '', 'utf8')
-  const broker = await refusingBroker('')
+  const broker = await startRefusingBroker('')
   const dial = (port: number) => connect({ host: '127.0.0.1', port })
   const front = createServer({ key: readFileSync(key ?? ''), cert: pem }, (socket) => {
     socket.on('error', () => {})
@@ -47,7 +47,7 @@ it('knows until when the certificate of a broker is valid', async () => {
   await new Promise<void>((listening) => front.listen(0, '127.0.0.1', listening))
   const { port } = front.address() as AddressInfo
   const tls = { ca: pem, cert: null, key: null, rejectUnauthorized: true } as const
-  const link = new Link(`localhost:${port}`, { clientId: 'test', tls, sasl: null, dial: () => dial(port), requestTimeout: 5000 })
+  const link = new BrokerLink(`localhost:${port}`, { clientId: 'test', tls, sasl: null, dial: () => dial(port), requestTimeout: 5000 })
   try {
     expect(link.certificateUntil).toBeNull()
     await link.versions(AbortSignal.timeout(10_000))

@@ -1,10 +1,9 @@
 // Brokers end a login's session (KIP-368), and refuse a second login within a second. The mock server knows as much of Kafka.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { Link } from '../../../../src/adapters/kafka/link.ts'
-import { ListGroups } from '../../../../src/adapters/kafka/messages/access.ts'
-import { WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { BrokerLink } from '../../../../src/adapters/kafka/connection/link.ts'
+import { ListGroups } from '../../../../src/adapters/kafka/messages/groups.ts'
+import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 const [API_VERSIONS, HANDSHAKE, AUTHENTICATE] = [18, 17, 36]
@@ -74,7 +73,7 @@ test.each([
   const broker = await brokerWith(lifetime)
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
-  const link = new Link(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
+  const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
   for (let at = 0; at < 3; at++) expect(await link.ask(ListGroups, null, new AbortController().signal)).toEqual({ error: 0, groups: [] })
   expect(broker.logins).toBe(logins)
   link.destroy(new KdrError('done', { code: 'closed' }))
@@ -84,7 +83,7 @@ test('a login is renewed in the second half of its session', async () => {
   const broker = await brokerWith(2400)
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
-  const link = new Link(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
+  const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
   await link.ask(ListGroups, null, new AbortController().signal)
   await new Promise((resolve) => setTimeout(resolve, 1300))
   await link.ask(ListGroups, null, new AbortController().signal)

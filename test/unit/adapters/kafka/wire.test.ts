@@ -1,8 +1,7 @@
 // The wire format, byte by byte as in Kafka's protocol guide and KIP-482, and round trips of random values.
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { WireError, WireReader } from '../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/wire-writer.ts'
+import { WireError, WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
 
 const hex = (writer: WireWriter) => writer.finish().toString('hex')
 const reader = (text: string) => new WireReader(Buffer.from(text, 'hex'))
@@ -36,7 +35,7 @@ describe('bytes', () => {
     const answer = reader('02000201020501aa2a') // two tags: 0 with two bytes, 5 with one; then 42
     answer.tags()
     expect(answer.i8()).toBe(42)
-    expect(answer.left).toBe(0)
+    expect(answer.remaining).toBe(0)
   })
 })
 
@@ -77,7 +76,7 @@ describe('round trips', () => {
         expect(read.uuid()).toBe(id)
         expect(read.nullableArray((each) => each.i32())).toEqual(given.list)
         read.tags()
-        expect(read.left).toBe(0)
+        expect(read.remaining).toBe(0)
       }),
     )
   })

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { verbsFor } from '../../../../src/adapters/kubernetes/permissions.ts'
+import { listRequiredRbacVerbs } from '../../../../src/adapters/kubernetes/permissions.ts'
 
 interface Role {
   readonly kind: string
@@ -27,8 +27,8 @@ const granted = (file: string): readonly string[] => {
   return [...new Set(verbs)].sort()
 }
 
-const asked = (need: Parameters<typeof verbsFor>[0]): readonly string[] =>
-  [...new Set(verbsFor(need).map(({ verb, resource, scope }) => `${scope === 'cluster' ? 'ClusterRole' : 'Role'}: ${verb} ${resource}`))].sort()
+const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly string[] =>
+  [...new Set(listRequiredRbacVerbs(need).map(({ verb, resource, scope }) => `${scope === 'cluster' ? 'ClusterRole' : 'Role'}: ${verb} ${resource}`))].sort()
 
 describe('the shipped roles', () => {
   it('rbac-read-only.yaml', () => expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))

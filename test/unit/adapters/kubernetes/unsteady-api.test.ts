@@ -1,17 +1,17 @@
 // kdr deletes a StatefulSet and creates it again. It must exist at the end, even if the API server answers a request badly.
 import { describe, expect, it } from 'vitest'
-import { openClient } from '../../../../src/adapters/kubernetes/client.ts'
-import { recreateSet } from '../../../../src/adapters/kubernetes/write/recreate.ts'
-import { apiServer } from '../../../helpers/api-server.ts'
+import { openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
+import { recreateKubeStatefulSet } from '../../../../src/adapters/kubernetes/workload-writes.ts'
+import { startFakeApiServer } from '../../../helpers/api-server.ts'
 
 const CHANGE = { podManagementPolicy: 'Parallel', replicas: 3 } as const
 
-const recreated = async (bad: Parameters<typeof apiServer>[0]) => {
-  const server = await apiServer(bad)
-  const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+const recreated = async (bad: Parameters<typeof startFakeApiServer>[0]) => {
+  const server = await startFakeApiServer(bad)
+  const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
   const kept: string[] = []
   try {
-    await recreateSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, (manifest) => kept.push(manifest), AbortSignal.timeout(20_000))
+    await recreateKubeStatefulSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, (manifest) => kept.push(manifest), AbortSignal.timeout(20_000))
     return { set: server.set(), kept, log: server.log }
   } finally {
     client.close()
@@ -41,9 +41,9 @@ describe('recreating a StatefulSet', () => {
   })
 
   it('leaves it unchanged if its deletion is forbidden', async () => {
-    const server = await apiServer({ DELETE: { code: 403 } })
-    const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
-    const work = recreateSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, () => {}, AbortSignal.timeout(20_000))
+    const server = await startFakeApiServer({ DELETE: { code: 403 } })
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    const work = recreateKubeStatefulSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, () => {}, AbortSignal.timeout(20_000))
     await expect(work).rejects.toMatchObject({ code: 'forbidden' })
     expect(server.set()).toMatchObject({ metadata: { uid: 'u1' } })
     client.close()

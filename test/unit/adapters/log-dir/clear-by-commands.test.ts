@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { clearBy } from '../../../../src/adapters/log-dir/clear-by-commands.ts'
-import type { Run } from '../../../../src/adapters/log-dir/run.ts'
+import { deleteLeftoversByShell } from '../../../../src/adapters/log-dir/disk-usage-by-shell.ts'
+import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
 
 let root: string
 beforeEach(() => {
@@ -25,7 +25,7 @@ const KEPT = [
 ]
 const LEFTOVERS = ['orders-0/00000000000000000003.log.deleted', 'old.orders-4.3b1f0c22d1e54b0f8a5e0d2c7b7a1e11-delete/00000000000000000000.log']
 
-const here: Run = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
+const here: DiskShell = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
 
 it.each([
   ['the mount itself', ''],
@@ -39,7 +39,7 @@ it.each([
   const elsewhere = mkdtempSync(path.join(tmpdir(), 'kdr-elsewhere-'))
   writeFileSync(path.join(elsewhere, 'precious.log.deleted'), 'x')
   symlinkSync(elsewhere, at('orders-7'))
-  const cleared = await clearBy(here, [root])
+  const cleared = await deleteLeftoversByShell(here, [root])
   expect(cleared.bytes).toBeGreaterThanOrEqual(16384)
   expect(cleared.enough).toBe(true)
   expect(KEPT.filter((name) => !existsSync(at(name)))).toEqual([])

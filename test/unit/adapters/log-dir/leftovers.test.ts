@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, w
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { clearLeftovers, useOf } from '../../../../src/adapters/log-dir/leftovers.ts'
+import { deleteLogDirLeftovers, measureDiskUsage } from '../../../../src/adapters/log-dir/disk-usage.ts'
 
 const never = new AbortController().signal
 const KIB = 1024
@@ -43,13 +43,13 @@ const LEFTOVERS = [
 
 it('deletes files ending in .deleted and partition folders ending in -delete, and nothing else', async () => {
   for (const name of [...KEPT, ...LEFTOVERS]) put(name)
-  const before = await useOf([root], false, never)
+  const before = await measureDiskUsage([root], false, never)
   expect(before.leftovers).toEqual([{ path: root, count: 3, bytes: 12 * KIB }])
   expect(before.partitions).toEqual([{ path: root, topic: 'orders', partition: 0, bytes: 16 * KIB }])
-  await clearLeftovers([root], never)
+  await deleteLogDirLeftovers([root], never)
   expect(KEPT.filter((name) => !existsSync(path.join(root, name)))).toEqual([])
   expect(LEFTOVERS.filter((name) => existsSync(path.join(root, name)))).toEqual([])
-  expect((await useOf([root], false, never)).leftovers).toEqual([])
+  expect((await measureDiskUsage([root], false, never)).leftovers).toEqual([])
 })
 
 it('does not follow links out of the log directory', async () => {
@@ -57,11 +57,11 @@ it('does not follow links out of the log directory', async () => {
   writeFileSync(path.join(elsewhere, 'precious.log.deleted'), 'x')
   symlinkSync(elsewhere, path.join(root, 'orders-0'))
   symlinkSync(elsewhere, path.join(root, 'orders-1.3b1f-delete'))
-  await clearLeftovers([root], never)
+  await deleteLogDirLeftovers([root], never)
   expect(readdirSync(elsewhere)).toEqual(['precious.log.deleted'])
   rmSync(elsewhere, { recursive: true })
 })
 
 it('fails if a log directory cannot be read', async () => {
-  await expect(useOf([path.join(root, 'unmounted')], false, never)).rejects.toMatchObject({ code: 'data-unreachable' })
+  await expect(measureDiskUsage([path.join(root, 'unmounted')], false, never)).rejects.toMatchObject({ code: 'data-unreachable' })
 })

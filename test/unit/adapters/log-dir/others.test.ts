@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { othersOn } from '../../../../src/adapters/log-dir/others.ts'
+import { findLargeForeignFiles } from '../../../../src/adapters/log-dir/disk-usage.ts'
 
 /** A file system of its own, and a small one, so that du has little to read. */
 const MEMORY = '/dev/shm'
@@ -27,11 +27,11 @@ it.skipIf(!existsSync(MEMORY))('names the largest files and folders in and besid
   put(path.join(logs, 'orders-2.3b1f-stray', '00000000000000000000.log'), 1024)
   put(path.join(root, 'kafka', 'heap.hprof'), 2048)
   put(path.join(root, 'backup', 'monday', 'orders.tar'), 3072)
-  const found = await othersOn([logs], 0, new AbortController().signal, { used: 0, named: 1e-9 })
+  const found = await findLargeForeignFiles([logs], 0, new AbortController().signal, { minUsed: 0, minReported: 1e-9 })
   const ours = found.filter((each) => each.path.startsWith(root)).map((each) => path.relative(root, each.path))
   expect(ours).toEqual(['backup', 'kafka/heap.hprof', 'kafka/logs/orders-2.3b1f-stray'])
 })
 
 it.skipIf(!existsSync(MEMORY))('measures nothing if the files of Kafka explain how full the disk is', async () => {
-  expect(await othersOn([MEMORY], Number.MAX_SAFE_INTEGER, new AbortController().signal, { used: 0, named: 1e-9 })).toEqual([])
+  expect(await findLargeForeignFiles([MEMORY], Number.MAX_SAFE_INTEGER, new AbortController().signal, { minUsed: 0, minReported: 1e-9 })).toEqual([])
 })

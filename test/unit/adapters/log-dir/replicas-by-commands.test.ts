@@ -5,9 +5,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir, uptime } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { replicasIn, replicasInArchive } from '../../../../src/adapters/log-dir/replicas.ts'
-import { replicasAt } from '../../../../src/adapters/log-dir/replicas-by-commands.ts'
-import type { Run } from '../../../../src/adapters/log-dir/run.ts'
+import { readLogDirReplicas, readTarReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
+import { readReplicasByShell } from '../../../../src/adapters/log-dir/replicas-by-shell.ts'
+import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
 
 let root: string
 beforeEach(() => {
@@ -15,7 +15,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(root, { recursive: true, force: true }))
 
-const here: Run = ([command = '', ...args]) =>
+const here: DiskShell = ([command = '', ...args]) =>
   new Promise((resolve) => {
     execFile(command, args, { maxBuffer: 64 << 20, encoding: 'buffer' }, (error, stdout, stderr) =>
       resolve({ code: error === null ? 0 : 1, stdout, stderr: stderr.toString() }),
@@ -42,7 +42,7 @@ const partition = (folder: string, name: string, files: Readonly<Record<string, 
 }
 
 /** Without the times of files, and without `machineSince`: only the machine of the broker knows its boot time, and a volume claim may come from another one. */
-const sorted = (replicas: Awaited<ReturnType<typeof replicasIn>>) =>
+const sorted = (replicas: Awaited<ReturnType<typeof readLogDirReplicas>>) =>
   replicas
     .map(({ modifiedAt: _, ...replica }) => ({ ...replica, machineSince: null }))
     .sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
@@ -80,16 +80,16 @@ describe('a log directory in a pod', () => {
     for (const base of [0, 100]) partition(folder, `long-${base}`, { [segment(base)]: long(base), [segment(base, 'index')]: index(base) })
     // Its index names batches beyond its end.
     partition(folder, 'cut-0', { [segment(0)]: long(0).subarray(0, 30.5 * BODY), [segment(0, 'index')]: index(0) })
-    const expected = sorted(await replicasIn(path.join(root, folder)))
+    const expected = sorted(await readLogDirReplicas(path.join(root, folder)))
     expect(expected).toHaveLength(7)
-    const seen = await replicasAt(here, [root])
+    const seen = await readReplicasByShell(here, [root])
     expect(seen.map(({ machineSince }) => machineSince)).toEqual(expected.map(() => null))
     expect(sorted(seen)).toEqual(expected)
     const directory = path.join(root, folder)
     const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(directory), path.basename(directory)])
     const checkpoint = readFileSync(path.join(directory, 'replication-offset-checkpoint'), 'utf8')
-    expect(sorted(await replicasInArchive(tar.stdout, checkpoint, null))).toEqual(expected)
-    const [onHost] = await replicasAt(here, [root], true)
+    expect(sorted(await readTarReplicas(tar.stdout, checkpoint, null))).toEqual(expected)
+    const [onHost] = await readReplicasByShell(here, [root], true)
     expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
   })
 
@@ -101,18 +101,18 @@ describe('a log directory in a pod', () => {
     partition('', 'dense-0', { [segment(0)]: Buffer.concat(Array.from({ length: count }, (_, at) => batch(at, 1, -1n, 39))), [segment(0, 'index')]: dense })
     for (let at = 0; at < 5; at += 1) partition('', `long-${at}`, { [segment(0)]: long(0), [segment(0, 'index')]: Buffer.concat([index(0)], 10 << 20) })
     let commands = 0
-    const counted: Run = (argv) => {
+    const counted: DiskShell = (argv) => {
       commands += 1
       return here(argv)
     }
-    expect(sorted(await replicasAt(counted, [root])).map(({ end }) => end)).toEqual([count, ...Array(5).fill(LONG + 3)])
+    expect(sorted(await readReplicasByShell(counted, [root])).map(({ end }) => end)).toEqual([count, ...Array(5).fill(LONG + 3)])
     expect(commands).toBe(4)
   })
 
   it('is unreadable if it is missing, or if a long segment has an empty index', async () => {
-    await expect(replicasAt(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({ code: 'data-unreachable' })
+    await expect(readReplicasByShell(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({ code: 'data-unreachable' })
     writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
     partition('', 'long-0', { [segment(0)]: Buffer.alloc(33 << 20), [segment(0, 'index')]: Buffer.alloc(1 << 20) })
-    await expect(replicasAt(here, [root])).rejects.toMatchObject({ code: 'data-unreachable', message: expect.stringContaining('has no usable index') })
+    await expect(readReplicasByShell(here, [root])).rejects.toMatchObject({ code: 'data-unreachable', message: expect.stringContaining('has no usable index') })
   })
 })

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { replicasIn } from '../../../../src/adapters/log-dir/replicas.ts'
+import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
 
 let root: string
 beforeEach(() => {
@@ -45,7 +45,7 @@ describe("a broker's log directory", () => {
     partition('my-topic.v2-11', { [segment(0)]: Buffer.concat([batch(0, 1, -1n), Buffer.alloc(500)]) })
     partition('orders-2.0f3a-delete', { [segment(0)]: '' })
     partition('__cluster_metadata-0', { [segment(0)]: '' })
-    const found = [...(await replicasIn(root))].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
+    const found = [...(await readLogDirReplicas(root))].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
     const machineSince = expect.toSatisfy((since: number) => since > 0 && since <= Date.now() + 1000)
     const none = { epoch: null, epochStart: null, writtenAt: null, producerId: null, machineSince, modifiedAt: machineSince }
     expect(found).toEqual([
@@ -71,7 +71,7 @@ describe("a broker's log directory", () => {
   it('names a partition of its checkpoint that has no folder, or no segment', async () => {
     writeFileSync(path.join(root, 'replication-offset-checkpoint'), '0\n2\norders 0 14\norders 1 3\n')
     partition('orders-1', { 'leader-epoch-checkpoint': '0\n1\n0 0\n' })
-    expect(await replicasIn(root)).toMatchObject([
+    expect(await readLogDirReplicas(root)).toMatchObject([
       { topic: 'orders', partition: 0, missing: true, end: 0, highWatermark: 14 },
       { topic: 'orders', partition: 1, missing: true, end: 0, highWatermark: 3 },
     ])
@@ -79,7 +79,7 @@ describe("a broker's log directory", () => {
 
   it('ignores record timestamps in the future', async () => {
     partition('orders-0', { [segment(0)]: batch(0, 1, -1n, 30, 2, Date.now() + 86_400_000) })
-    const [found] = await replicasIn(root)
+    const [found] = await readLogDirReplicas(root)
     expect(found?.writtenAt).toBeLessThanOrEqual(Date.now())
   })
 
@@ -89,12 +89,12 @@ describe("a broker's log directory", () => {
     const small = Buffer.alloc(many * one.length, one)
     for (let at = 0; at < many; at += 1) small.writeBigInt64BE(BigInt(at), at * one.length)
     partition('orders-0', { [segment(0)]: Buffer.concat([small, batch(many, 5, 4000n, long), batch(many + 5, 1, -1n)]) })
-    expect(await replicasIn(root)).toMatchObject([{ end: many + 6, producerId: 4000n }])
+    expect(await readLogDirReplicas(root)).toMatchObject([{ end: many + 6, producerId: 4000n }])
   }, 5_000)
 
   it('is unreadable if its records have an older format, or if it is missing', async () => {
     partition('orders-0', { [segment(0)]: batch(0, 1, -1n, 30, 1) })
-    await expect(replicasIn(root)).rejects.toMatchObject({ code: 'data-unreachable' })
-    await expect(replicasIn(path.join(root, 'nowhere'))).rejects.toMatchObject({ code: 'ENOENT' })
+    await expect(readLogDirReplicas(root)).rejects.toMatchObject({ code: 'data-unreachable' })
+    await expect(readLogDirReplicas(path.join(root, 'nowhere'))).rejects.toMatchObject({ code: 'ENOENT' })
   })
 })

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import type { Run } from '../../../../src/adapters/log-dir/run.ts'
-import { useBy, useFrom } from '../../../../src/adapters/log-dir/use-by-commands.ts'
+import { measureDiskUsageByShell, parseDiskUsage } from '../../../../src/adapters/log-dir/disk-usage-by-shell.ts'
+import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
 
 const KIB = 1024
 let root: string
@@ -27,14 +27,14 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(root, { recursive: true }))
 
-const here: Run = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
+const here: DiskShell = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
 
 it.each([
   ['the mount itself', 'data'],
   ['a folder of the mount', ''],
 ])('reads the sizes of the partitions where the log directory is %s', async (_, folder) => {
   const mount = path.join(root, folder)
-  const use = await useBy(here, [mount])
+  const use = await measureDiskUsageByShell(here, [mount])
   expect(use.partitions.map(({ path: at, topic, partition }) => [at, topic, partition]).sort()).toEqual([
     [mount, 'my-topic', 12],
     [mount, 'orders', 0],
@@ -46,7 +46,7 @@ it.each([
 it('names large files and folders that are not those of Kafka', () => {
   const gib = 1 << 20
   const text = `@/mnt\n/mnt/data\n${gib}\t/mnt/data/orders-0\n${gib}\t/mnt/data/dumps/old\n${2 * gib}\t/mnt/data/dumps\n${9 * gib}\t/mnt/data\n${3 * gib}\t/mnt/backup\n8\t/mnt/lost+found\nend\n`
-  expect(useFrom(text)).toMatchObject({
+  expect(parseDiskUsage(text)).toMatchObject({
     partitions: [{ path: '/mnt', topic: 'orders', partition: 0 }],
     others: [
       { path: '/mnt/backup', bytes: 3 * 1024 ** 3 },
@@ -56,6 +56,6 @@ it('names large files and folders that are not those of Kafka', () => {
 })
 
 it('knows nothing if the script was cut short', async () => {
-  const cut: Run = async (argv) => ({ ...(await here(argv)), stdout: Buffer.from('@/mnt\n8\t/mnt/data') })
-  await expect(useBy(cut, [root])).rejects.toMatchObject({ code: 'data-unreachable' })
+  const cut: DiskShell = async (argv) => ({ ...(await here(argv)), stdout: Buffer.from('@/mnt\n8\t/mnt/data') })
+  await expect(measureDiskUsageByShell(cut, [root])).rejects.toMatchObject({ code: 'data-unreachable' })
 })

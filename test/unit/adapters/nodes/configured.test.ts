@@ -1,6 +1,12 @@
 // Environments as in the documentation of the images and in the deployment of the runbook.
 import { describe, expect, it } from 'vitest'
-import { addressesOf, configuredId, dataPaths, environmentOf, rolesOf } from '../../../../src/adapters/nodes/configured.ts'
+import {
+  detectNodeRoles,
+  findConfiguredNodeId,
+  listNodeAddresses,
+  listNodeDataPaths,
+  parseNodeEnvironment,
+} from '../../../../src/adapters/nodes/environment.ts'
 
 const BROKER = {
   KAFKA_BROKER_ID: '2',
@@ -9,14 +15,14 @@ const BROKER = {
   KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT_HOST://localhost:9093,PLAINTEXT://kafka-2:29092',
   KAFKA_INTER_BROKER_LISTENER_NAME: 'PLAINTEXT',
 }
-const env = (variables: Readonly<Record<string, string>>) => environmentOf(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
-const roles = (variables: Readonly<Record<string, string>>) => rolesOf(env(variables))
-const addresses = (variables: Readonly<Record<string, string>>, service: string) => addressesOf(env(variables), roles(variables), service)
+const env = (variables: Readonly<Record<string, string>>) => parseNodeEnvironment(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
+const roles = (variables: Readonly<Record<string, string>>) => detectNodeRoles(env(variables))
+const addresses = (variables: Readonly<Record<string, string>>, service: string) => listNodeAddresses(env(variables), roles(variables), service)
 
 describe('what the environment of a container says', () => {
   it('keeps an = inside a value', () => {
-    expect(environmentOf(['A=b=c', 'EMPTY=']).get('A')).toBe('b=c')
-    expect(environmentOf(null).size).toBe(0)
+    expect(parseNodeEnvironment(['A=b=c', 'EMPTY=']).get('A')).toBe('b=c')
+    expect(parseNodeEnvironment(null).size).toBe(0)
   })
 
   it.each([
@@ -41,7 +47,7 @@ describe('what the environment of a container says', () => {
   })
 
   it('names the variable that has the id', () => {
-    const idOf = (variables: Readonly<Record<string, string>>) => configuredId(env(variables), roles(variables))
+    const idOf = (variables: Readonly<Record<string, string>>) => findConfiguredNodeId(env(variables), roles(variables))
     expect(idOf(BROKER)).toEqual({ id: 2, by: 'KAFKA_BROKER_ID' })
     expect(idOf({ ...BROKER, KAFKA_NODE_ID: '7' })).toEqual({ id: 7, by: 'KAFKA_NODE_ID' })
     expect(idOf({ ZOO_MY_ID: '3' })).toEqual({ id: 3, by: 'ZOO_MY_ID' })
@@ -65,9 +71,9 @@ describe('what the environment of a container says', () => {
   })
 
   it('finds data in the configured folders, otherwise in the usual ones of the images', () => {
-    expect(dataPaths(env({ ...BROKER, KAFKA_LOG_DIRS: '/a, /b' }), ['broker']).said).toEqual(['/a', '/b'])
-    expect(dataPaths(env(BROKER), ['broker']).usual).toContain('/var/lib/kafka/data')
-    expect(dataPaths(env({ ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }), ['zookeeper']).said).toEqual(['/data', '/datalog'])
-    expect(dataPaths(env({}), ['service'])).toEqual({ said: [], usual: [] })
+    expect(listNodeDataPaths(env({ ...BROKER, KAFKA_LOG_DIRS: '/a, /b' }), ['broker']).configured).toEqual(['/a', '/b'])
+    expect(listNodeDataPaths(env(BROKER), ['broker']).defaults).toContain('/var/lib/kafka/data')
+    expect(listNodeDataPaths(env({ ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }), ['zookeeper']).configured).toEqual(['/data', '/datalog'])
+    expect(listNodeDataPaths(env({}), ['service'])).toEqual({ said: [], usual: [] })
   })
 })

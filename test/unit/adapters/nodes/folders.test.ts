@@ -1,15 +1,15 @@
 // The state of a container's data folders. A host folder that is missing or empty may be a disk that is not mounted.
 import { describe, expect, it } from 'vitest'
-import { environmentOf } from '../../../../src/adapters/nodes/configured.ts'
-import { type Folder, judged, readFolder, type Shelf } from '../../../../src/adapters/nodes/folders.ts'
+import { classifyDataFolders, type DataFolder, type DirectoryReader, readDataFolder } from '../../../../src/adapters/nodes/data-folders.ts'
+import { parseNodeEnvironment } from '../../../../src/adapters/nodes/environment.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
-import type { Role } from '../../../../src/model/member.ts'
+import type { NodeRole } from '../../../../src/model/node.ts'
 
 const META = 'version=1\ncluster.id=abc\nnode.id=7\n'
 
 /** Files by path. */
-const shelf = (files: Readonly<Record<string, string>>): Shelf => ({
-  whole: true,
+const shelf = (files: Readonly<Record<string, string>>): DirectoryReader => ({
+  listsAllNames: true,
   text: async (path) => files[path] ?? null,
   names: async (path) => {
     const inside = Object.keys(files).filter((file) => file.startsWith(`${path}/`))
@@ -19,15 +19,15 @@ const shelf = (files: Readonly<Record<string, string>>): Shelf => ({
 })
 
 const statesOf = async (
-  roles: readonly Role[],
+  roles: readonly NodeRole[],
   own: boolean,
   paths: readonly string[],
   files: Readonly<Record<string, string>>,
   env: readonly string[] = [],
 ) => {
-  const of = { name: 'kafka-1', roles, env: environmentOf(env) }
-  const read = await Promise.all(paths.map((path) => readFolder(Promise.resolve(shelf(files)), of, { path, own }, AbortSignal.timeout(1000))))
-  return judged(of, read).map(({ state }) => (state.known ? state.value : state.why))
+  const of = { name: 'kafka-1', roles, env: parseNodeEnvironment(env) }
+  const read = await Promise.all(paths.map((path) => readDataFolder(Promise.resolve(shelf(files)), of, { path, own }, AbortSignal.timeout(1000))))
+  return classifyDataFolders(of, read).map(({ state }) => (state.known ? state.value : state.why))
 }
 
 describe('the data folder of a broker', () => {
@@ -59,12 +59,12 @@ describe('the data folder of a ZooKeeper', () => {
 })
 
 describe('the data folders of a node that lost one of its volumes', () => {
-  const lost: Folder = { path: '/b', state: known('gone', 'docker volume inspect'), clusterId: known(null, 'docker volume inspect'), id: null }
-  const unseen: Folder = { ...lost, state: unknown('no container has it mounted', 'docker volume inspect') }
-  const statesBeside = async (roles: readonly Role[], other: Folder, files: Readonly<Record<string, string>>) => {
-    const of = { name: 'kafka-1', roles, env: environmentOf([]) }
-    const read = await readFolder(Promise.resolve(shelf(files)), of, { path: '/a', own: true }, AbortSignal.timeout(1000))
-    return judged(of, [read, other]).map(({ state }) => (state.known ? state.value : state.why))
+  const lost: DataFolder = { path: '/b', state: known('gone', 'docker volume inspect'), clusterId: known(null, 'docker volume inspect'), id: null }
+  const unseen: DataFolder = { ...lost, state: unknown('no container has it mounted', 'docker volume inspect') }
+  const statesBeside = async (roles: readonly NodeRole[], other: DataFolder, files: Readonly<Record<string, string>>) => {
+    const of = { name: 'kafka-1', roles, env: parseNodeEnvironment([]) }
+    const read = await readDataFolder(Promise.resolve(shelf(files)), of, { path: '/a', own: true }, AbortSignal.timeout(1000))
+    return classifyDataFolders(of, [read, other]).map(({ state }) => (state.known ? state.value : state.why))
   }
   it('still have a state', async () => {
     const files = { '/a/meta.properties': META, '/a/orders-0/0.log': '' }

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest'
-import { spanOf } from '../../../../src/adapters/hosts/precautions.ts'
-import { heapBy, heapIn } from '../../../../src/adapters/nodes/heap.ts'
+import { parseSystemdTimespan } from '../../../../src/adapters/hosts/nodes.ts'
+import { parseMaxHeapBytes, resolveMaxHeapBytes } from '../../../../src/adapters/nodes/environment.ts'
 
 it.each<readonly [string, number | null]>([
   ['-Xms1G -Xmx2G', 2 * 1024 ** 3],
   ['-Xmx1g -Xmx512m', 512 * 1024 ** 2],
   ['-XX:MaxRAMPercentage=50', null],
   ['-Xmx2Gb', null],
-])('reads the heap of %s', (options, bytes) => expect(heapIn(options)).toBe(bytes))
+])('reads the heap of %s', (options, bytes) => expect(parseMaxHeapBytes(options)).toBe(bytes))
 
 it('knows the heap of the start scripts', () => {
-  expect(heapBy(undefined, ['broker'])).toBe(1024 ** 3)
-  expect(heapBy('', ['zookeeper'])).toBe(512 * 1024 ** 2)
+  expect(resolveMaxHeapBytes(undefined, ['broker'])).toBe(1024 ** 3)
+  expect(resolveMaxHeapBytes('', ['zookeeper'])).toBe(512 * 1024 ** 2)
 })
 
 it.each<readonly [string, number | null]>([
@@ -19,6 +19,6 @@ it.each<readonly [string, number | null]>([
   ['2min', 120_000],
   ['500ms', 500],
   ['infinity', null],
-])('reads %s as systemd prints it', (text, length) => expect(spanOf(text)).toMatchObject({ known: true, value: length }))
+])('reads %s as systemd prints it', (text, length) => expect(parseSystemdTimespan(text)).toMatchObject({ known: true, value: length }))
 
-it.each(['', 'a while'])('does not guess what %j means', (text) => expect(spanOf(text).known).toBe(false))
+it.each(['', 'a while'])('does not guess what %j means', (text) => expect(parseSystemdTimespan(text).known).toBe(false))

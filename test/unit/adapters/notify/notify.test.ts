@@ -6,10 +6,10 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
-import { type Channel, openNotifier } from '../../../../src/adapters/notify/open-notifier.ts'
+import { type NotifierChannel, openChannelNotifier } from '../../../../src/adapters/notify/open-notifier.ts'
 import { TransientError } from '../../../../src/errors.ts'
-import type { Page } from '../../../../src/model/escalation.ts'
-import { closedAddress } from '../../../helpers/closed.ts'
+import type { PageMessage } from '../../../../src/model/escalation.ts'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
 
 interface Heard {
   readonly path: string
@@ -49,7 +49,7 @@ beforeEach(() => {
   accepted = ''
 })
 
-const page: Page = {
+const page: PageMessage = {
   schema: 'kdr/page/1',
   cause: 'time',
   text: 'Single broker failure on <prod> & more has used 80 % of its 10 min',
@@ -64,10 +64,10 @@ const page: Page = {
   at: '2026-12-24T03:15:00.000Z',
 }
 
-const resolving: Page = { ...page, cause: 'over', outcome: 'recovered', alert: null, resolves: ['kdr-abc123-2'] }
+const resolving: PageMessage = { ...page, cause: 'over', outcome: 'recovered', alert: null, resolves: ['kdr-abc123-2'] }
 
-const send = (channel: Channel, sent = page, limit = 5000) =>
-  openNotifier({ patience: 1000, levels: [{ role: 'one', contacts: [], at: 50, channels: [channel] }] }, {}).send(0, 0, sent, AbortSignal.timeout(limit))
+const send = (channel: NotifierChannel, sent = page, limit = 5000) =>
+  openChannelNotifier({ patience: 1000, levels: [{ role: 'one', contacts: [], at: 50, channels: [channel] }] }, {}).send(0, 0, sent, AbortSignal.timeout(limit))
 
 it('sends Slack text, with its own markup escaped', async () => {
   await send({ kind: 'slack', url: () => `${url}/services/T0/B0/secret` })
@@ -100,14 +100,14 @@ it('gives a webhook the documented JSON', async () => {
 
 it('says why a message did not arrive, without the secret part of the address', async () => {
   status = 500
-  const refused = await send({ kind: 'slack', url: () => `${url}/services/secret` }).catch((thrown: unknown) => String(thrown))
+  const refused = await send({ kind: 'slack', url: () => `${url}/services/secret` }).catch((error: unknown) => String(error))
   expect(refused).toContain('answered 500: no such key')
   expect(refused).not.toContain('secret')
-  const closed = await closedAddress()
+  const closed = await findClosedAddress()
   await expect(send({ kind: 'webhook', url: () => `http://${closed}/secret` })).rejects.toThrow(/^127\.0\.0\.1:\d+ cannot be reached: .*ECONNREFUSED/)
 })
 
-const errorOf = (channel: Channel): Promise<unknown> => send(channel).catch((thrown: unknown) => thrown)
+const errorOf = (channel: NotifierChannel): Promise<unknown> => send(channel).catch((error: unknown) => error)
 
 it.each([
   [400, false],
@@ -125,7 +125,7 @@ it.each([
 })
 
 it('takes a closed port for transient', async () => {
-  const closed = await closedAddress()
+  const closed = await findClosedAddress()
   expect(await errorOf({ kind: 'webhook', url: () => `http://${closed}/` })).toBeInstanceOf(TransientError)
 })
 

@@ -1,21 +1,19 @@
 // Applications beside a cluster of processes: kdr stops them and starts them again, and stores their count in their folders.
-
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
-import type { AddressInfo } from 'node:net'
-import { createServer } from 'node:net'
+import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { killNode, lookUp, startNode } from '../../../../src/adapters/process/control.ts'
-import { mountCommand } from '../../../../src/adapters/process/loose-volumes.ts'
+import { killNodeProcess, readNodeProcess, startNodeProcess } from '../../../../src/adapters/process/control.ts'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { readState } from '../../../../src/adapters/process/state-file.ts'
-import { type ClusterFixture, clusterFixture } from '../../../helpers/cluster-fixture.ts'
+import { readProcessState } from '../../../../src/adapters/process/state-file.ts'
+import { formatMountCommand } from '../../../../src/adapters/process/volumes.ts'
+import { type ClusterFixture, createClusterFixture } from '../../../helpers/cluster-fixture.ts'
 
 const never = new AbortController().signal
 let one: ClusterFixture
 beforeEach(() => {
-  one = clusterFixture('kraft')
+  one = createClusterFixture('kraft')
 })
 afterEach(() => one.remove())
 
@@ -29,10 +27,10 @@ const open = () => {
   }
   return { rebuild, builder, app }
 }
-const start = () => startNode(one.node('app1'), { name: 'app1', uid: null }, never)
+const start = () => startNodeProcess(one.node('app1'), { name: 'app1', uid: null }, never)
 
 it('applications are all services of the state file or the named ones, and always every Schema Registry', async () => {
-  const { nodes } = readState(one.stateFile)
+  const { nodes } = readProcessState(one.stateFile)
   const registry = { ...one.node('app1'), name: 'schema-registry1', roles: ['schema-registry' as const], file: join(one.folder, 'registry.properties') }
   one.write({ nodes: [...nodes, { ...registry, argv: ['node', 'main', registry.file] }] })
   const { rebuild } = open()
@@ -48,7 +46,7 @@ it('applications are stopped, and started again from the stored count', async ()
   const before = await app()
   expect(before).toMatchObject({ replicas: 1, held: null, ready: { value: 1 } })
   await builder.hold(before, never)
-  expect(await lookUp(one.node('app1'))).toBeNull()
+  expect(await readNodeProcess(one.node('app1'))).toBeNull()
   // A later run of kdr.
   const held = await open().app()
   expect(held).toMatchObject({ replicas: 0, held: 1, ready: { value: 0 } })
@@ -72,13 +70,13 @@ it('applications count as wanted if they crashed, not if an operator stopped the
   const { builder, app } = open()
   expect(await app()).toMatchObject({ replicas: 0, held: null })
   await start()
-  await killNode(one.node('app1'), never)
+  await killNodeProcess(one.node('app1'), never)
   expect(await app()).toMatchObject({ replicas: 1, held: null, ready: { value: 0 } })
   await builder.hold(await app(), never)
   expect(await app()).toMatchObject({ replicas: 0, held: 1 })
   await builder.release(await app(), 1, never)
   await builder.release(await app(), 1, never)
-  await openProcess(one.stateFile).stop({ name: 'app1', uid: (await lookUp(one.node('app1')))?.uid ?? null }, { grace: 10_000 }, never)
+  await openProcess(one.stateFile).stop({ name: 'app1', uid: (await readNodeProcess(one.node('app1')))?.uid ?? null }, { grace: 10_000 }, never)
   await builder.hold(await app(), never)
   expect(existsSync(join(one.node('app1').home, 'held'))).toBe(false)
   expect(await app()).toMatchObject({ replicas: 0, held: null })
@@ -87,7 +85,7 @@ it('applications count as wanted if they crashed, not if an operator stopped the
 it('applications are ready once their listeners accept connections', async () => {
   const server = createServer().listen(0, '127.0.0.1')
   await once(server, 'listening')
-  const state = readState(one.stateFile)
+  const state = readProcessState(one.stateFile)
   const listeners = [`127.0.0.1:${(server.address() as AddressInfo).port}`]
   one.write({ nodes: state.nodes.map((node) => (node.name === 'app1' ? { ...node, listeners } : node)) })
   expect((await open().app()).ready).toMatchObject({ value: 0 })
@@ -98,7 +96,7 @@ it('applications are ready once their listeners accept connections', async () =>
 
 it('volumes that may not be mounted are listed, each with its mount command', async () => {
   expect(await open().rebuild.looseVolumes(never)).toEqual([])
-  const { disks: _, ...state } = readState(one.stateFile)
+  const { disks: _, ...state } = readProcessState(one.stateFile)
   writeFileSync(one.stateFile, JSON.stringify({ ...state, tools: '/opt/kafka/bin' }))
   const loose = await open().rebuild.looseVolumes(never)
   expect(loose.map(({ name }) => name)).toEqual(['ctl1', 'ctl2', 'kafka1', 'kafka2'].map(one.data))
@@ -108,8 +106,8 @@ it('volumes that may not be mounted are listed, each with its mount command', as
 it('the mount command names the file system if fstab has it', () => {
   const fstab = '# /dev/sdz /data/kafka ext4\nUUID=1 / ext4 defaults 0 1\nUUID=2 /data ext4\n/dev/sdb1\t/data/my\\040disk xfs defaults 0 2\n'
   const mounts = '/dev/sda1 / ext4 rw 0 0\n'
-  expect(mountCommand('/data/my disk/kafka', fstab, mounts)).toBe("mount '/data/my disk'")
-  expect(mountCommand('/data/kafka', fstab, mounts)).toBe('mount /data')
-  expect(mountCommand('/data/kafka', fstab, `${mounts}/dev/sdb2 /data ext4 rw 0 0\n`)).toBe('mount /dev/______ /data/kafka')
-  expect(mountCommand('/database', fstab, mounts)).toBe('mount /dev/______ /database')
+  expect(formatMountCommand('/data/my disk/kafka', fstab, mounts)).toBe("mount '/data/my disk'")
+  expect(formatMountCommand('/data/kafka', fstab, mounts)).toBe('mount /data')
+  expect(formatMountCommand('/data/kafka', fstab, `${mounts}/dev/sdb2 /data ext4 rw 0 0\n`)).toBe('mount /dev/______ /data/kafka')
+  expect(formatMountCommand('/database', fstab, mounts)).toBe('mount /dev/______ /database')
 })

@@ -3,63 +3,63 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
-import { killNode, lookUp, startNode, stopNode } from '../../../../src/adapters/process/control.ts'
-import { membersOf } from '../../../../src/adapters/process/members.ts'
+import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../../../../src/adapters/process/control.ts'
+import { listProcessNodes } from '../../../../src/adapters/process/nodes.ts'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { findNode, processTable, runsNode } from '../../../../src/adapters/process/process-table.ts'
-import { type Fixture, fixture } from '../../../helpers/process-fixture.ts'
+import { findNodeProcess, isNodeProcess, readProcessTable } from '../../../../src/adapters/process/process-table.ts'
+import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 
 const never = new AbortController().signal
-const made: Fixture[] = []
-const make = (...args: Parameters<typeof fixture>): Fixture => {
-  const one = fixture(...args)
+const made: ProcessFixture[] = []
+const make = (...args: Parameters<typeof createProcessFixture>): ProcessFixture => {
+  const one = createProcessFixture(...args)
   made.push(one)
   return one
 }
 afterEach(async () => {
   for (const one of made.splice(0)) {
-    await killNode(one.node, never)
+    await killNodeProcess(one.node, never)
     one.remove()
   }
 })
 
-const start = async ({ node }: Fixture): Promise<string> => {
-  await startNode(node, { name: node.name, uid: null }, never)
-  return (await lookUp(node))?.uid ?? ''
+const start = async ({ node }: ProcessFixture): Promise<string> => {
+  await startNodeProcess(node, { name: node.name, uid: null }, never)
+  return (await readNodeProcess(node))?.uid ?? ''
 }
-const log = ({ node }: Fixture, name = 'out.log') => readFileSync(join(node.home, name), 'utf8')
-const untilLogged = async (one: Fixture, words: string) => {
+const log = ({ node }: ProcessFixture, name = 'out.log') => readFileSync(join(node.home, name), 'utf8')
+const untilLogged = async (one: ProcessFixture, words: string) => {
   for (let tries = 0; !log(one).includes(words); tries += 1) {
     if (tries > 100) throw new Error(`never logged ${words}: ${log(one)}`)
     await sleep(50)
   }
 }
-const lastExit = async (one: Fixture) => (await membersOf(one.state))[0]?.lastExit
+const lastExit = async (one: ProcessFixture) => (await listProcessNodes(one.state))[0]?.lastExit
 
 describe('starting a node', () => {
   it('resolves when the node is in the process table, under a uid that does not change', async () => {
     const one = make()
     const uid = await start(one)
     expect(uid).toMatch(/^\d+@\d+/)
-    const [member] = await membersOf(one.state)
+    const [member] = await listProcessNodes(one.state)
     expect(member).toMatchObject({ state: { value: 'running' }, uid: { value: uid } })
     const startedAt = member?.startedAt.known ? member.startedAt.value : null
     expect(Math.abs((startedAt ?? 0) - Date.now())).toBeLessThan(10_000)
-    expect((await membersOf(one.state))[0]?.startedAt).toEqual(member?.startedAt)
+    expect((await listProcessNodes(one.state))[0]?.startedAt).toEqual(member?.startedAt)
   })
 
   it('never starts a second process of a running node', async () => {
     const one = make()
     const uid = await start(one)
-    await expect(startNode(one.node, { name: 'kafka1', uid: null }, never)).rejects.toMatchObject({ code: 'member-changed', exit: 'refused' })
-    const running = (await processTable()).filter((row) => runsNode(row, one.node))
+    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: null }, never)).rejects.toMatchObject({ code: 'member-changed', exit: 'refused' })
+    const running = (await readProcessTable()).filter((row) => isNodeProcess(row, one.node))
     expect(running.map((row) => `${row.pid}@${row.start}`)).toEqual([uid])
   })
 
   it('refuses if the node has stopped since kdr looked', async () => {
     const one = make()
-    await expect(startNode(one.node, { name: 'kafka1', uid: '1@1' }, never)).rejects.toMatchObject({ code: 'member-changed' })
-    expect(await lookUp(one.node)).toBeNull()
+    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, never)).rejects.toMatchObject({ code: 'member-changed' })
+    expect(await readNodeProcess(one.node)).toBeNull()
   })
 
   it('does not pass the environment of the operator on', async () => {
@@ -75,22 +75,22 @@ describe('starting a node', () => {
 
   it('reports a node that exits at once, with its last log lines', async () => {
     const one = make('willing', 'fails')
-    await expect(startNode(one.node, { name: 'kafka1', uid: null }, never)).rejects.toThrow(
+    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: null }, never)).rejects.toThrow(
       /kafka1 ended as soon as it was started \(exit 9\)[\s\S]*cannot format/,
     )
-    expect(await lookUp(one.node)).toBeNull()
+    expect(await readNodeProcess(one.node)).toBeNull()
   })
 
   it('formats the disk first if it is blank, and only then', async () => {
     const one = make('willing', 'ok')
-    expect((await membersOf(one.state))[0]).toMatchObject({ id: { value: 7, by: `${one.node.file}, as no meta.properties was found` } })
+    expect((await listProcessNodes(one.state))[0]).toMatchObject({ id: { value: 7, by: `${one.node.file}, as no meta.properties was found` } })
     await start(one)
     const meta = join(one.node.dataDirs[0] ?? '', 'meta.properties')
-    expect((await membersOf(one.state))[0]).toMatchObject({
+    expect((await listProcessNodes(one.state))[0]).toMatchObject({
       id: { value: 7, by: meta },
       volumes: [{ state: { value: 'blank', by: expect.stringContaining('formatted, without data') }, clusterId: { value: 'abc' } }],
     })
-    await killNode(one.node, never)
+    await killNodeProcess(one.node, never)
     writeFileSync(meta, 'node.id=8\ncluster.id=kept\n')
     await start(one)
     expect(readFileSync(meta, 'utf8')).toContain('kept')
@@ -113,14 +113,14 @@ describe('an interrupted start', () => {
   it('is finished, not repeated, if kdr died while the disk was formatted', async () => {
     const one = make('willing', 'held')
     const abort = new AbortController()
-    const first = startNode(one.node, { name: 'kafka1', uid: null }, abort.signal)
-    for (let tries = 0; (await lookUp(one.node)) === null && tries < 1000; tries += 1) await sleep(10)
+    const first = startNodeProcess(one.node, { name: 'kafka1', uid: null }, abort.signal)
+    for (let tries = 0; (await readNodeProcess(one.node)) === null && tries < 1000; tries += 1) await sleep(10)
     abort.abort()
     await expect(first).rejects.toThrow()
-    expect((await membersOf(one.state))[0]?.state).toMatchObject({ value: 'pending' })
-    one.letGo()
-    await startNode(one.node, { name: 'kafka1', uid: null }, never)
-    expect((await processTable()).filter((row) => runsNode(row, one.node))).toHaveLength(1)
+    expect((await listProcessNodes(one.state))[0]?.state).toMatchObject({ value: 'pending' })
+    one.releaseFormat()
+    await startNodeProcess(one.node, { name: 'kafka1', uid: null }, never)
+    expect((await readProcessTable()).filter((row) => isNodeProcess(row, one.node))).toHaveLength(1)
   })
 })
 
@@ -129,10 +129,10 @@ it('is started although the shell of the killed process still writes down how th
   const script = join(one.node.home, 'start.sh')
   writeFileSync(script, 'sleep 0.5; echo 137 > exit\n')
   spawn('/bin/sh', [script], { cwd: one.node.home, stdio: 'ignore' })
-  for (let tries = 0; (await lookUp(one.node)) === null && tries < 100; tries += 1) await sleep(10)
-  expect(await lookUp(one.node)).toMatchObject({ shell: true })
+  for (let tries = 0; (await readNodeProcess(one.node)) === null && tries < 100; tries += 1) await sleep(10)
+  expect(await readNodeProcess(one.node)).toMatchObject({ shell: true })
   await start(one)
-  expect(await lookUp(one.node)).toMatchObject({ shell: false })
+  expect(await readNodeProcess(one.node)).toMatchObject({ shell: false })
 })
 
 describe('stopping a node', () => {
@@ -140,9 +140,9 @@ describe('stopping a node', () => {
     const one = make()
     const uid = await start(one)
     await untilLogged(one, 'up')
-    await stopNode(one.node, { name: 'kafka1', uid }, 10_000, never)
+    await stopNodeProcess(one.node, { name: 'kafka1', uid }, 10_000, never)
     expect(log(one)).toContain('bye')
-    expect(await lookUp(one.node)).toBeNull()
+    expect(await readNodeProcess(one.node)).toBeNull()
     expect(await lastExit(one)).toMatchObject({ known: true, value: { code: 143, signal: 'SIGTERM', oomKilled: false } })
   })
 
@@ -151,7 +151,7 @@ describe('stopping a node', () => {
     const uid = await start(one)
     await untilLogged(one, 'up')
     const before = performance.now()
-    await stopNode(one.node, { name: 'kafka1', uid }, 600, never)
+    await stopNodeProcess(one.node, { name: 'kafka1', uid }, 600, never)
     expect(performance.now() - before).toBeGreaterThanOrEqual(600)
     expect(await lastExit(one)).toMatchObject({ value: { code: 137, signal: 'SIGKILL' } })
   })
@@ -162,8 +162,8 @@ describe('stopping a node', () => {
     await untilLogged(one, 'up')
     process.kill(Number.parseInt(uid, 10), 'SIGSTOP')
     await sleep(100)
-    expect((await membersOf(one.state))[0]?.state).toMatchObject({ value: 'paused' })
-    await stopNode(one.node, { name: 'kafka1', uid }, 60_000, never)
+    expect((await listProcessNodes(one.state))[0]?.state).toMatchObject({ value: 'paused' })
+    await stopNodeProcess(one.node, { name: 'kafka1', uid }, 60_000, never)
     expect(log(one)).not.toContain('bye')
     expect(await lastExit(one)).toMatchObject({ value: { signal: 'SIGKILL' } })
   })
@@ -171,14 +171,14 @@ describe('stopping a node', () => {
   it('refuses if the process is not the one that kdr saw, and leaves it running', async () => {
     const one = make()
     const uid = await start(one)
-    await expect(stopNode(one.node, { name: 'kafka1', uid: '1@1' }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
-    await expect(stopNode(one.node, { name: 'kafka1', uid: null }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
-    expect((await lookUp(one.node))?.uid).toBe(uid)
+    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: null }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
+    expect((await readNodeProcess(one.node))?.uid).toBe(uid)
   })
 
   it('does nothing if the node is not running', async () => {
     const one = make()
-    await stopNode(one.node, { name: 'kafka1', uid: null }, 1000, never)
+    await stopNodeProcess(one.node, { name: 'kafka1', uid: null }, 1000, never)
     expect(await lastExit(one)).toMatchObject({ known: true, value: null })
   })
 
@@ -186,8 +186,8 @@ describe('stopping a node', () => {
     const one = make('stubborn')
     const uid = await start(one)
     await untilLogged(one, 'up')
-    await expect(stopNode(one.node, { name: 'kafka1', uid }, 60_000, AbortSignal.timeout(300))).rejects.toThrow()
-    expect((await lookUp(one.node))?.uid).toBe(uid)
+    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid }, 60_000, AbortSignal.timeout(300))).rejects.toThrow()
+    expect((await readNodeProcess(one.node))?.uid).toBe(uid)
   })
 })
 
@@ -198,7 +198,7 @@ describe('logs and exits', () => {
       const uid = await start(one)
       await untilLogged(one, 'up')
       process.kill(Number.parseInt(uid, 10), run === 0 ? 'SIGKILL' : 'SIGTERM')
-      for (let tries = 0; (await lookUp(one.node)) !== null && tries < 100; tries += 1) await sleep(20)
+      for (let tries = 0; (await readNodeProcess(one.node)) !== null && tries < 100; tries += 1) await sleep(20)
     }
     expect(
       readdirSync(one.node.home)
@@ -213,7 +213,7 @@ describe('logs and exits', () => {
   it('a running node shows how its previous run ended', async () => {
     const one = make()
     await start(one)
-    await killNode(one.node, never)
+    await killNodeProcess(one.node, never)
     await start(one)
     expect(await lastExit(one)).toMatchObject({ known: true, value: { signal: 'SIGKILL' } })
   })
@@ -229,10 +229,10 @@ describe('logs and exits', () => {
     const one = make()
     const uid = await start(one)
     await untilLogged(one, 'up')
-    const shell = (await processTable()).find((row) => row.args?.[1] === join(one.node.home, 'start.sh'))
+    const shell = (await readProcessTable()).find((row) => row.args?.[1] === join(one.node.home, 'start.sh'))
     process.kill(shell?.pid ?? 0, 'SIGKILL')
     process.kill(Number.parseInt(uid, 10), 'SIGKILL')
-    for (let tries = 0; findNode(await processTable(), one.node) !== null && tries < 100; tries += 1) await sleep(20)
+    for (let tries = 0; findNodeProcess(await readProcessTable(), one.node) !== null && tries < 100; tries += 1) await sleep(20)
     expect(await lastExit(one)).toMatchObject({ known: false, why: 'its exit was not recorded' })
   })
 })

@@ -3,13 +3,13 @@ import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
-import { killNode, lookUp, startNode } from '../../../../src/adapters/process/control.ts'
+import { killNodeProcess, readNodeProcess, startNodeProcess } from '../../../../src/adapters/process/control.ts'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { readState } from '../../../../src/adapters/process/state-file.ts'
-import { parseProperties } from '../../../../src/adapters/process/volume.ts'
-import { shellWord } from '../../../../src/model/shell-word.ts'
-import type { Building } from '../../../../src/ports/rebuild.ts'
-import { type ClusterFixture, clusterFixture } from '../../../helpers/cluster-fixture.ts'
+import { readProcessState } from '../../../../src/adapters/process/state-file.ts'
+import { parseServerProperties } from '../../../../src/adapters/process/volumes.ts'
+import { shellQuote } from '../../../../src/model/escaping.ts'
+import type { DeployRequest } from '../../../../src/ports/platform.ts'
+import { type ClusterFixture, createClusterFixture } from '../../../helpers/cluster-fixture.ts'
 
 const never = new AbortController().signal
 let one: ClusterFixture
@@ -18,11 +18,11 @@ afterEach(() => one.remove())
 const open = () => {
   const { rebuild, builder } = openProcess(one.stateFile)
   if (rebuild === null || builder === null) throw new Error('a cluster of processes can be built again')
-  const deploy = async (told: Partial<Building> = {}) => builder.deploy([], { ...(await rebuild.plan([], never)), ...told }, never)
+  const deploy = async (told: Partial<DeployRequest> = {}) => builder.deploy([], { ...(await rebuild.plan([], never)), ...told }, never)
   return { rebuild, builder, deploy }
 }
-const clusterId = (name: string) => parseProperties(readFileSync(join(one.data(name), 'meta.properties'), 'utf8')).get('cluster.id')
-const running = async (...names: readonly string[]) => Promise.all(names.map(async (name) => (await lookUp(one.node(name))) !== null))
+const clusterId = (name: string) => parseServerProperties(readFileSync(join(one.data(name), 'meta.properties'), 'utf8')).get('cluster.id')
+const running = async (...names: readonly string[]) => Promise.all(names.map(async (name) => (await readNodeProcess(one.node(name))) !== null))
 const put = (name: string, files: Readonly<Record<string, string>>) => {
   for (const [file, text] of Object.entries(files)) {
     mkdirSync(join(one.data(name), file, '..'), { recursive: true })
@@ -34,7 +34,7 @@ describe('with KRaft', () => {
   const NODES = ['ctl1', 'ctl2', 'kafka1', 'kafka2'] as const
 
   it('shows the changes first, then creates everything under one new cluster id', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     const { rebuild, deploy } = open()
     const plan = await rebuild.plan([], never)
     expect(plan.changes.map(({ what, change }) => `${change} ${what}`)).toEqual([
@@ -49,18 +49,18 @@ describe('with KRaft', () => {
     expect(one.formatted()).toHaveLength(4)
     expect(await running(...NODES, 'app1')).toEqual([true, true, true, true, false])
     expect(await rebuild.plan([], never)).toEqual({ ...plan, changes: [] })
-    const { rebuilding, nodes } = readState(one.stateFile)
+    const { rebuilding, nodes } = readProcessState(one.stateFile)
     expect(rebuilding).toBeUndefined()
     // If this broker loses its disk later, its format command must name the new cluster.
     expect(nodes.find(({ name }) => name === 'kafka1')?.format).toContain(id)
   })
 
   it('continues after kdr was killed: formatted disks keep their id, running nodes keep running', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     one.write({ rebuilding: 'half' })
     put('ctl1', { 'meta.properties': 'cluster.id=half\n' })
-    await startNode(one.node('ctl1'), { name: 'ctl1', uid: null }, never, null)
-    const before = await lookUp(one.node('ctl1'))
+    await startNodeProcess(one.node('ctl1'), { name: 'ctl1', uid: null }, never, null)
+    const before = await readNodeProcess(one.node('ctl1'))
     put('ctl2', { 'meta.properties': 'cluster.id=half\n' })
     const { rebuild, deploy } = open()
     expect(await rebuild.plan([], never)).toMatchObject({ begun: true })
@@ -68,12 +68,12 @@ describe('with KRaft', () => {
     expect(await rebuild.plan([], never)).not.toHaveProperty('begun')
     expect(NODES.map(clusterId)).toEqual(['half', 'half', 'half', 'half'])
     expect(one.formatted()).toHaveLength(2)
-    expect((await lookUp(one.node('ctl1')))?.uid).toBe(before?.uid)
+    expect((await readNodeProcess(one.node('ctl1')))?.uid).toBe(before?.uid)
     expect(await running(...NODES)).toEqual([true, true, true, true])
   })
 
   it('formats a disk again that has only the old cluster id and no data', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     put('kafka2', { 'meta.properties': 'cluster.id=old\n' })
     await open().deploy()
     expect(new Set(NODES.map(clusterId)).size).toBe(1)
@@ -85,7 +85,7 @@ describe('with KRaft', () => {
     ['data of another cluster than the one begun', { rebuilding: 'half' }],
     ['records of the cluster begun, so it was built and lost again', { rebuilding: 'old' }],
   ])('refuses if one disk has %s, and changes nothing', async (_, change) => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     one.write(change)
     put('kafka2', { 'meta.properties': 'cluster.id=old\n', 'orders-0/00000000000000000000.log': 'x' })
     await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data', exit: 'refused', message: expect.stringContaining(one.data('kafka2')) })
@@ -94,25 +94,25 @@ describe('with KRaft', () => {
   })
 
   it('refuses if a disk may not be mounted', async () => {
-    one = clusterFixture('kraft')
-    const { disks: _, ...state } = readState(one.stateFile)
+    one = createClusterFixture('kraft')
+    const { disks: _, ...state } = readProcessState(one.stateFile)
     writeFileSync(one.stateFile, JSON.stringify({ ...state, tools: '/opt/kafka/bin' }))
     await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data', message: expect.stringContaining('is its disk not mounted?') })
   })
 
   it('accepts that the operator declares an unmounted disk lost, but not a disk with data', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     // The tools are in another folder than the data, so this is not a lab: its folders do not count as disks.
     const tools = join(one.folder, 'opt', 'bin')
     mkdirSync(join(tools, '..'))
     symlinkSync(join(one.folder, 'bin'), tools)
-    const { disks: _, ...state } = readState(one.stateFile)
+    const { disks: _, ...state } = readProcessState(one.stateFile)
     writeFileSync(one.stateFile, JSON.stringify({ ...state, tools }))
     const lost = (await open().rebuild.looseVolumes(never)).map(({ name }) => name)
     expect(lost).toEqual(NODES.map(one.data))
     await expect(open().deploy({ lost: lost.slice(1) })).rejects.toMatchObject({
       code: 'old-data',
-      hint: expect.stringContaining(`--gone ${shellWord(lost[0] ?? '')}`),
+      hint: expect.stringContaining(`--gone ${shellQuote(lost[0] ?? '')}`),
     })
     put('kafka2', { 'orders-0/00000000000000000000.log': 'x' })
     await expect(open().deploy({ lost })).rejects.toMatchObject({ code: 'old-data', message: expect.stringContaining(one.data('kafka2')) })
@@ -121,22 +121,22 @@ describe('with KRaft', () => {
     await open().deploy({ lost })
     expect(new Set(NODES.map(clusterId)).size).toBe(1)
     expect(await running(...NODES)).toEqual([true, true, true, true])
-    expect(readState(one.stateFile)).not.toHaveProperty('lost')
+    expect(readProcessState(one.stateFile)).not.toHaveProperty('lost')
   })
 
   it('refuses while a node of the old cluster still runs on a lost disk', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     put('kafka1', { 'meta.properties': 'cluster.id=old\n' })
-    await startNode(one.node('kafka1'), { name: 'kafka1', uid: null }, never, null)
+    await startNodeProcess(one.node('kafka1'), { name: 'kafka1', uid: null }, never, null)
     for (let tries = 0; !existsSync(join(one.data('kafka1'), '__cluster_metadata-0', 'quorum-state')) && tries < 200; tries += 1) await sleep(50)
     rmSync(one.data('kafka1'), { recursive: true })
     await expect(open().deploy()).rejects.toMatchObject({ code: 'still-running', exit: 'refused', hint: expect.stringContaining('pkill -TERM') })
-    await killNode(one.node('kafka1'), never)
+    await killNodeProcess(one.node('kafka1'), never)
     await open().deploy()
   })
 
   it('only starts the nodes if every disk still has its data', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     for (const name of NODES) put(name, { 'meta.properties': 'cluster.id=old\n', '__cluster_metadata-0/quorum-state': '{"leaderId":1}' })
     await open().deploy()
     expect(one.formatted()).toEqual([])
@@ -145,7 +145,7 @@ describe('with KRaft', () => {
   })
 
   it('gives all voters of a dynamic quorum the same list of initial controllers', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     for (const [at, name] of ['ctl1', 'ctl2'].entries()) {
       const lines = `role=controller\nlog.dirs=${one.data(name)}\nnode.id=${at}\nprocess.roles=controller\n`
       writeFileSync(one.node(name).file, `${lines}controller.listener.names=CTL\nlisteners=CTL://:${at + 1}\n`)
@@ -160,7 +160,7 @@ describe('with KRaft', () => {
 
 describe('with ZooKeeper', () => {
   it('writes the lost myid of every server again, and formats nothing', async () => {
-    one = clusterFixture('zookeeper')
+    one = createClusterFixture('zookeeper')
     await open().deploy()
     expect(['zk1', 'zk2'].map((name) => readFileSync(join(one.data(name), 'myid'), 'utf8'))).toEqual(['1\n', '2\n'])
     expect(one.formatted()).toEqual([])
@@ -168,7 +168,7 @@ describe('with ZooKeeper', () => {
   })
 
   it('continues after kdr was killed, and refuses a surviving server that kdr did not start', async () => {
-    one = clusterFixture('zookeeper')
+    one = createClusterFixture('zookeeper')
     put('zk1', { myid: '1', 'version-2/log.100000001': '', 'version-2/currentEpoch': '1' })
     await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data' })
     one.write({ rebuilding: 'half' })
@@ -179,22 +179,22 @@ describe('with ZooKeeper', () => {
 
 describe('a rebuild', () => {
   it('fails with the last log lines of a broker that exits at its first start, and continues after the repair', async () => {
-    one = clusterFixture('zookeeper')
+    one = createClusterFixture('zookeeper')
     const { file } = one.node('kafka1')
     const properties = readFileSync(file, 'utf8')
     writeFileSync(file, `${properties}fails=yes\n`)
     const registered = async () => existsSync(join(one.data('kafka1'), 'meta.properties'))
     await expect(open().deploy({ registered })).rejects.toMatchObject({ code: 'start-failed', message: expect.stringContaining('Address already in use') })
-    expect(readState(one.stateFile).rebuilding).toBeDefined()
+    expect(readProcessState(one.stateFile).rebuilding).toBeDefined()
     writeFileSync(file, properties)
     expect(await open().rebuild.plan([], never)).toMatchObject({ begun: true })
     await open().deploy({ registered })
     expect(await running('zk1', 'zk2', 'kafka1')).toEqual([true, true, true])
-    expect(readState(one.stateFile).rebuilding).toBeUndefined()
+    expect(readProcessState(one.stateFile).rebuilding).toBeUndefined()
   })
 
   it('ends when every broker is registered, not when all of them run', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     const stopped = async () => Promise.reject(new Error('stopped'))
     await expect(open().deploy({ registered: stopped })).rejects.toThrow('stopped')
     expect(await running('kafka1', 'kafka2')).toEqual([true, true])
@@ -206,7 +206,7 @@ describe('a rebuild', () => {
 
 describe('the deployment', () => {
   it('is the state file and no other file', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     const { rebuild } = open()
     const plan = await rebuild.plan([], never)
     expect(await rebuild.plan([one.stateFile], never)).toEqual(plan)
@@ -218,7 +218,7 @@ describe('the deployment', () => {
   })
 
   it('is refused if it has changed since kdr showed it', async () => {
-    one = clusterFixture('kraft')
+    one = createClusterFixture('kraft')
     const { rebuild, builder } = open()
     const plan = await rebuild.plan([], never)
     writeFileSync(one.node('kafka1').file, `${readFileSync(one.node('kafka1').file, 'utf8')}num.io.threads=1\n`)

@@ -2,16 +2,16 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, it } from 'vitest'
-import { killNode } from '../../../../src/adapters/process/control.ts'
-import { formattingOf } from '../../../../src/adapters/process/formatting.ts'
+import { killNodeProcess } from '../../../../src/adapters/process/control.ts'
+import { planStartFormat } from '../../../../src/adapters/process/formatting.ts'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { type ProcessNode, type ProcessState, writeState } from '../../../../src/adapters/process/state-file.ts'
-import { type Fixture, fixture } from '../../../helpers/process-fixture.ts'
+import { type ProcessNode, type ProcessState, writeProcessState } from '../../../../src/adapters/process/state-file.ts'
+import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 
 const never = new AbortController().signal
-let one: Fixture
+let one: ProcessFixture
 afterEach(async () => {
-  await killNode(one.node, never)
+  await killNodeProcess(one.node, never)
   one.remove()
 })
 
@@ -25,7 +25,7 @@ interface Setting {
 }
 
 const setUp = ({ roles, properties = '', disks }: Setting) => {
-  one = fixture()
+  one = createProcessFixture()
   const [data, second] = [one.node.dataDirs[0] ?? '', join(one.node.home, 'second')]
   mkdirSync(second)
   mkdirSync(one.state.tools)
@@ -35,7 +35,7 @@ const setUp = ({ roles, properties = '', disks }: Setting) => {
   writeFileSync(one.node.file, `node.id=7\nprocess.roles=${roles.join()}\nlog.dirs=${data},${second}\n${properties}`)
   const node: ProcessNode = { ...one.node, roles, dataDirs: [data, second] }
   const state: ProcessState = { ...one.state, nodes: [node], ...(disks === undefined ? {} : { disks }) }
-  writeState(one.stateFile, state)
+  writeProcessState(one.stateFile, state)
   return { state, node, second, called: join(state.tools, 'called') }
 }
 
@@ -62,19 +62,19 @@ describe('a broker with a new directory', () => {
   it('is not formatted if its disk may not be mounted', async () => {
     const { state, node } = setUp({ roles: ['broker'] })
     const elsewhere = { ...state, tools: '/opt/kafka/bin' }
-    expect(await formattingOf(elsewhere, node)).toBeNull()
+    expect(await planStartFormat(elsewhere, node)).toBeNull()
   })
 
   it('is formatted by kdr only, not by its start script, if a disk may be unmounted when the script runs again', async () => {
     const { state, node, second } = setUp({ roles: ['broker'] })
     writeFileSync(join(second, 'meta.properties'), 'node.id=7\ncluster.id=abc\n')
-    expect(await formattingOf({ ...state, tools: '/opt/kafka/bin' }, node)).toMatchObject({ guarded: true })
-    expect(await formattingOf({ ...state, disks: 'folders' }, node)).toMatchObject({ guarded: false })
+    expect(await planStartFormat({ ...state, tools: '/opt/kafka/bin' }, node)).toMatchObject({ guarded: true })
+    expect(await planStartFormat({ ...state, disks: 'folders' }, node)).toMatchObject({ guarded: false })
   })
 
   it('is formatted by kdr only, not by its start script, if the node is also a controller', async () => {
     const { state, node } = setUp({ roles: ['broker', 'controller'], disks: 'folders' })
-    expect(await formattingOf(state, node)).toMatchObject({ guarded: true })
-    expect(await formattingOf(state, { ...node, roles: ['controller'] })).toBeNull()
+    expect(await planStartFormat(state, node)).toMatchObject({ guarded: true })
+    expect(await planStartFormat(state, { ...node, roles: ['controller'] })).toBeNull()
   })
 })

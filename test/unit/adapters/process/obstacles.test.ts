@@ -4,16 +4,16 @@ import { chmodSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { membersOf } from '../../../../src/adapters/process/members.ts'
-import { type Fixture, fixture } from '../../../helpers/process-fixture.ts'
+import { listProcessNodes } from '../../../../src/adapters/process/nodes.ts'
+import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 
-let one: Fixture
+let one: ProcessFixture
 beforeEach(() => {
-  one = fixture()
+  one = createProcessFixture()
 })
 afterEach(() => one.remove())
 
-const waiting = async () => (await membersOf(one.state))[0]?.waiting
+const waiting = async () => (await listProcessNodes(one.state))[0]?.waiting
 
 describe('what prevents a start', () => {
   it('nothing, if ports and directories are free, even with the lock file of a dead process', async () => {

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { describe, expect, it } from 'vitest'
-import { findNode, parsePsLine, processTable, type Row, runsNode } from '../../../../src/adapters/process/process-table.ts'
+import { findNodeProcess, isNodeProcess, type ProcessTableRow, parsePsLine, readProcessTable } from '../../../../src/adapters/process/process-table.ts'
 import type { ProcessNode } from '../../../../src/adapters/process/state-file.ts'
 
 const FILE = '/labs/a/kafka1/node.properties'
@@ -15,7 +15,7 @@ const NODE: ProcessNode = {
   format: null,
 }
 
-const row = (args: readonly string[], more: Partial<Row> = {}): Row => ({
+const row = (args: readonly string[], more: Partial<ProcessTableRow> = {}): ProcessTableRow => ({
   pid: 42,
   start: '1000',
   startedAt: 5000,
@@ -25,7 +25,7 @@ const row = (args: readonly string[], more: Partial<Row> = {}): Row => ({
   ...more,
 })
 /** The same process as `ps` shows it, on systems without /proc. */
-const joined = (each: Row): Row => ({ ...each, args: null })
+const joined = (each: ProcessTableRow): ProcessTableRow => ({ ...each, args: null })
 
 const OURS = ['/opt/jdk/bin/java', '-Xmx1g', '-cp', 'x', 'kafka.Kafka', FILE]
 const NOT_OURS: readonly (readonly [string, readonly string[]])[] = [
@@ -40,40 +40,40 @@ const NOT_OURS: readonly (readonly [string, readonly string[]])[] = [
 
 describe('finding the process of a node', () => {
   it('recognizes the node by its arguments, and by one joined line', () => {
-    expect(runsNode(row(OURS), NODE)).toBe(true)
-    expect(runsNode(joined(row(OURS)), NODE)).toBe(true)
+    expect(isNodeProcess(row(OURS), NODE)).toBe(true)
+    expect(isNodeProcess(joined(row(OURS)), NODE)).toBe(true)
   })
 
   it.each(NOT_OURS)('ignores %s', (_, args) => {
-    expect(runsNode(row(args), NODE)).toBe(false)
-    expect(runsNode(joined(row(args)), NODE)).toBe(false)
+    expect(isNodeProcess(row(args), NODE)).toBe(false)
+    expect(isNodeProcess(joined(row(args)), NODE)).toBe(false)
   })
 
   it('identifies a process by its id and start time', () => {
-    expect(findNode([row(OURS)], NODE)).toEqual({ pid: 42, uid: '42@1000', startedAt: 5000, paused: false, shell: false })
-    expect(findNode([row(OURS, { state: 'T' })], NODE)?.paused).toBe(true)
-    expect(findNode([], NODE)).toBeNull()
+    expect(findNodeProcess([row(OURS)], NODE)).toEqual({ pid: 42, uid: '42@1000', startedAt: 5000, paused: false, shell: false })
+    expect(findNodeProcess([row(OURS, { state: 'T' })], NODE)?.paused).toBe(true)
+    expect(findNodeProcess([], NODE)).toBeNull()
   })
 
   it('takes the older of two processes, and the node before its shell', () => {
     const shell = row(['sh', '/labs/a/kafka1/start.sh'], { pid: 41, startedAt: 4000 })
     const younger = row(OURS, { pid: 43, startedAt: 6000 })
-    expect(findNode([younger, row(OURS), shell], NODE)?.pid).toBe(42)
-    expect(findNode([shell], NODE)).toMatchObject({ pid: 41, shell: true })
+    expect(findNodeProcess([younger, row(OURS), shell], NODE)?.pid).toBe(42)
+    expect(findNodeProcess([shell], NODE)).toMatchObject({ pid: 41, shell: true })
   })
 })
 
 describe('the process table', () => {
   it("lists the test's own process, always with the same start time", async () => {
-    const own = (await processTable()).find((each) => each.pid === process.pid)
+    const own = (await readProcessTable()).find((each) => each.pid === process.pid)
     expect(own?.command).toContain('node')
-    expect((await processTable()).find((each) => each.pid === process.pid)?.start).toBe(own?.start)
+    expect((await readProcessTable()).find((each) => each.pid === process.pid)?.start).toBe(own?.start)
   })
 
   it('agrees with ps, which kdr uses on systems without /proc', async () => {
     const { stdout } = spawnSync('ps', ['-axo', 'pid=,lstart=,state=,command='], { encoding: 'utf8', env: { PATH: process.env.PATH, LC_ALL: 'C' } })
     const line = stdout.split('\n').find((each) => Number.parseInt(each, 10) === process.pid) ?? ''
-    const [ps, own] = [parsePsLine(line), (await processTable()).find((each) => each.pid === process.pid)]
+    const [ps, own] = [parsePsLine(line), (await readProcessTable()).find((each) => each.pid === process.pid)]
     expect(ps?.command.split(' ')[0]).toBe(own?.command.split(' ')[0])
     expect(Math.abs((ps?.startedAt ?? 0) - (own?.startedAt ?? 0))).toBeLessThan(2500)
   })

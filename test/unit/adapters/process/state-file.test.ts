@@ -4,13 +4,13 @@ import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { disksAreFolders, type ProcessState, readState, writeState } from '../../../../src/adapters/process/state-file.ts'
-import { type Fixture, fixture } from '../../../helpers/process-fixture.ts'
-import { unpackReleased } from '../../../released/released.ts'
+import { hasFolderDisks, type ProcessState, readProcessState, writeProcessState } from '../../../../src/adapters/process/state-file.ts'
+import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
+import { unpackReleasedSamples } from '../../../released/release-samples.ts'
 
-let one: Fixture
+let one: ProcessFixture
 beforeAll(() => {
-  one = fixture()
+  one = createProcessFixture()
 })
 afterAll(() => one.remove())
 
@@ -27,38 +27,38 @@ const INVALID: readonly (readonly [string, (state: ProcessState) => unknown, Reg
 describe('the state file', () => {
   it('is read as it was written, and leaves no temporary file', () => {
     const file = join(one.folder, 'again.json')
-    writeState(file, one.state)
-    expect(readState(file)).toEqual(one.state)
+    writeProcessState(file, one.state)
+    expect(readProcessState(file)).toEqual(one.state)
     expect(readdirSync(one.folder).filter((name) => name.startsWith('.'))).toEqual([])
   })
 
   it.each(INVALID)('is refused with %s, and the error names the field', (_, change, words) => {
     const file = join(one.folder, 'bad.json')
     writeFileSync(file, JSON.stringify(change(one.state)))
-    expect(() => readState(file)).toThrow(words)
-    expect(() => readState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid', exit: 'usage' }))
+    expect(() => readProcessState(file)).toThrow(words)
+    expect(() => readProcessState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid', exit: 'usage' }))
   })
 
   it('says whether folders are disks; for an older lab, their location decides', () => {
-    const released = unpackReleased('246e94d')
-    const old = readState(join(released.folder, 'lab.json'))
+    const released = unpackReleasedSamples('246e94d')
+    const old = readProcessState(join(released.folder, 'lab.json'))
     released.remove()
-    expect(disksAreFolders(old)).toBe(true)
+    expect(hasFolderDisks(old)).toBe(true)
     const moved = old.nodes.map((each) => ({ ...each, dataDirs: ['/var/lib/kafka/data'] }))
-    expect(disksAreFolders({ ...old, nodes: moved })).toBe(false)
-    expect(disksAreFolders({ ...old, nodes: moved, disks: 'folders' })).toBe(true)
+    expect(hasFolderDisks({ ...old, nodes: moved })).toBe(false)
+    expect(hasFolderDisks({ ...old, nodes: moved, disks: 'folders' })).toBe(true)
   })
 
   it('is refused if it is cut off or missing', () => {
     const file = join(one.folder, 'half.json')
     writeFileSync(file, readFileSync(one.stateFile, 'utf8').slice(0, 100))
-    expect(() => readState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid' }))
-    expect(() => readState(join(one.folder, 'none.json'))).toThrow(expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }))
+    expect(() => readProcessState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid' }))
+    expect(() => readProcessState(join(one.folder, 'none.json'))).toThrow(expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }))
   })
 
   it('is refused while the lab is starting', () => {
     const file = join(one.folder, 'half-up.json')
-    writeState(file, { ...one.state, settingUp: { pid: 1, start: '1' } })
+    writeProcessState(file, { ...one.state, settingUp: { pid: 1, start: '1' } })
     expect(() => openProcess(file)).toThrow(expect.objectContaining({ code: 'lab-incomplete', exit: 'usage' }))
   })
 })

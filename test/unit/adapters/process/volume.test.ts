@@ -1,21 +1,21 @@
 import { appendFileSync, mkdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { tailOf } from '../../../../src/adapters/process/logs.ts'
+import { readFileTail } from '../../../../src/adapters/process/start-script.ts'
 import type { ProcessNode } from '../../../../src/adapters/process/state-file.ts'
-import { idOf, parseProperties, volumesOf } from '../../../../src/adapters/process/volume.ts'
-import { type Fixture, fixture } from '../../../helpers/process-fixture.ts'
+import { parseServerProperties, readProcessNodeId, readProcessVolumes } from '../../../../src/adapters/process/volumes.ts'
+import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 
-let one: Fixture
+let one: ProcessFixture
 let data: string
 beforeEach(() => {
-  one = fixture()
+  one = createProcessFixture()
   data = one.node.dataDirs[0] ?? ''
 })
 afterEach(() => one.remove())
 
 const put = (name: string, text = '') => writeFileSync(join(data, name), text)
-const volume = async (node: ProcessNode = one.node) => (await volumesOf(node))[0]
+const volume = async (node: ProcessNode = one.node) => (await readProcessVolumes(node))[0]
 const zooKeeper = (): ProcessNode => ({ ...one.node, roles: ['zookeeper'] })
 
 const CHECKPOINT = 'recovery-point-offset-checkpoint'
@@ -25,33 +25,33 @@ describe('the volume of a broker', () => {
     put('meta.properties', '#\n#Sun Nov 22\nbroker.id=3\nversion=0\ncluster.id=a\\=b\n')
     put(CHECKPOINT)
     expect(await volume()).toMatchObject({ state: { value: 'intact' }, clusterId: { value: 'a=b' } })
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ value: 3, by: join(data, 'meta.properties') })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 3, by: join(data, 'meta.properties') })
   })
 
   it.each([[[]], [['bootstrap.checkpoint', 'meta.properties.tmp']]])('with %j is blank if folders are disks, otherwise perhaps not mounted', async (names) => {
     for (const name of names) put(name)
-    expect((await volumesOf(one.node, true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
+    expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
     expect(await volume()).toMatchObject({ state: { known: false, why: `${data} is empty: is its disk not mounted?` } })
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ value: 7, by: expect.stringContaining('no meta.properties') })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 7, by: expect.stringContaining('no meta.properties') })
   })
 
   it('without its directory is gone if folders are disks, otherwise perhaps not mounted', async () => {
     rmSync(data, { recursive: true })
-    expect((await volumesOf(one.node, true))[0]).toMatchObject({ state: { value: 'gone' }, usableBytes: { known: false } })
+    expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({ state: { value: 'gone' }, usableBytes: { known: false } })
     expect(await volume()).toMatchObject({ state: { known: false, why: `${data} is missing: is its disk not mounted?` } })
   })
 
   it('is unknown if it has data but no meta.properties; the broker id is then the configured one', async () => {
     mkdirSync(join(data, 'orders-0'))
     expect(await volume()).toMatchObject({ state: { known: false, why: expect.stringContaining('orders-0') }, clusterId: { known: false } })
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ value: 7 })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 7 })
   })
 
   it('is the only place with a generated broker id', async () => {
     writeFileSync(one.node.file, 'broker.id=-1\nzookeeper.connect=localhost:2181\n')
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ known: false, why: expect.stringContaining('generated') })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ known: false, why: expect.stringContaining('generated') })
     put('meta.properties', 'broker.id=1003\n')
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ value: 1003 })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 1003 })
   })
 
   it('every directory of log.dirs and metadata.log.dir is one, not only those of the state file', async () => {
@@ -61,14 +61,14 @@ describe('the volume of a broker', () => {
     put(CHECKPOINT)
     writeFileSync(join(second, 'meta.properties'), 'node.id=8\n')
     writeFileSync(one.node.file, `node.id=7\nlog.dirs=${data}, ${second}\nmetadata.log.dir=${third}\n`)
-    const volumes = await volumesOf(one.node)
+    const volumes = await readProcessVolumes(one.node)
     expect(volumes.map(({ path }) => path)).toEqual([data, second, third])
-    expect(await idOf(one.node, volumes)).toMatchObject({ known: false, why: 'its directories belong to broker 7 and broker 8' })
+    expect(await readProcessNodeId(one.node, volumes)).toMatchObject({ known: false, why: 'its directories belong to broker 7 and broker 8' })
   })
 
   it('the broker id is unknown if meta.properties has none', async () => {
     put('meta.properties', 'version=1\n')
-    expect(await idOf(one.node, await volumesOf(one.node))).toMatchObject({ known: false })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ known: false })
     expect((await volume())?.clusterId).toMatchObject({ known: false })
   })
 
@@ -89,23 +89,23 @@ describe('the volume of a ZooKeeper server', () => {
     expect(await volume(zooKeeper())).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
     put('version-2/log.100000001', '')
     expect(await volume(zooKeeper())).toMatchObject({ state: { value: 'intact' }, clusterId: { value: null } })
-    expect(await idOf(zooKeeper(), [])).toMatchObject({ value: 2, by: join(data, 'myid') })
+    expect(await readProcessNodeId(zooKeeper(), [])).toMatchObject({ value: 2, by: join(data, 'myid') })
   })
 
   it('with only myid is blank if folders are disks, otherwise perhaps not mounted', async () => {
     put('myid', '2\n')
-    expect((await volumesOf(zooKeeper(), true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
+    expect((await readProcessVolumes(zooKeeper(), true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
     expect(await volume(zooKeeper())).toMatchObject({ state: { known: false, why: `${data} is empty: is its disk not mounted?` } })
   })
 
   it('without myid, the server id is unknown', async () => {
-    expect(await idOf(zooKeeper(), [])).toMatchObject({ known: false })
+    expect(await readProcessNodeId(zooKeeper(), [])).toMatchObject({ known: false })
   })
 })
 
 describe('properties', () => {
   it('reads keys, values, comments and escapes', () => {
-    const read = parseProperties('# no\n! no\na=1\n b : two words \nc\nurl=PLAINTEXT\\://x\\:1\n')
+    const read = parseServerProperties('# no\n! no\na=1\n b : two words \nc\nurl=PLAINTEXT\\://x\\:1\n')
     expect([...read]).toEqual([
       ['a', '1'],
       ['b', 'two words'],
@@ -119,21 +119,21 @@ describe('the tail of a log', () => {
     const path = join(one.folder, 'long.log')
     const lines = Array.from({ length: 5000 }, (_, at) => `${at} ${'é'.repeat(20)}`)
     writeFileSync(path, `${lines.join('\n')}\n`)
-    expect(await tailOf(path, 3000)).toEqual(lines.slice(-3000))
-    expect(await tailOf(path, 9000)).toEqual(lines)
-    expect(await tailOf(path, 0)).toEqual([])
+    expect(await readFileTail(path, 3000)).toEqual(lines.slice(-3000))
+    expect(await readFileTail(path, 9000)).toEqual(lines)
+    expect(await readFileTail(path, 0)).toEqual([])
     // Truncated while the process writes: the file then starts with a hole.
     truncateSync(path, 0)
     truncateSync(path, 3e9)
-    expect(await tailOf(path, 9000)).toEqual([])
+    expect(await readFileTail(path, 9000)).toEqual([])
     appendFileSync(path, 'a\nb\n')
-    expect(await tailOf(path, 9000)).toEqual(['a', 'b'])
-    expect(await tailOf(join(one.folder, 'none.log'), 5)).toEqual([])
+    expect(await readFileTail(path, 9000)).toEqual(['a', 'b'])
+    expect(await readFileTail(join(one.folder, 'none.log'), 5)).toEqual([])
   })
 
   it('keeps a last line without its line end', async () => {
     const path = join(one.folder, 'torn.log')
     writeFileSync(path, 'a\nb')
-    expect(await tailOf(path, 1)).toEqual(['b'])
+    expect(await readFileTail(path, 1)).toEqual(['b'])
   })
 })

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openPrometheus } from '../../../../src/adapters/prometheus/open-prometheus.ts'
-import { readTrends, trendCommands } from '../../../../src/scenarios/verify/performance.ts'
+import { listTrendCommands, readMetricTrends } from '../../../../src/scenarios/verify/performance.ts'
 
 const signal = AbortSignal.timeout(60_000)
 const open = (url: string, labels: Readonly<Record<string, string>> = {}) =>
@@ -82,7 +82,7 @@ describe.skipIf(!isInstalled())('a real Prometheus', () => {
   })
 
   it('has the values of one cluster, now and in the same hour of last week', async () => {
-    const trends = await readTrends(open(url, { cluster: 'prod' }), signal)
+    const trends = await readMetricTrends(open(url, { cluster: 'prod' }), signal)
     if (!trends.known) throw new Error(trends.why)
     const [bytes, time, lag] = trends.value
     expect(bytes?.now).toBeCloseTo(500, -1)
@@ -94,12 +94,12 @@ describe.skipIf(!isInstalled())('a real Prometheus', () => {
   })
 
   it('tells a person the same by the printed command', () => {
-    const [command = ''] = trendCommands(open(url, { cluster: 'prod' })).get('produce-time') ?? []
+    const [command = ''] = listTrendCommands(open(url, { cluster: 'prod' })).get('produce-time') ?? []
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toMatch(/ => 80 @/)
   })
 
   it('has no value of a cluster that it does not know', async () => {
-    const trends = await readTrends(open(url, { cluster: 'a "quoted\\" one' }), signal)
+    const trends = await readMetricTrends(open(url, { cluster: 'a "quoted\\" one' }), signal)
     expect(trends).toMatchObject({ known: true, value: [{ now: null }, { now: null }, { now: null }] })
   })
 
@@ -121,7 +121,7 @@ describe('another server', () => {
 
   it('is no Prometheus', async () => {
     await expect(open(url).value('up', signal)).rejects.toMatchObject({ code: 'prometheus-odd-answer' })
-    expect(await readTrends(open(url), signal)).toMatchObject({ known: false, why: expect.stringContaining('does not answer like Prometheus') })
+    expect(await readMetricTrends(open(url), signal)).toMatchObject({ known: false, why: expect.stringContaining('does not answer like Prometheus') })
   })
 
   it('wants a login', async () => {

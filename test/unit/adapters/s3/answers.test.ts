@@ -1,7 +1,7 @@
 // S3 servers with incomplete answers: kdr treats missing fields as unknown, not as good news.
 import { createServer, type Server } from 'node:http'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { openS3 } from '../../../../src/adapters/s3/open-s3.ts'
+import { openS3Store } from '../../../../src/adapters/s3/open-s3.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 
 const signal = new AbortController().signal
@@ -14,7 +14,7 @@ beforeEach(async () => {
   server = createServer((_, response) => response.writeHead(200, { 'content-type': 'application/xml' }).end(answer))
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const address = server.address()
-  store = openS3({ bucket: 'backups', region: 'us-east-1', endpoint: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}` })
+  store = openS3Store({ bucket: 'backups', region: 'us-east-1', endpoint: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}` })
 })
 afterEach(async () => {
   await store.close()

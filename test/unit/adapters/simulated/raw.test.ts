@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import { patchForProduce } from '../../../../src/model/batches/patch.ts'
 import { decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
+import { patchForProduce } from '../../../../src/model/batches/rewrite.ts'
 
 const never = new AbortController().signal
 const AT = { topic: 'orders', partition: 0 }

@@ -1,7 +1,7 @@
 // The promises of the simulation: it repeats exactly, it dies where a test wants it, it misbehaves only as told, and it knows
 // every lost record.
 import { describe, expect, it } from 'vitest'
-import { Killed } from '../../../../src/adapters/simulated/life.ts'
+import { ProcessKilledError } from '../../../../src/adapters/simulated/clock.ts'
 import { createSimulation, type Simulation } from '../../../../src/adapters/simulated/open.ts'
 
 const still = new AbortController().signal
@@ -22,7 +22,7 @@ const story = async (seed: number, mode: 'zookeeper' | 'kraft'): Promise<string>
       const at = { topic: '__kdr_ledger', partition: 0 }
       await beside.write.probe.produce(at, value(`${name}${count}`), still).then(
         (offset) => note(`${name} ${offset}`),
-        (thrown: Error) => note(`${name} ${thrown.message}`),
+        (error: Error) => note(`${name} ${error.message}`),
       )
       await beside.clock.sleep(pace)
     }
@@ -113,12 +113,12 @@ describe('a killed kdr process', () => {
     const folder = world.store.create('run')
     const journal = folder.open()
     journal.append('one')
-    expect(() => journal.append('two')).toThrow(Killed)
-    expect(() => journal.append('three')).toThrow(Killed)
-    expect(() => folder.evidence('x', 'y')).toThrow(Killed)
-    await expect(world.ports.kafka.metadata(still)).rejects.toThrow(Killed)
-    await expect(world.write.platform.start({ name: 'kafka1', uid: null }, still)).rejects.toThrow(Killed)
-    await expect(world.clock.sleep(1)).rejects.toThrow(Killed)
+    expect(() => journal.append('two')).toThrow(ProcessKilledError)
+    expect(() => journal.append('three')).toThrow(ProcessKilledError)
+    expect(() => folder.evidence('x', 'y')).toThrow(ProcessKilledError)
+    await expect(world.ports.kafka.metadata(still)).rejects.toThrow(ProcessKilledError)
+    await expect(world.write.platform.start({ name: 'kafka1', uid: null }, still)).rejects.toThrow(ProcessKilledError)
+    await expect(world.clock.sleep(1)).rejects.toThrow(ProcessKilledError)
     expect(world.world.effects).toEqual([])
     const next = world.reboot()
     expect(next.store.find('run').read()).toEqual({ lines: ['one', 'two'], torn: false })
@@ -128,19 +128,19 @@ describe('a killed kdr process', () => {
   it('may die in the middle of a line', () => {
     const world = createSimulation({ seed: 1, mode: 'kraft' })
     world.crashBeforeLine(2)
-    expect(() => run(world, ['one', 'two'])).toThrow(Killed)
+    expect(() => run(world, ['one', 'two'])).toThrow(ProcessKilledError)
     expect(world.reboot().store.find('run').read()).toEqual({ lines: ['one'], torn: true })
   })
 
   it('counts the lines of each process separately', () => {
     const world = createSimulation({ seed: 1, mode: 'kraft' })
     world.crashAfterLine(1)
-    expect(() => run(world, ['one'])).toThrow(Killed)
+    expect(() => run(world, ['one'])).toThrow(ProcessKilledError)
     const next = world.reboot()
     next.crashAfterLine(2)
     const journal = next.store.find('run').open()
     journal.append('two')
-    expect(() => journal.append('three')).toThrow(Killed)
+    expect(() => journal.append('three')).toThrow(ProcessKilledError)
     expect(next.reboot().store.find('run').read().lines).toEqual(['one', 'two', 'three'])
   })
 
@@ -152,7 +152,7 @@ describe('a killed kdr process', () => {
     const beside = world.beside()
     await beside.clock.sleep(100)
     world.kill()
-    await expect(stopping).rejects.toThrow(Killed)
+    await expect(stopping).rejects.toThrow(ProcessKilledError)
     await beside.clock.sleep(3000)
     expect(beside.world.members().find((one) => one.name === 'kafka3')?.state).toBe('stopped')
   })
@@ -214,7 +214,7 @@ describe('virtual time', () => {
 
   it('has no sockets to dial', async () => {
     const stream = createSimulation({ seed: 1, mode: 'kraft' }).ports.platform.dial('127.0.0.1', 19001)
-    const [error] = await new Promise<[Error]>((resolve) => stream.once('error', (thrown) => resolve([thrown])))
+    const [error] = await new Promise<[Error]>((resolve) => stream.once('error', (error) => resolve([error])))
     expect(error).toMatchObject({ code: 'simulated-socket' })
   })
 })

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { readCopy } from '../../../../src/adapters/system/files.ts'
-import { paddingOf, tarHead } from '../../../../src/backup/format/tar-head.ts'
+import { readZooKeeperCopy } from '../../../../src/adapters/system/file-reader.ts'
+import { buildTarHeader, computeTarPadding } from '../../../../src/backup/format/layout.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -27,7 +27,7 @@ it('copies are read without the zeros that a server preallocates', async () => {
   writeFileSync(join(folder, 'version-2', 'snapshot.0'), 'tree\0')
   writeFileSync(join(folder, 'notes.txt'), 'x')
   const before = process.memoryUsage().arrayBuffers
-  const { files } = await readCopy([folder])
+  const { files } = await readZooKeeperCopy([folder])
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(32 << 20)
   expect(files.map(({ name, content }) => [name, content.toString()])).toEqual([
     ['log.1', 'entry\0\x001'],
@@ -43,22 +43,26 @@ it('copies of a directory that was never purged have only the files that a serve
     sparse(`snapshot.${at}0`, 'tree', 100 << 20)
     writeFileSync(join(folder, 'version-2', `log.${at}1`), `entry ${at}`)
   }
-  const { files } = await readCopy([folder])
+  const { files } = await readZooKeeperCopy([folder])
   expect(files.map(({ name }) => name)).toEqual(['log.61', 'log.71', 'log.81', 'log.91', 'snapshot.70', 'snapshot.80', 'snapshot.90'])
 })
 
 it('copies are refused if a snapshot is too large', async () => {
   sparse('snapshot.1', 'tree', 1 << 30)
-  await expect(readCopy([folder])).rejects.toMatchObject({ code: 'bad-snapshot', exit: 'usage' })
+  await expect(readZooKeeperCopy([folder])).rejects.toMatchObject({ code: 'bad-snapshot', exit: 'usage' })
 })
 
 it('copies in an archive are read, and refused if the archive was cut off', async () => {
-  const entry = (name: string, content: string) => [tarHead(name, content.length, 0), Buffer.from(content), Buffer.alloc(paddingOf(content.length))]
+  const entry = (name: string, content: string) => [
+    buildTarHeader(name, content.length, 0),
+    Buffer.from(content),
+    Buffer.alloc(computeTarPadding(content.length)),
+  ]
   const tar = Buffer.concat([...entry('data/version-2/snapshot.0', 'tree'), ...entry('data/version-2/log.1', 'entry')])
   const path = join(folder, 'x.tar.gz')
   writeFileSync(path, gzipSync(Buffer.concat([tar, Buffer.alloc(1024)])))
-  expect((await readCopy([path])).files.map(({ name }) => name)).toEqual(['log.1', 'snapshot.0'])
+  expect((await readZooKeeperCopy([path])).files.map(({ name }) => name)).toEqual(['log.1', 'snapshot.0'])
   // Cut between two files, then compressed completely.
   writeFileSync(path, gzipSync(tar.subarray(0, 1024)))
-  await expect(readCopy([path])).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('cut off') })
+  await expect(readZooKeeperCopy([path])).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('cut off') })
 })

@@ -3,7 +3,7 @@ import { closeSync, ftruncateSync, mkdtempSync, openSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { fileReader } from '../../../../src/adapters/system/files.ts'
+import { createFileReader } from '../../../../src/adapters/system/file-reader.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -14,16 +14,16 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }))
 it('files are read unchanged', async () => {
   const path = join(folder, 'schemas.json')
   writeFileSync(path, 'Größe\n')
-  expect(await fileReader().read(path)).toBe('Größe\n')
-  expect(await fileReader().bytes(path)).toEqual(Buffer.from('Größe\n'))
+  expect(await createFileReader().read(path)).toBe('Größe\n')
+  expect(await createFileReader().bytes(path)).toEqual(Buffer.from('Größe\n'))
 })
 
 it('a byte-order mark is no text, and text in another encoding is refused', async () => {
   const path = join(folder, 'schemas.json')
   writeFileSync(path, '\ufeff{}')
-  expect(await fileReader().read(path)).toBe('{}')
+  expect(await createFileReader().read(path)).toBe('{}')
   writeFileSync(path, Buffer.from('Größe', 'latin1'))
-  await expect(fileReader().read(path)).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('not UTF-8') })
+  await expect(createFileReader().read(path)).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('not UTF-8') })
 })
 
 it('files of 3 GB and folders are refused at once', async () => {
@@ -32,11 +32,11 @@ it('files of 3 GB and folders are refused at once', async () => {
   ftruncateSync(file, 3e9)
   closeSync(file)
   const before = process.memoryUsage().arrayBuffers
-  await expect(fileReader().read(path)).rejects.toMatchObject({
+  await expect(createFileReader().read(path)).rejects.toMatchObject({
     code: 'file-unreadable',
     exit: 'usage',
     message: expect.stringContaining('more than 512 MiB'),
   })
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(1 << 20)
-  await expect(fileReader().bytes(folder)).rejects.toMatchObject({ code: 'file-unreadable', exit: 'usage' })
+  await expect(createFileReader().bytes(folder)).rejects.toMatchObject({ code: 'file-unreadable', exit: 'usage' })
 })

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
-import { lateSocket } from '../../../../src/adapters/system/late-socket.ts'
+import { createDeferredSocket } from '../../../../src/adapters/system/streams.ts'
 
 let server: Server | null = null
 const listen = async (serve: (socket: Socket) => void): Promise<number> => {
@@ -18,7 +18,7 @@ afterEach(() => {
 })
 
 const late = (port: number, search = 50): Duplex =>
-  lateSocket(async (signal) => {
+  createDeferredSocket(async (signal) => {
     await sleep(search, undefined, { signal })
     return { host: '127.0.0.1', port }
   })
@@ -64,7 +64,7 @@ describe('a socket that is returned before it is connected', () => {
   })
 
   it('fails with the error of the lookup or of the connection', async () => {
-    const lost = lateSocket(() => Promise.reject(Object.assign(new Error('nobody of that name'), { code: 'ECONNREFUSED' })))
+    const lost = createDeferredSocket(() => Promise.reject(Object.assign(new Error('nobody of that name'), { code: 'ECONNREFUSED' })))
     expect((await once(lost, 'error'))[0]).toMatchObject({ message: 'nobody of that name', code: 'ECONNREFUSED' })
     const port = await listen(() => {})
     server?.close()

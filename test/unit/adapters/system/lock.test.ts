@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { fileLock } from '../../../../src/adapters/system/lock.ts'
-import type { TargetIdentity } from '../../../../src/model/member.ts'
-import { FROM_SOURCE, sourceOf } from '../../../helpers/from-source.ts'
+import { createFileLock } from '../../../../src/adapters/system/file-lock.ts'
+import type { TargetIdentity } from '../../../../src/model/node.ts'
+import { FROM_SOURCE_FLAGS, getSourceUrl } from '../../../helpers/from-source.ts'
 
 const TARGET: TargetIdentity = { platform: 'process', cluster: 'lab', identity: '/labs/lab#1' }
-const TAKE = `import(process.argv[1]).then(async ({ fileLock }) => {
-  try { console.log((await fileLock(process.argv[2]).acquire(${JSON.stringify(TARGET)}, process.argv[3], null)).holder.fence) }
+const TAKE = `import(process.argv[1]).then(async ({ createFileLock }) => {
+  try { console.log((await createFileLock(process.argv[2]).acquire(${JSON.stringify(TARGET)}, process.argv[3], null)).holder.fence) }
   catch (error) { console.log(error.code) }
 })`
 
@@ -21,7 +21,7 @@ beforeEach(() => {
 })
 afterEach(() => fs.rmSync(root, { recursive: true }))
 
-const taking = (run: string): readonly string[] => [...FROM_SOURCE, '-e', TAKE, sourceOf('adapters/system/lock.ts'), root, run]
+const taking = (run: string): readonly string[] => [...FROM_SOURCE_FLAGS, '-e', TAKE, getSourceUrl('adapters/system/file-lock.ts'), root, run]
 /** Takes the lock in a separate process, which exits without releasing it. */
 const crashWith = (run: string): string => spawnSync(process.execPath, taking(run), { encoding: 'utf8' }).stdout.trim()
 
@@ -36,7 +36,7 @@ const codeOf = async (work: () => unknown): Promise<string> => {
 
 it('the lock shows that its holder has exited, and goes only to the same run', async () => {
   expect(crashWith('one')).toBe('1')
-  const lock = fileLock(root)
+  const lock = createFileLock(root)
   expect(await lock.inspect(TARGET)).toMatchObject({ alive: false, holder: { run: 'one', fence: 1 } })
   expect(await codeOf(() => lock.acquire(TARGET, 'two', null))).toBe('locked')
   expect(await codeOf(() => lock.acquire(TARGET, 'two', 'other'))).toBe('locked')
@@ -44,7 +44,7 @@ it('the lock shows that its holder has exited, and goes only to the same run', a
 })
 
 it('the lock can be taken over explicitly; the previous holder then loses it', async () => {
-  const lock = fileLock(root)
+  const lock = createFileLock(root)
   const first = await lock.acquire(TARGET, 'one', null)
   expect(await codeOf(() => lock.acquire(TARGET, 'one', null))).toBe('locked')
   const second = await lock.acquire(TARGET, 'two', 'one')
@@ -56,7 +56,7 @@ it('the lock can be taken over explicitly; the previous holder then loses it', a
 })
 
 it('the lock increases its fence after every release', async () => {
-  const lock = fileLock(root)
+  const lock = createFileLock(root)
   const fences: number[] = []
   for (const run of ['one', 'two', 'three']) {
     const held = await lock.acquire(TARGET, run, null)
@@ -67,7 +67,7 @@ it('the lock increases its fence after every release', async () => {
 })
 
 it('the lock is separate for each target', async () => {
-  const lock = fileLock(root)
+  const lock = createFileLock(root)
   await lock.acquire(TARGET, 'one', null)
   expect((await lock.acquire({ ...TARGET, identity: 'other' }, 'two', null)).holder.fence).toBe(1)
 })
@@ -84,7 +84,7 @@ it.each([
   ['without its time', (text: string) => text.replace('"since"', '"until"')],
   ['with an invalid time', (text: string) => text.replace(/"since":\d+/, '"since":1e300')],
 ])('the lock is not free if its file is %s', async (_, damage) => {
-  const lock = fileLock(root)
+  const lock = createFileLock(root)
   await lock.acquire(TARGET, 'one', null)
   const [name = ''] = fs.readdirSync(join(root, 'locks')).filter((each) => each.endsWith('.lock'))
   const path = join(root, 'locks', name)

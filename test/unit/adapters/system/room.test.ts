@@ -3,9 +3,9 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import { fileLock } from '../../../../src/adapters/system/lock.ts'
-import { isInMemory, problemWith } from '../../../../src/adapters/system/room.ts'
-import { fileRunStore } from '../../../../src/adapters/system/run-store.ts'
+import { createFileLock } from '../../../../src/adapters/system/file-lock.ts'
+import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
+import { checkStateFolderWritable, isOnMemoryFileSystem } from '../../../../src/adapters/system/state-folder.ts'
 
 let root = ''
 beforeEach(() => {
@@ -23,8 +23,8 @@ const full = (code = 'ENOSPC') =>
 const thrownBy = (act: () => unknown): unknown => {
   try {
     return act()
-  } catch (thrown) {
-    return thrown
+  } catch (error) {
+    return error
   }
 }
 const target = { platform: 'process' as const, cluster: 'prod', identity: 'here' }
@@ -35,22 +35,22 @@ it.each([
 ])('reports the state folder after %s, and leaves no files', async (code, words) => {
   full(code)
   const refused = { message: expect.stringContaining(`the state folder ${root} ${words}`), hint: expect.stringContaining('XDG_STATE_HOME=') }
-  expect(thrownBy(() => fileRunStore(root).create('one'))).toMatchObject({ code: 'run-store-unwritable', ...refused })
-  expect(problemWith(root)).toMatchObject(refused)
-  await expect(fileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({ code: 'lock-unwritable', ...refused })
+  expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({ code: 'run-store-unwritable', ...refused })
+  expect(checkStateFolderWritable(root)).toMatchObject(refused)
+  await expect(createFileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({ code: 'lock-unwritable', ...refused })
   expect(fs.readdirSync(join(root, 'runs'))).toEqual([])
   expect(fs.readdirSync(join(root, 'locks'))).toEqual([])
   expect(fs.readdirSync(root).sort()).toEqual(['locks', 'runs'])
 })
 
 it('stores no evidence if the journal needs the space', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   vi.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 5, bsize: 4096, type: 0 } as never)
   expect(thrownBy(() => run.evidence('survey.json', 'x'))).toMatchObject({ code: 'no-room' })
   expect(fs.existsSync(join(run.path, 'evidence'))).toBe(false)
 })
 
 it('distinguishes a folder in memory from one on disk', { skip: !fs.existsSync('/dev/shm') }, () => {
-  expect(isInMemory('/dev/shm/not/there/yet')).toBe(true)
-  expect(isInMemory('/proc')).toBe(false)
+  expect(isOnMemoryFileSystem('/dev/shm/not/there/yet')).toBe(true)
+  expect(isOnMemoryFileSystem('/proc')).toBe(false)
 })

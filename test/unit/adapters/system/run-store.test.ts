@@ -3,7 +3,7 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import { fileRunStore } from '../../../../src/adapters/system/run-store.ts'
+import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
 
 let root = ''
 beforeEach(() => {
@@ -17,14 +17,14 @@ afterEach(() => {
 const mode = (path: string): string => (fs.statSync(path).mode & 0o777).toString(8)
 
 it('only the owner of a run can read it', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   const file = run.evidence('logs/kafka1.log', 'x')
   for (const folder of [run.path, join(run.path, 'evidence'), join(run.path, 'evidence/logs')]) expect(mode(folder)).toBe('700')
   for (const path of ['journal.ndjson', file]) expect(mode(join(run.path, path))).toBe('600')
 })
 
 it('removes an incomplete last line before it appends', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   const first = run.open()
   first.append('{"a":1}')
   first.close()
@@ -37,7 +37,7 @@ it('removes an incomplete last line before it appends', () => {
 })
 
 it('removes a half-written line when the disk is full, so that the next line starts clean', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   const journal = run.open()
   journal.append('first')
   const write = fs.writeSync
@@ -55,7 +55,7 @@ it('removes a half-written line when the disk is full, so that the next line sta
 })
 
 it('flushes a line to disk before append returns', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   const journal = run.open()
   const write = vi.spyOn(fs, 'writeSync')
   const sync = vi.spyOn(fs, 'fsyncSync')
@@ -66,7 +66,7 @@ it('flushes a line to disk before append returns', () => {
 })
 
 it('never overwrites evidence, and writes it only inside the run', () => {
-  const run = fileRunStore(root).create('one')
+  const run = createFileRunStore(root).create('one')
   expect([run.evidence('a.log', '1'), run.evidence('a.log', '2'), run.evidence('a.log', '3')]).toEqual([
     'evidence/a.log',
     'evidence/a-2.log',
@@ -77,7 +77,7 @@ it('never overwrites evidence, and writes it only inside the run', () => {
 })
 
 it('does not accept a path as the id of a run', () => {
-  const store = fileRunStore(root)
+  const store = createFileRunStore(root)
   store.create('one')
   for (const id of ['../runs/one', '.', '', 'two']) expect(() => store.find(id)).toThrow('there is no run')
   expect(() => store.create('../x')).toThrow('not a name')

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type Entry, entriesOf } from '../../../../src/adapters/system/tar.ts'
+import { readTarEntries, type TarEntry } from '../../../../src/adapters/system/tar.ts'
 
 let folder = ''
 beforeAll(() => {
@@ -30,8 +30,8 @@ describe('tar', () => {
   it.each(['ustar', 'pax', 'gnu'])('reads %s', async (format) => {
     const long = format === 'ustar' ? null : `data/${'long-'.repeat(40)}topic-0/`
     if (long === null) rmSync(join(folder, 'data', `${'long-'.repeat(40)}topic-0`), { recursive: true })
-    const found: Entry[] = []
-    for await (const entry of entriesOf(pieces(archive(format)))) found.push(entry)
+    const found: TarEntry[] = []
+    for await (const entry of readTarEntries(pieces(archive(format)))) found.push(entry)
     if (long === null) mkdirSync(join(folder, 'data', `${'long-'.repeat(40)}topic-0`))
     expect(found.map(({ name }) => name)).toEqual(['data/', 'data/a-large', ...(long === null ? [] : [long]), 'data/meta.properties'])
     expect(found[0]).toMatchObject({ folder: true, size: 0 })
@@ -43,16 +43,16 @@ describe('tar', () => {
 
   it('stops the stream when it has found everything', async () => {
     const given = { count: 0 }
-    for await (const { name } of entriesOf(pieces(archive('pax'), given))) if (name === 'data/') break
+    for await (const { name } of readTarEntries(pieces(archive('pax'), given))) if (name === 'data/') break
     expect(given.count).toBeLessThan(5)
   })
 
   it('ends where the archive was cut off, and refuses anything but tar', async () => {
     const names: string[] = []
-    for await (const { name } of entriesOf(pieces(archive('pax').subarray(0, 100)))) names.push(name)
+    for await (const { name } of readTarEntries(pieces(archive('pax').subarray(0, 100)))) names.push(name)
     expect(names).toEqual([])
     const rubbish = async () => {
-      for await (const _ of entriesOf(pieces(Buffer.alloc(2000, 65)))) names.push('rubbish')
+      for await (const _ of readTarEntries(pieces(Buffer.alloc(2000, 65)))) names.push('rubbish')
     }
     await expect(rubbish()).rejects.toThrow('not tar')
   })

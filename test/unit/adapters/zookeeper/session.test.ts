@@ -1,8 +1,7 @@
 // Against mock servers that misbehave in ways a real one cannot on demand. test/real covers real answers.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
-import { openZooKeeper } from '../../../../src/adapters/zookeeper/open-zookeeper.ts'
-import { parseServer } from '../../../../src/adapters/zookeeper/words.ts'
+import { openZooKeeper, parseZkServer } from '../../../../src/adapters/zookeeper/open-zookeeper.ts'
 
 const never = new AbortController().signal
 const closing: (() => void)[] = []
@@ -168,8 +167,8 @@ describe('reading', () => {
 })
 
 it('removes the brackets of an IPv6 address: sockets do not accept them', () => {
-  expect(parseServer('[fd00::7]:2181')).toEqual({ host: 'fd00::7', port: 2181 })
-  expect(parseServer('zk-1:2181')).toEqual({ host: 'zk-1', port: 2181 })
+  expect(parseZkServer('[fd00::7]:2181')).toEqual({ host: 'fd00::7', port: 2181 })
+  expect(parseZkServer('zk-1:2181')).toEqual({ host: 'zk-1', port: 2181 })
 })
 
 describe('four-letter words', () => {
@@ -179,7 +178,7 @@ describe('four-letter words', () => {
     const [mute, closed, gone] = [await serve(() => {}), await serve((socket) => socket.end()), await nobody()]
     const zk = reader([], 300)
     const before = performance.now()
-    const found = await zk.word('mntr', [answers, barred, mute, closed, gone], never)
+    const found = await zk.fourLetterWord('mntr', [answers, barred, mute, closed, gone], never)
     expect(performance.now() - before).toBeLessThan(1000)
     expect(found.get(answers)).toMatchObject({ known: true, value: 'you said mntr' })
     expect(found.get(barred)).toMatchObject({ known: false, why: 'mntr is not in its 4lw.commands.whitelist' })
@@ -191,6 +190,6 @@ describe('four-letter words', () => {
   it('stops on an abort', async () => {
     const zk = reader([], 10_000)
     const server = await serve(() => {})
-    expect((await zk.word('srvr', [server], AbortSignal.timeout(50))).get(server)).toMatchObject({ known: false })
+    expect((await zk.fourLetterWord('srvr', [server], AbortSignal.timeout(50))).get(server)).toMatchObject({ known: false })
   })
 })

@@ -4,38 +4,36 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../src/adapters/directory/open-directory.ts'
-import { createClock, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
-import { Life } from '../../../../src/adapters/simulated/life.ts'
-import { createRandom } from '../../../../src/adapters/simulated/random.ts'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
+import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
-import type { CreateEvent, CreateOptions, CreatePorts } from '../../../../src/backup/create/types.ts'
-import { openChain } from '../../../../src/backup/read/chain.ts'
+import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../../src/backup/create/options.ts'
+import { openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { verifyRecords } from '../../../../src/backup/verify/verify-records.ts'
+import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
-import { batchOf, FakeCluster, holed, marker, partitionOf, TRANSACTIONAL } from '../../../helpers/fake-cluster.ts'
-import { noise } from '../../../helpers/sample-archive.ts'
+import { FakeCluster, makeBatch, makeCompactedBatch, makeFakePartition, makeTransactionMarker, TRANSACTIONAL_BIT } from '../../../helpers/fake-cluster.ts'
+import { makeNoise } from '../../../helpers/sample-archive.ts'
 
 const signal = new AbortController().signal
 
 let cluster: FakeCluster
 let folder: string
-let store: ReturnType<typeof openDirectory>
+let store: ReturnType<typeof openDirectoryStore>
 let notes: string[]
-let clock: ReturnType<typeof createClock>
+let clock: ReturnType<typeof createSimClock>
 /** Creates a backup. The tests can replace the ports, to make them fail. */
-let ports: CreatePorts
+let ports: CreateBackupPorts
 
 beforeEach(() => {
   cluster = new FakeCluster()
   folder = fs.mkdtempSync(path.join(os.tmpdir(), 'kdr-create-'))
-  store = openDirectory({ path: folder })
+  store = openDirectoryStore({ path: folder })
   notes = []
-  clock = createClock(new VirtualTime(), createRandom(1, 'clock'), new Life(1))
+  clock = createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
   ports = { backup: cluster.backup, kafka: cluster.kafka, schemas: async () => null, store, clock }
 })
 
@@ -44,8 +42,8 @@ afterEach(async () => {
   fs.rmSync(folder, { recursive: true })
 })
 
-const create = async (change: Partial<CreateOptions> = {}, change2: Partial<CreatePorts> = {}, until = signal) => {
-  const options: CreateOptions = {
+const create = async (change: Partial<CreateBackupOptions> = {}, change2: Partial<CreateBackupPorts> = {}, until = signal) => {
+  const options: CreateBackupOptions = {
     type: 'auto',
     topics: [],
     schemasTopic: '_schemas',
@@ -58,7 +56,7 @@ const create = async (change: Partial<CreateOptions> = {}, change2: Partial<Crea
     holder: 'a test',
     ...change,
   }
-  const tell = (event: CreateEvent) => {
+  const tell = (event: BackupEvent) => {
     if (event.type === 'note') notes.push(event.text)
   }
   try {
@@ -97,9 +95,14 @@ const group = (name: string, topic: string, offset: bigint) => ({
 
 describe('a full backup', () => {
   it('has all committed records and the offsets of the groups, and is complete', async () => {
-    cluster.topic('orders', partitionOf(batchOf(0, 10), batchOf(10, 20, { codec: 1 })), partitionOf(holed(0, 10, [1, 3])), partitionOf())
-    cluster.topic('__consumer_offsets', partitionOf(batchOf(0, 10)))
-    cluster.topic('_schemas', partitionOf(batchOf(0, 1)))
+    cluster.topic(
+      'orders',
+      makeFakePartition(makeBatch(0, 10), makeBatch(10, 20, { codec: 1 })),
+      makeFakePartition(makeCompactedBatch(0, 10, [1, 3])),
+      makeFakePartition(),
+    )
+    cluster.topic('__consumer_offsets', makeFakePartition(makeBatch(0, 10)))
+    cluster.topic('_schemas', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('billing', 'orders', 13n), group('old', 'gone', 3n)]
     const result = await create()
     expect(result).toMatchObject({ type: 'full', status: 'complete', topics: 2, records: 23, gaps: [], incomplete: [], forcedFull: null, parent: null })
@@ -120,11 +123,11 @@ describe('a full backup', () => {
       { name: '_schemas', internal: true },
       { name: 'orders', internal: false, partitions: 3 },
     ])
-    expect(archive.sidecar).toMatchObject({ status: 'complete', records: 23 })
+    expect(archive.backupManifest).toMatchObject({ status: 'complete', records: 23 })
   })
 
   it('reads the groups first, then the ends, then the records', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const order: string[] = []
     cluster.onFetch = () => {
       order.push('fetch')
@@ -142,8 +145,8 @@ describe('a full backup', () => {
   })
 
   it('has only the topics that match the patterns, also for groups', async () => {
-    cluster.topic('a', partitionOf(batchOf(0, 1)))
-    cluster.topic('b', partitionOf(batchOf(0, 1)))
+    cluster.topic('a', makeFakePartition(makeBatch(0, 1)))
+    cluster.topic('b', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('one', 'a', 1n), group('two', 'b', 1n)]
     const { kept, metadata, archive } = await contentOf((await create({ topics: ['a'] })).name)
     expect(kept).toEqual({ 'a-0': [0] })
@@ -152,7 +155,7 @@ describe('a full backup', () => {
   })
 
   it('gets another name if a backup of the same second exists', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     const first = await create({ type: 'full' })
     const second = await create({ type: 'full' })
     expect([first.name, second.name]).toEqual(['full_backup_20260115_030000', 'full_backup_20260115_030001'])
@@ -162,12 +165,15 @@ describe('a full backup', () => {
 describe('timestamps after the latest possible date', () => {
   it('count as the latest date in the manifest, and kdr can verify them', async () => {
     const nanoseconds = 1_790_000_000_000_000_001n
-    cluster.topic('t', partitionOf(batchOf(0, 3, { timestamp: nanoseconds }), batchOf(3, 4, { timestamp: 2 ** 53 }), batchOf(4, 5, { timestamp: 1000 })))
+    cluster.topic(
+      't',
+      makeFakePartition(makeBatch(0, 3, { timestamp: nanoseconds }), makeBatch(3, 4, { timestamp: 2 ** 53 }), makeBatch(4, 5, { timestamp: 1000 })),
+    )
     const { name, status } = await create()
     const { archive } = await contentOf(name)
-    expect({ status, latest: archive.sidecar.max_timestamp }).toEqual({ status: 'complete', latest: 8.64e15 })
+    expect({ status, latest: archive.backupManifest.max_timestamp }).toEqual({ status: 'complete', latest: 8.64e15 })
     expect(archive.manifest.partitions[0]).toMatchObject({ minTimestamp: 1000, maxTimestamp: 8.64e15 })
-    expect(await verifyRecords(archive, () => {}, signal)).toMatchObject({ found: [] })
+    expect(await verifyArchiveRecords(archive, () => {}, signal)).toMatchObject({ found: [] })
     const { bytes, release } = await archive.segment(archive.manifest.partitions[0]!, archive.manifest.partitions[0]!.segments[0]!, signal)
     expect([...walkBatches(bytes)].flatMap(decodeRecords)[0]?.timestamp).toBe(nanoseconds)
     release()
@@ -175,16 +181,16 @@ describe('timestamps after the latest possible date', () => {
 })
 
 describe('memory', () => {
-  const large = (from: number) => batchOf(from, from + 1, { value: Buffer.alloc(40 << 20) })
+  const large = (from: number) => makeBatch(from, from + 1, { value: Buffer.alloc(40 << 20) })
 
   it('has only a few of the largest batches at once, even with many partitions', async () => {
-    cluster.topic('t', ...Array.from({ length: 8 }, () => partitionOf(large(0), large(1)))).configs = { 'max.message.bytes': '50000000' }
+    cluster.topic('t', ...Array.from({ length: 8 }, () => makeFakePartition(large(0), large(1)))).configs = { 'max.message.bytes': '50000000' }
     expect(await create({ parallel: 8, compression: 'none' })).toMatchObject({ status: 'complete', records: 16 })
     expect(cluster.largestHeld).toBeLessThan(120 << 20)
   }, 60_000)
 
   it('does not limit small batches, even if the topic allows large ones', async () => {
-    cluster.topic('t', ...Array.from({ length: 8 }, () => partitionOf(batchOf(0, 5), batchOf(5, 9)))).configs = { 'max.message.bytes': '1000000000' }
+    cluster.topic('t', ...Array.from({ length: 8 }, () => makeFakePartition(makeBatch(0, 5), makeBatch(5, 9)))).configs = { 'max.message.bytes': '1000000000' }
     let [underWay, most] = [0, 0]
     cluster.onFetch = async () => {
       underWay += 1
@@ -199,10 +205,10 @@ describe('memory', () => {
 
 describe('an incremental backup', () => {
   it('begins where its parent ended, without duplicate or missing records', async () => {
-    const topic = cluster.topic('t', partitionOf(batchOf(0, 10)))
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const first = await create()
-    topic.partitions[0] = partitionOf(batchOf(0, 10), batchOf(10, 25))
-    cluster.topic('new', partitionOf(batchOf(0, 3)))
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 25))
+    cluster.topic('new', makeFakePartition(makeBatch(0, 3)))
     cluster.groups = [group('billing', 't', 12n), group('late', 't', 3n)]
     const second = await create()
     expect(second).toMatchObject({ type: 'incremental', parent: first.name, forcedFull: null, chain: { id: first.chain.id, sequence: 1 } })
@@ -216,7 +222,7 @@ describe('an incremental backup', () => {
   })
 
   it('becomes a full one with a reason if there is no backup to continue', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     expect(await create({ type: 'incremental' })).toMatchObject({ type: 'full', forcedFull: expect.stringContaining('no backup of this cluster') })
     cluster.clusterId = 'cluster-2'
     expect(await create({ type: 'auto' })).toMatchObject({ type: 'full', forcedFull: null })
@@ -228,9 +234,9 @@ describe('an incremental backup', () => {
     ['recreated', /recreated/],
     ['compacted', /compacted/],
   ])('becomes a full one if the topic was %s', async (what, reason) => {
-    const topic = cluster.topic('t', partitionOf(batchOf(0, 10)))
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     await create()
-    topic.partitions[0] = partitionOf(batchOf(0, 30))
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 30))
     if (what === 'recreated') topic.id = 'another'
     else topic.configs = { 'cleanup.policy': 'compact', 'delete.retention.ms': '0' }
     const result = await create()
@@ -239,54 +245,54 @@ describe('an incremental backup', () => {
   })
 
   it('continues the chain with its topics, even after backups of other topics', async () => {
-    const a = cluster.topic('a', partitionOf(batchOf(0, 10)))
-    const b = cluster.topic('b', partitionOf(batchOf(0, 5)))
+    const a = cluster.topic('a', makeFakePartition(makeBatch(0, 10)))
+    const b = cluster.topic('b', makeFakePartition(makeBatch(0, 5)))
     const [ofA, ofB] = [await create({ topics: ['a'] }), await create({ topics: ['b'] })]
     expect([ofA, ofB]).toMatchObject([
       { type: 'full', forcedFull: null },
       { type: 'full', forcedFull: null },
     ])
-    a.partitions[0] = partitionOf(batchOf(0, 10), batchOf(10, 12))
-    b.partitions[0] = partitionOf(batchOf(0, 5), batchOf(5, 6))
+    a.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 12))
+    b.partitions[0] = makeFakePartition(makeBatch(0, 5), makeBatch(5, 6))
     const againA = await create({ topics: ['a'], type: 'incremental' })
     expect(againA).toMatchObject({ type: 'incremental', parent: ofA.name, chain: { id: ofA.chain.id, sequence: 1 }, records: 2 })
     const againB = await create({ topics: ['b'] })
     expect(againB).toMatchObject({ type: 'incremental', parent: ofB.name, records: 1 })
-    expect((await openChain(store, againB.name, null, signal)).map(({ manifest }) => manifest.name)).toEqual([ofB.name, againB.name])
+    expect((await openBackupChain(store, againB.name, null, signal)).map(({ manifest }) => manifest.name)).toEqual([ofB.name, againB.name])
     expect(notes).toEqual([])
   })
 
   it('continues the chain with most of its topics', async () => {
-    for (const name of ['a', 'b']) cluster.topic(name, partitionOf(batchOf(0, 10)))
+    for (const name of ['a', 'b']) cluster.topic(name, makeFakePartition(makeBatch(0, 10)))
     const most = await create()
-    cluster.topic('c', partitionOf(batchOf(0, 3)))
+    cluster.topic('c', makeFakePartition(makeBatch(0, 3)))
     await create({ topics: ['c'] })
     expect(await create()).toMatchObject({ type: 'incremental', parent: most.name, records: 3 })
   })
 
   it('continues an older chain with a note if the newest has lost a file', async () => {
-    const topic = cluster.topic('t', partitionOf(batchOf(0, 10)))
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const older = await create()
     const newer = await create({ type: 'full' })
     fs.truncateSync(path.join(folder, `${newer.name}.tar.gz`), 100)
-    topic.partitions[0] = partitionOf(batchOf(0, 10), batchOf(10, 12))
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 12))
     expect(await create()).toMatchObject({ type: 'incremental', parent: older.name, records: 2 })
     expect(notes).toEqual([expect.stringMatching(`continues ${older.name}.*${newer.name}.*100 bytes`)])
   })
 
   it('becomes a full one if a topic was missing in between', async () => {
-    cluster.topic('kept', partitionOf(batchOf(0, 10)))
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('kept', makeFakePartition(makeBatch(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const first = await create()
     cluster.topics.delete('t')
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
-    cluster.topic('t', partitionOf(batchOf(0, 4))).id = 'another'
+    cluster.topic('t', makeFakePartition(makeBatch(0, 4))).id = 'another'
     expect(await create()).toMatchObject({ type: 'full', forcedFull: expect.stringContaining(`t is in ${first.name}, was then deleted`), records: 14 })
   })
 
   it('becomes a full one if a backup of the chain is missing', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const first = await create()
     await create()
     for (const ending of ['manifest.json', 'tar.gz']) fs.rmSync(path.join(folder, `${first.name}.${ending}`))
@@ -296,19 +302,19 @@ describe('an incremental backup', () => {
 
 describe('an incomplete backup', () => {
   it('does not result from retention: the expired records are a gap, but the topic has lost them as well', async () => {
-    const partition = partitionOf(batchOf(0, 10), batchOf(10, 20))
+    const partition = makeFakePartition(makeBatch(0, 10), makeBatch(10, 20))
     cluster.topic('a', partition)
-    cluster.topic('b', partitionOf(batchOf(0, 5)))
+    cluster.topic('b', makeFakePartition(makeBatch(0, 5)))
     cluster.onFetch = ({ topic }) => {
       if (topic === 'a') partition.logStart = 10n
     }
     const result = await create()
     expect(result).toMatchObject({ status: 'complete', records: 15, gaps: [{ topic: 'a', partition: 0, from: '0', to: '10' }], incomplete: [] })
-    expect((await openArchive(store, result.name, null, signal)).sidecar.status).toBe('complete')
+    expect((await openArchive(store, result.name, null, signal)).backupManifest.status).toBe('complete')
   })
 
   it('names the settings, ACLs and other data that kdr could not read', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     cluster.complete = unknown('CLUSTER_AUTHORIZATION_FAILED', 'fake')
     cluster.groups = [group('fine', 't', 1n), group('lost', 't', 1n)]
     const backup = {
@@ -343,7 +349,7 @@ describe('an incomplete backup', () => {
   })
 
   it('says that groups may be missing if a coordinator does not answer', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('fine', 't', 1n)]
     const gone = new KdrError('cannot read the groups in __consumer_offsets-7: the partition has no leader', { code: 'groups-incomplete' })
     const backup = {
@@ -359,7 +365,7 @@ describe('an incomplete backup', () => {
   })
 
   it('does not result from a single failed request for groups', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('fine', 't', 1n)]
     let asked = 0
     const groupOffsets = async () => {
@@ -371,7 +377,7 @@ describe('an incomplete backup', () => {
   })
 
   it('does not result from a single late answer of a leader', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     const late = new Set(['last-stable', 'high-watermark', 'log-start'])
     const offsets: typeof cluster.kafka.offsets = async (question, rows) => {
       const answers = await cluster.kafka.offsets(question, rows)
@@ -381,7 +387,7 @@ describe('an incomplete backup', () => {
   })
 
   it('names a topic that the cluster has but does not describe', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     const topics = async (names: readonly string[] | null) => ({
       ...(await cluster.backup.topics(names)),
       missing: [
@@ -397,7 +403,7 @@ describe('an incomplete backup', () => {
   })
 
   it('names a log that was truncated meanwhile, even if it is longer now', async () => {
-    const partition = partitionOf(batchOf(0, 10))
+    const partition = makeFakePartition(makeBatch(0, 10))
     cluster.topic('t', partition)
     cluster.onFetch = () => {
       partition.epoch = 1
@@ -416,7 +422,7 @@ describe('an incomplete backup', () => {
   })
 
   it('names a log that may have been truncated', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const endOfEpoch = async () => {
       throw new KdrError('broker 1 is silent', { code: 'broker-silent' })
     }
@@ -425,9 +431,9 @@ describe('an incomplete backup', () => {
   })
 
   it('waits for the answer of a new leader', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     let asked = 0
-    const endOfEpoch: CreatePorts['kafka']['endOfEpoch'] = async (rows) => {
+    const endOfEpoch: CreateBackupPorts['kafka']['endOfEpoch'] = async (rows) => {
       asked += 1
       if (asked > 5) return cluster.kafka.endOfEpoch(rows)
       return [{ topic: 't', partition: 0, endOffset: unknown('the partition has no leader', 'fake'), epoch: null }]
@@ -436,25 +442,25 @@ describe('an incomplete backup', () => {
   })
 
   it('does not result from a topic that was deleted after kdr had read it', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const endOfEpoch = async () => [{ topic: 't', partition: 0, endOffset: unknown('UNKNOWN_TOPIC_OR_PARTITION', 'fake'), epoch: null }]
     expect(await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })).toMatchObject({ status: 'complete', records: 10 })
   })
 
   it('names unread records if a leader did not know the topic for a while', async () => {
-    cluster.topic('t', { ...partitionOf(batchOf(0, 10)), error: 'UNKNOWN_TOPIC_OR_PARTITION' })
+    cluster.topic('t', { ...makeFakePartition(makeBatch(0, 10)), error: 'UNKNOWN_TOPIC_OR_PARTITION' })
     const result = await create()
     expect(result).toMatchObject({ status: 'incomplete', records: 0, gaps: [{ from: '0', to: '10', why: expect.stringContaining('the topic exists') }] })
   })
 
   it('does not result from a topic that was deleted while kdr read it', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     cluster.onFetch = () => cluster.topics.delete('t')
     expect(await create()).toMatchObject({ status: 'complete', gaps: [{ from: '0', to: '10', why: expect.stringContaining('deleted') }] })
   })
 
   it('has no records of a topic that was recreated while kdr read it', async () => {
-    const topic = cluster.topic('t', partitionOf(batchOf(0, 10)))
+    const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     cluster.groups = [group('billing', 't', 5n)]
     cluster.onFetch = () => {
       topic.id = 'another'
@@ -467,7 +473,7 @@ describe('an incomplete backup', () => {
 
 describe('an open transaction', () => {
   const open = async (lastWrite: number, kept: readonly string[] = []) => {
-    const partition = partitionOf(batchOf(0, 10), batchOf(10, 12, { producerId: 7n, attributes: TRANSACTIONAL }), batchOf(12, 15))
+    const partition = makeFakePartition(makeBatch(0, 10), makeBatch(10, 12, { producerId: 7n, attributes: TRANSACTIONAL_BIT }), makeBatch(12, 15))
     partition.lastStable = 10n
     partition.producers = known([{ producerId: 7n, producerEpoch: 0, lastTimestamp: clock.now() - lastWrite, openSince: 10n }], 'fake')
     cluster.topic('t', partition)
@@ -508,7 +514,12 @@ describe('an open transaction', () => {
 
   it('is in the next backup after its end', async () => {
     await open(60_000)
-    const partition = partitionOf(batchOf(0, 10), batchOf(10, 12, { producerId: 7n, attributes: TRANSACTIONAL }), batchOf(12, 15), marker(15, 7n, true))
+    const partition = makeFakePartition(
+      makeBatch(0, 10),
+      makeBatch(10, 12, { producerId: 7n, attributes: TRANSACTIONAL_BIT }),
+      makeBatch(12, 15),
+      makeTransactionMarker(15, 7n, true),
+    )
     cluster.topic('t', partition)
     const result = await create()
     expect(result).toMatchObject({ type: 'incremental', openTransactions: [] })
@@ -522,8 +533,8 @@ describe('a stopped backup', () => {
   it('leaves no files and says so', async () => {
     cluster.topic(
       't',
-      partitionOf(...range(0, 8).map((at) => batchOf(at, at + 1, { value }))),
-      partitionOf(...range(0, 8).map((at) => batchOf(at, at + 1, { value }))),
+      makeFakePartition(...range(0, 8).map((at) => makeBatch(at, at + 1, { value }))),
+      makeFakePartition(...range(0, 8).map((at) => makeBatch(at, at + 1, { value }))),
     )
     const stopping = new AbortController()
     cluster.onFetch = (_, offset) => {
@@ -538,10 +549,10 @@ describe('a stopped backup', () => {
   })
 
   it('leaves no files if the store fails', async () => {
-    cluster.topic('t', partitionOf(...range(0, 8).map((at) => batchOf(at, at + 1, { value }))))
-    const full: CreatePorts['store'] = {
+    cluster.topic('t', makeFakePartition(...range(0, 8).map((at) => makeBatch(at, at + 1, { value }))))
+    const full: CreateBackupPorts['store'] = {
       ...store,
-      where: folder,
+      location: folder,
       put: async (_, source) => {
         let bytes = 0
         for await (const chunk of source) {
@@ -556,7 +567,7 @@ describe('a stopped backup', () => {
   })
 
   it('releases the lock', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 1)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     await expect(create({ topics: ['nothing'] })).rejects.toThrow('no topic matches')
     await create()
     const { release } = await store.lock('backups', 'somebody else', signal)
@@ -569,7 +580,7 @@ describe('after a backup that was killed', () => {
   const old = (name: string) => fs.utimesSync(path.join(folder, name), 0, 0)
 
   it('right before its manifest file, kdr writes that file and continues the backup', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     const first = await create()
     const sidecar = path.join(folder, `${first.name}.manifest.json`)
     const text = fs.readFileSync(sidecar, 'utf8')
@@ -580,7 +591,7 @@ describe('after a backup that was killed', () => {
   })
 
   it('between two parts, kdr keeps the first part, which may have the only copy of its records, and names it', async () => {
-    cluster.topic('t', ...range(0, 3).map((at) => partitionOf(batchOf(0, 1, { value: noise(`value ${at}`, 5000) }))))
+    cluster.topic('t', ...range(0, 3).map((at) => makeFakePartition(makeBatch(0, 1, { value: makeNoise(`value ${at}`, 5000) }))))
     const parts = { ...store, partLimit: 4000 }
     const { name } = await create({ parallel: 1 }, { store: parts })
     const [first = '', second = '', ...rest] = files()
@@ -596,7 +607,7 @@ describe('after a backup that was killed', () => {
   })
 
   it('kdr leaves other files alone', async () => {
-    cluster.topic('t', partitionOf(batchOf(0, 10)))
+    cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     for (const file of ['full_backup_20250102_030405.tar.gz', 'notes.tar.gz']) {
       fs.writeFileSync(path.join(folder, file), 'not an archive of kdr')
       old(file)

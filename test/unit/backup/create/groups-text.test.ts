@@ -1,9 +1,9 @@
 // The consumer groups in an archive: written one by one, and checked like the reader does.
 import { expect, it } from 'vitest'
-import { groupsText } from '../../../../src/backup/create/describe.ts'
+import { serializeGroupBackups } from '../../../../src/backup/create/consumer-groups.ts'
 import type { GroupBackup } from '../../../../src/backup/format/manifest.ts'
-import { checkMetadata } from '../../../../src/backup/verify/check-own.ts'
-import { metadata } from '../../../helpers/sample-archive.ts'
+import { checkNewMetadata } from '../../../../src/backup/verify/check-manifest.ts'
+import { SAMPLE_METADATA } from '../../../helpers/sample-archive.ts'
 
 const group = (name: string, offset: string): GroupBackup => ({
   group: name,
@@ -15,14 +15,14 @@ const group = (name: string, offset: string): GroupBackup => ({
 it.each([[[]], [[group('a', '1')]], [[group('a\nb', '1'), { ...group('c', '2'), offsets: [] }, group('d', '3')]]])(
   'is the JSON of all of them',
   (groups: readonly GroupBackup[]) => {
-    expect(Buffer.concat([...groupsText(groups)]).toString('utf8')).toBe(`${JSON.stringify(groups, null, 1)}\n`)
+    expect(Buffer.concat([...serializeGroupBackups(groups)]).toString('utf8')).toBe(`${JSON.stringify(groups, null, 1)}\n`)
   },
 )
 
 it('rejects a group that the reader could not read again, with its name', () => {
-  const { groups: _, ...rest } = metadata
-  expect(() => checkMetadata('x', rest, [group('a', '1'), group('b', '-1')])).not.toThrow()
-  expect(() => checkMetadata('x', rest, [group('a', '1'), group('b', 'first')])).toThrow(
+  const { groups: _, ...rest } = SAMPLE_METADATA
+  expect(() => checkNewMetadata('x', rest, [group('a', '1'), group('b', '-1')])).not.toThrow()
+  expect(() => checkNewMetadata('x', rest, [group('a', '1'), group('b', 'first')])).toThrow(
     /kdr deleted the new backup x.*group b: offsets\.0\.offset: must be an offset/,
   )
 })

@@ -1,15 +1,12 @@
 // Decisions of a backup without I/O: topics, rate, memory and compression.
 import { describe, expect, it } from 'vitest'
-import { createClock, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
-import { Life } from '../../../../src/adapters/simulated/life.ts'
-import { createRandom } from '../../../../src/adapters/simulated/random.ts'
-import { Memory } from '../../../../src/backup/create/fetch-memory.ts'
-import { selectTopics } from '../../../../src/backup/create/select-topics.ts'
-import { spareCompression } from '../../../../src/backup/create/spare-compression.ts'
-import { openThrottle } from '../../../../src/backup/create/throttle.ts'
+import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
+import { createRateLimiter, FetchMemoryLimiter } from '../../../../src/backup/create/fetcher.ts'
+import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
+import { selectTopicsToBackUp } from '../../../../src/backup/topic-selection.ts'
 
 const signal = new AbortController().signal
-const clockOf = () => createClock(new VirtualTime(), createRandom(1, 'clock'), new Life(1))
+const clockOf = () => createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
 
 describe('selectTopics', () => {
   const topics = ['orders', 'orders.eu', 'ordersXeu', 'pay', '_schemas', '__consumer_offsets', '__transaction_state', '__kdr_canary_12'].map((name) => ({
@@ -18,10 +15,10 @@ describe('selectTopics', () => {
     internal: name.startsWith('__'),
     partitions: [],
   }))
-  const names = (globs: readonly string[]) => selectTopics(topics, globs, '_schemas').kept.map(({ name }) => name)
+  const names = (globs: readonly string[]) => selectTopicsToBackUp(topics, globs, '_schemas').kept.map(({ name }) => name)
 
   it('keeps all topics except internal ones and canaries, with the schemas topic first', () => {
-    const { kept, leftOut } = selectTopics(topics, [], '_schemas')
+    const { kept, leftOut } = selectTopicsToBackUp(topics, [], '_schemas')
     expect(kept.map(({ name, internal }) => [name, internal])).toEqual([
       ['_schemas', true],
       ['orders', false],
@@ -58,7 +55,7 @@ describe('openThrottle', () => {
   ])('limits to %i bytes per second with %i partitions', async (rate, parallel, total) => {
     const clock = clockOf()
     const began = clock.monotonic()
-    const throttle = openThrottle(rate, { fetchBytes: 4 << 20, parallel }, clock)
+    const throttle = createRateLimiter(rate, { fetchBytes: 4 << 20, parallel }, clock)
     let left = total
     const lane = async () => {
       while (left > 0) {
@@ -66,7 +63,7 @@ describe('openThrottle', () => {
         const bytes = Math.min(left, throttle.maxBytes)
         left -= bytes
         await clock.sleep(3)
-        throttle.pay(bytes)
+        throttle.record(bytes)
       }
       await throttle.wait(signal)
     }
@@ -79,10 +76,10 @@ describe('openThrottle', () => {
   it('keeps the limit with small partitions', async () => {
     const clock = clockOf()
     const began = clock.monotonic()
-    const throttle = openThrottle(1 << 20, { fetchBytes: 4 << 20, parallel: 1 }, clock)
+    const throttle = createRateLimiter(1 << 20, { fetchBytes: 4 << 20, parallel: 1 }, clock)
     for (let at = 0; at < 1000; at += 1) {
       await throttle.wait(signal)
-      throttle.pay(100)
+      throttle.record(100)
     }
     expect(clock.monotonic() - began).toBeLessThan(300)
   })
@@ -90,32 +87,32 @@ describe('openThrottle', () => {
 
 describe('Memory', () => {
   it('serves waiting callers in order', async () => {
-    const memory = new Memory(100)
-    expect(memory.tryTake(80)).toBe(true)
+    const memory = new FetchMemoryLimiter(100)
+    expect(memory.tryAcquire(80)).toBe(true)
     const order: string[] = []
-    const large = memory.take(90, signal).then(() => order.push('large'))
-    const small = memory.take(10, signal).then(() => order.push('small'))
-    expect(memory.tryTake(5)).toBe(false)
-    memory.give(80)
+    const large = memory.acquire(90, signal).then(() => order.push('large'))
+    const small = memory.acquire(10, signal).then(() => order.push('small'))
+    expect(memory.tryAcquire(5)).toBe(false)
+    memory.release(80)
     await Promise.all([large, small])
     expect(order).toEqual(['large', 'small'])
   })
 
   it('accepts a request above the limit when no other memory is taken', async () => {
-    const memory = new Memory(100)
-    await memory.take(50, signal)
-    const large = memory.take(500, signal)
-    memory.give(50)
+    const memory = new FetchMemoryLimiter(100)
+    await memory.acquire(50, signal)
+    const large = memory.acquire(500, signal)
+    memory.release(50)
     await large
-    expect(memory.tryTake(1)).toBe(false)
+    expect(memory.tryAcquire(1)).toBe(false)
   })
 
   it('removes a caller that stops waiting', async () => {
-    const memory = new Memory(100)
-    await memory.take(60, signal)
+    const memory = new FetchMemoryLimiter(100)
+    await memory.acquire(60, signal)
     const leaving = new AbortController()
-    const large = memory.take(90, leaving.signal)
-    const small = memory.take(40, signal)
+    const large = memory.acquire(90, leaving.signal)
+    const small = memory.acquire(40, signal)
     leaving.abort(new Error('enough'))
     await expect(large).rejects.toThrow('enough')
     await small
@@ -126,18 +123,18 @@ describe('spareCompression', () => {
   const plain = [100]
 
   it('does not compress batches that producers compressed', () => {
-    expect(spareCompression('auto').choose([10, 0, 0, 90])).toBe('none')
-    expect(spareCompression('gzip').choose([10, 0, 0, 90])).toBe('gzip')
+    expect(createCompressionPolicy('auto').choose([10, 0, 0, 90])).toBe('none')
+    expect(createCompressionPolicy('gzip').choose([10, 0, 0, 90])).toBe('gzip')
   })
 
   it('does not compress segments that would need too much memory', () => {
-    const compression = spareCompression('auto')
+    const compression = createCompressionPolicy('auto')
     expect(compression.choose([100 << 20])).toBe('none')
     expect(compression.choose([15 << 20])).not.toBe('none')
   })
 
   it('compresses one segment at a time, and leaves others uncompressed meanwhile', () => {
-    const auto = spareCompression('auto')
+    const auto = createCompressionPolicy('auto')
     const best = auto.choose(plain)
     expect(best).not.toBe('none')
     expect(auto.choose(plain)).toBe('none')
@@ -150,7 +147,7 @@ describe('spareCompression', () => {
   })
 
   it('tries less and less often if segments do not shrink', () => {
-    const auto = spareCompression('auto')
+    const auto = createCompressionPolicy('auto')
     let tries = 0
     for (let at = 0; at < 1000; at += 1) {
       const chosen = auto.choose(plain)

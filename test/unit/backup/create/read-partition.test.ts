@@ -1,22 +1,27 @@
 // Reads one partition: the backup must have every committed record between start and end once, and a gap with a reason for each
 // unreadable part.
 import { beforeEach, describe, expect, it } from 'vitest'
-import { createClock, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
-import { Life } from '../../../../src/adapters/simulated/life.ts'
-import { createRandom } from '../../../../src/adapters/simulated/random.ts'
-import type { PartitionPlan } from '../../../../src/backup/create/ends.ts'
-import { Memory } from '../../../../src/backup/create/fetch-memory.ts'
-import { FetchRoom } from '../../../../src/backup/create/fetch-size.ts'
-import { PositionCounter } from '../../../../src/backup/create/positions.ts'
-import { Progress } from '../../../../src/backup/create/progress.ts'
-import { PartitionReader } from '../../../../src/backup/create/read-partition.ts'
-import { SegmentSize } from '../../../../src/backup/create/segments.ts'
-import { spareCompression } from '../../../../src/backup/create/spare-compression.ts'
-import { openThrottle } from '../../../../src/backup/create/throttle.ts'
+import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
+import { GroupPositionCounter } from '../../../../src/backup/create/consumer-groups.ts'
+import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
+import { createRateLimiter, FetchMemoryLimiter, FetchSizeEstimator } from '../../../../src/backup/create/fetcher.ts'
+import { BackupProgressTracker } from '../../../../src/backup/create/progress.ts'
+import { PartitionBackupReader } from '../../../../src/backup/create/read-records.ts'
+import { SegmentSizePolicy } from '../../../../src/backup/create/segments.ts'
+import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import { AT, walkBatches } from '../../../../src/model/batches/batch.ts'
+import { BATCH_FIELD_OFFSET, walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
-import { batchOf, FakeCluster, type FakePartition, holed, marker, partitionOf, reseal, TRANSACTIONAL } from '../../../helpers/fake-cluster.ts'
+import {
+  FakeCluster,
+  type FakePartition,
+  makeBatch,
+  makeCompactedBatch,
+  makeFakePartition,
+  makeTransactionMarker,
+  resealBatch,
+  TRANSACTIONAL_BIT,
+} from '../../../helpers/fake-cluster.ts'
 
 interface Late {
   readonly age?: number
@@ -24,9 +29,9 @@ interface Late {
 }
 
 let cluster: FakeCluster
-let clock: ReturnType<typeof createClock>
+let clock: ReturnType<typeof createSimClock>
 beforeEach(() => {
-  clock = createClock(new VirtualTime(), createRandom(1, 'clock'), new Life(1))
+  clock = createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
   cluster = new FakeCluster()
 })
 
@@ -34,11 +39,11 @@ const signal = new AbortController().signal
 
 const read = async (
   partition: FakePartition,
-  change: Partial<PartitionPlan> & { readonly committed?: readonly bigint[]; readonly maxBytes?: number; readonly rack?: string } = {},
+  change: Partial<PartitionReadPlan> & { readonly committed?: readonly bigint[]; readonly maxBytes?: number; readonly rack?: string } = {},
 ) => {
   if (!cluster.topics.has('t')) cluster.topic('t', partition)
   const { committed = [], maxBytes = 4 << 20, rack = null, ...rest } = change
-  const plan: PartitionPlan = {
+  const plan: PartitionReadPlan = {
     topic: 't',
     partition: 0,
     topicId: 'id of t',
@@ -57,14 +62,14 @@ const read = async (
     kafka: cluster.kafka,
     clock,
     rack,
-    progress: new Progress([plan], clock, () => {}),
-    throttle: openThrottle(null, { fetchBytes: maxBytes, parallel: 1 }, clock),
-    memory: new Memory(64 << 20),
-    room: new FetchRoom(),
-    patience: { left: 3000 },
+    progress: new BackupProgressTracker([plan], clock, () => {}),
+    throttle: createRateLimiter(null, { fetchBytes: maxBytes, parallel: 1 }, clock),
+    memory: new FetchMemoryLimiter(64 << 20),
+    sizeEstimator: new FetchSizeEstimator(),
+    retryBudget: { left: 3000 },
     sink: {
-      compression: spareCompression('none'),
-      size: new SegmentSize(),
+      compression: createCompressionPolicy('none'),
+      size: new SegmentSizePolicy(),
       write: async (path: string, pieces: readonly Buffer[]) => {
         // Copies late, to notice memory that was released too early.
         await new Promise((resolve) => setImmediate(resolve))
@@ -73,8 +78,8 @@ const read = async (
       },
     },
   }
-  const counter = new PositionCounter(committed, plan.start)
-  const backup = await new PartitionReader(context, plan, counter, signal).read()
+  const counter = new GroupPositionCounter(committed, plan.start)
+  const backup = await new PartitionBackupReader(context, plan, counter, signal).read()
   const offsets = [...walkBatches(Buffer.concat(stored))].flatMap(decodeRecords).map(({ offset }) => Number(offset))
   expect(cluster.held).toBe(0)
   return { backup, offsets, places: committed.map((offset) => counter.indexOf(offset)) }
@@ -84,38 +89,38 @@ const range = (from: number, to: number): number[] => Array.from({ length: to - 
 
 describe('the backup of a partition', () => {
   it('has every record, and totals from the batch headers', async () => {
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 10), batchOf(10, 30, { codec: 1 }), batchOf(30, 31)))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10), makeBatch(10, 30, { codec: 1 }), makeBatch(30, 31)))
     expect(offsets).toEqual(range(0, 31))
     expect(backup).toMatchObject({ records: 31, start: '0', end: '31', minTimestamp: 1000, maxTimestamp: 1030, holes: 0, gaps: [] })
     expect(backup.segments).toMatchObject([{ baseOffset: '0', lastOffset: '30', records: 31, batches: 3 }])
   })
 
   it('is empty for an empty partition', async () => {
-    const { backup } = await read({ ...partitionOf(), logStart: 7n, highWatermark: 7n, lastStable: 7n })
+    const { backup } = await read({ ...makeFakePartition(), logStart: 7n, highWatermark: 7n, lastStable: 7n })
     expect(backup).toMatchObject({ records: 0, start: '7', end: '7', minTimestamp: -1, segments: [], gaps: [] })
   })
 
   it('has segments in order, for any size of fetches', async () => {
     const value = Buffer.alloc(1 << 20, 7)
-    const { backup, offsets } = await read(partitionOf(...range(0, 20).map((at) => batchOf(at, at + 1, { value }))))
+    const { backup, offsets } = await read(makeFakePartition(...range(0, 20).map((at) => makeBatch(at, at + 1, { value }))))
     expect(offsets).toEqual(range(0, 20))
     expect(backup.segments.length).toBeGreaterThan(3)
     expect(backup.segments.reduce((sum, { bytes }) => sum + bytes, 0)).toBe(backup.bytes)
   })
 
   it('has a batch that is larger than a fetch', async () => {
-    const { offsets } = await read(partitionOf(batchOf(0, 1, { value: Buffer.alloc(10 << 20) }), batchOf(1, 2)))
+    const { offsets } = await read(makeFakePartition(makeBatch(0, 1, { value: Buffer.alloc(10 << 20) }), makeBatch(1, 2)))
     expect(offsets).toEqual([0, 1])
   })
 
   it('leaves out markers and aborted records, and counts them as holes', async () => {
-    const partition = partitionOf(
-      batchOf(0, 2),
-      batchOf(2, 5, { producerId: 5n, attributes: TRANSACTIONAL }),
-      marker(5, 5n, false),
-      batchOf(6, 8, { producerId: 5n, attributes: TRANSACTIONAL }),
-      marker(8, 5n, true),
-      batchOf(9, 10),
+    const partition = makeFakePartition(
+      makeBatch(0, 2),
+      makeBatch(2, 5, { producerId: 5n, attributes: TRANSACTIONAL_BIT }),
+      makeTransactionMarker(5, 5n, false),
+      makeBatch(6, 8, { producerId: 5n, attributes: TRANSACTIONAL_BIT }),
+      makeTransactionMarker(8, 5n, true),
+      makeBatch(9, 10),
     )
     partition.aborted = [{ producerId: 5n, firstOffset: 2n }]
     const { backup, offsets, places } = await read(partition, { committed: [0n, 1n, 2n, 4n, 6n, 7n, 9n, 10n, 50n] })
@@ -125,7 +130,12 @@ describe('the backup of a partition', () => {
   })
 
   it('ends at the planned end, even if the log has grown or has no visible records before it', async () => {
-    const partition = partitionOf(batchOf(0, 3), batchOf(3, 5, { producerId: 5n, attributes: TRANSACTIONAL }), marker(5, 5n, false), batchOf(6, 9))
+    const partition = makeFakePartition(
+      makeBatch(0, 3),
+      makeBatch(3, 5, { producerId: 5n, attributes: TRANSACTIONAL_BIT }),
+      makeTransactionMarker(5, 5n, false),
+      makeBatch(6, 9),
+    )
     partition.aborted = [{ producerId: 5n, firstOffset: 3n }]
     const { backup, offsets } = await read(partition, { end: 6n })
     expect(offsets).toEqual([0, 1, 2])
@@ -133,7 +143,7 @@ describe('the backup of a partition', () => {
   })
 
   it('continues after compacted offsets, also at the end of the log', async () => {
-    const partition = partitionOf(holed(0, 10, [2, 5]), batchOf(20, 22))
+    const partition = makeFakePartition(makeCompactedBatch(0, 10, [2, 5]), makeBatch(20, 22))
     partition.highWatermark = partition.lastStable = 30n
     cluster.topic('t', partition).configs = COMPACTED
     const { backup, offsets, places } = await read(partition, { committed: [2n, 3n, 6n, 15n, 25n] })
@@ -143,13 +153,13 @@ describe('the backup of a partition', () => {
   })
 
   it('cuts batches at the start and at the end', async () => {
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 10, { codec: 1 }), batchOf(10, 20, { codec: 1 })), { start: 4n, end: 17n })
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10, { codec: 1 }), makeBatch(10, 20, { codec: 1 })), { start: 4n, end: 17n })
     expect(offsets).toEqual(range(4, 17))
     expect(backup).toMatchObject({ records: 13, holes: 0 })
   })
 
   it('cuts a batch with holes exactly', async () => {
-    const { offsets, places } = await read(partitionOf(holed(0, 10, [1, 2, 7])), { start: 2n, committed: [0n, 2n, 3n, 8n] })
+    const { offsets, places } = await read(makeFakePartition(makeCompactedBatch(0, 10, [1, 2, 7])), { start: 2n, committed: [0n, 2n, 3n, 8n] })
     expect(offsets).toEqual([2, 7])
     expect(places).toEqual([null, 0, 1, 2])
   })
@@ -162,14 +172,14 @@ describe('a compacted log', () => {
   }
 
   it('is read to its new end, because the newer versions of deleted records are there', async () => {
-    const partition = partitionOf(batchOf(0, 10), batchOf(10, 20))
+    const partition = makeFakePartition(makeBatch(0, 10), makeBatch(10, 20))
     cluster.topic('t', partition).configs = COMPACTED
     let fetches = 0
     cluster.onFetch = () => {
       fetches += 1
       // The producer writes a newer version of the record at offset 12, and the cleaner deletes the old one.
-      if (fetches === 1) partition.batches = [batchOf(0, 10), holed(10, 20, [10, 11, 13, 19])]
-      if (fetches === 1) appended(partition, batchOf(20, 25))
+      if (fetches === 1) partition.batches = [makeBatch(0, 10), makeCompactedBatch(10, 20, [10, 11, 13, 19])]
+      if (fetches === 1) appended(partition, makeBatch(20, 25))
       if (fetches === 1) partition.epoch = 3
     }
     const { backup, offsets, places } = await read(partition, { committed: [12n, 20n], maxBytes: 1, end: 20n, highWatermark: 20n })
@@ -179,20 +189,20 @@ describe('a compacted log', () => {
   })
 
   it.each([
-    ['nothing was taken from it', {}, [batchOf(0, 10)]],
-    ['nothing is cleaned', { 'cleanup.policy': 'delete' }, [holed(0, 10, [1, 9])]],
+    ['nothing was taken from it', {}, [makeBatch(0, 10)]],
+    ['nothing is cleaned', { 'cleanup.policy': 'delete' }, [makeCompactedBatch(0, 10, [1, 9])]],
   ])('is read only to the planned end if %s', async (_, configs, batches) => {
-    const partition = partitionOf(...batches)
+    const partition = makeFakePartition(...batches)
     cluster.topic('t', partition).configs = { ...COMPACTED, ...configs }
-    cluster.onFetch = () => appended(partition, batchOf(10, 15))
+    cluster.onFetch = () => appended(partition, makeBatch(10, 15))
     const { backup } = await read(partition, { end: 10n })
     expect(backup).toMatchObject({ end: '10', gaps: [] })
   })
 
   it('is incomplete if compaction is faster than kdr can read', async () => {
-    const partition = partitionOf(holed(0, 10, [1, 9]))
+    const partition = makeFakePartition(makeCompactedBatch(0, 10, [1, 9]))
     cluster.topic('t', partition).configs = COMPACTED
-    cluster.onFetch = (_, offset) => appended(partition, holed(Number(offset) + 10, Number(offset) + 20, [Number(offset) + 12]))
+    cluster.onFetch = (_, offset) => appended(partition, makeCompactedBatch(Number(offset) + 10, Number(offset) + 20, [Number(offset) + 12]))
     const { backup } = await read(partition, { end: 10n })
     expect(backup.gaps).toEqual([{ from: backup.end, to: backup.end, why: expect.stringContaining('compaction is faster than kdr can read') }])
   })
@@ -202,11 +212,11 @@ describe('a compacted log', () => {
     ['less long', {}, 30_000, {}, false],
     ['less long, but on top of a backup that is too old with it', {}, 30_000, { age: 40_000 }, true],
     ['longer, and it is not compacted', { 'cleanup.policy': 'delete' }, 61_000, {}, false],
-    ['longer, and nothing was taken from it', {}, 61_000, { batches: [batchOf(0, 10)] }, false],
+    ['longer, and nothing was taken from it', {}, 61_000, { batches: [makeBatch(0, 10)] }, false],
     ['longer than a cleaner pauses, where tombstones go at once', { 'delete.retention.ms': '0' }, 61_000, {}, true],
     ['shorter than that', { 'delete.retention.ms': '0' }, 2000, {}, false],
-  ])('may lack deletes if it is read %s: %o', async (_, configs, took, { age = 0, batches = [holed(0, 10, [1, 9])] }: Late, missed) => {
-    const partition = partitionOf(...batches)
+  ])('may lack deletes if it is read %s: %o', async (_, configs, took, { age = 0, batches = [makeCompactedBatch(0, 10, [1, 9])] }: Late, missed) => {
+    const partition = makeFakePartition(...batches)
     cluster.topic('t', partition).configs = { ...COMPACTED, 'delete.retention.ms': '60000', ...configs }
     cluster.onFetch = () => clock.sleep(took, signal)
     const { backup } = await read(partition, age === 0 ? {} : { since: clock.now() - age })
@@ -214,7 +224,7 @@ describe('a compacted log', () => {
   })
 
   it('is incomplete if kdr could not read its end', async () => {
-    const partition = partitionOf(holed(0, 10, [1, 9]))
+    const partition = makeFakePartition(makeCompactedBatch(0, 10, [1, 9]))
     cluster.topic('t', partition).configs = COMPACTED
     cluster.kafka.offsets = async () => {
       throw new KdrError('t-0 has no leader', { code: 'no-broker-answered' })
@@ -226,7 +236,7 @@ describe('a compacted log', () => {
 
 describe('an unreadable part', () => {
   it('is a gap if the broker never returns records', async () => {
-    const partition = partitionOf(batchOf(0, 10))
+    const partition = makeFakePartition(makeBatch(0, 10))
     partition.highWatermark = partition.lastStable = 30n
     const { backup, offsets } = await read(partition)
     expect(offsets).toEqual(range(0, 10))
@@ -234,12 +244,12 @@ describe('an unreadable part', () => {
   })
 
   it('is no gap if the broker is only slow', async () => {
-    const partition = { ...partitionOf(batchOf(0, 10)), batches: [] as Buffer[] }
+    const partition = { ...makeFakePartition(makeBatch(0, 10)), batches: [] as Buffer[] }
     const waits: (number | undefined)[] = []
     const { fetchRaw } = cluster.backup
     cluster.backup.fetchRaw = (at, offset, options) => {
       waits.push(options.wait)
-      if (waits.length === 8) partition.batches = [batchOf(0, 10)]
+      if (waits.length === 8) partition.batches = [makeBatch(0, 10)]
       return fetchRaw(at, offset, options)
     }
     const { backup, offsets } = await read(partition)
@@ -252,12 +262,12 @@ describe('an unreadable part', () => {
     cluster.onFetch = () => {
       throw new KdrError('t-0: the batch at offset 0 is incomplete', { code: 'corrupt-batch' })
     }
-    const { backup } = await read(partitionOf(batchOf(0, 10)))
+    const { backup } = await read(makeFakePartition(makeBatch(0, 10)))
     expect(backup.gaps).toEqual([{ from: '0', to: '10', why: 'undecodable: t-0: the batch at offset 0 is incomplete' }])
   })
 
   it('is a gap up to the new log start after retention, and kdr reads on', async () => {
-    const partition = partitionOf(batchOf(0, 10), batchOf(10, 20), batchOf(20, 30))
+    const partition = makeFakePartition(makeBatch(0, 10), makeBatch(10, 20), makeBatch(20, 30))
     cluster.onFetch = () => {
       partition.logStart = 13n
     }
@@ -268,26 +278,26 @@ describe('an unreadable part', () => {
   })
 
   it('is a gap for a damaged batch only, not for the records after it', async () => {
-    const bad = batchOf(10, 20)
+    const bad = makeBatch(10, 20)
     bad.writeUInt8(bad.readUInt8(80) ^ 1, 80)
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 10), bad, batchOf(20, 30)))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10), bad, makeBatch(20, 30)))
     expect(offsets).toEqual([...range(0, 10), ...range(20, 30)])
     expect(backup.gaps).toEqual([{ from: '10', to: '20', why: 'undecodable: the checksum of the batch does not hold' }])
   })
 
   it('reaches to the end if a length is damaged', async () => {
-    const bad = batchOf(10, 20)
+    const bad = makeBatch(10, 20)
     bad.writeInt32BE(12, AT_LENGTH)
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 10), bad, batchOf(20, 30)))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10), bad, makeBatch(20, 30)))
     expect(offsets).toEqual(range(0, 10))
     expect(backup.gaps).toMatchObject([{ from: '10', to: '30' }])
   })
 
   it('is no gap if only the first answer was damaged', async () => {
-    const good = batchOf(0, 10)
+    const good = makeBatch(0, 10)
     const bad = Buffer.from(good)
     bad.writeUInt8(bad.readUInt8(80) ^ 1, 80)
-    const partition = partitionOf(bad)
+    const partition = makeFakePartition(bad)
     let fetches = 0
     cluster.onFetch = () => {
       fetches += 1
@@ -299,20 +309,20 @@ describe('an unreadable part', () => {
   })
 
   it('is read from the leader if a follower returned damaged data', async () => {
-    const bad = batchOf(0, 10)
+    const bad = makeBatch(0, 10)
     bad.writeUInt8(bad.readUInt8(80) ^ 1, 80)
     const racks: (string | null)[] = []
     cluster.onFetch = (_, __, { rack }) => racks.push(rack)
-    await read(partitionOf(bad), { rack: 'a' })
+    await read(makeFakePartition(bad), { rack: 'a' })
     expect(racks).toEqual(['a', null])
   })
 
   it('is only the marker if a transaction marker is unreadable', async () => {
-    const bad = marker(10, 5n, false)
-    bad.writeUInt8(0xff, AT.records)
-    const aborted = batchOf(8, 10, { producerId: 5n, attributes: TRANSACTIONAL })
-    const later = batchOf(11, 13, { producerId: 5n, attributes: TRANSACTIONAL })
-    const partition = partitionOf(batchOf(0, 8), aborted, reseal(bad), later, marker(13, 5n, true), batchOf(14, 15))
+    const bad = makeTransactionMarker(10, 5n, false)
+    bad.writeUInt8(0xff, BATCH_FIELD_OFFSET.records)
+    const aborted = makeBatch(8, 10, { producerId: 5n, attributes: TRANSACTIONAL_BIT })
+    const later = makeBatch(11, 13, { producerId: 5n, attributes: TRANSACTIONAL_BIT })
+    const partition = makeFakePartition(makeBatch(0, 8), aborted, resealBatch(bad), later, makeTransactionMarker(13, 5n, true), makeBatch(14, 15))
     cluster.onFetch = (_, offset) => {
       partition.aborted = offset <= 10n ? [{ producerId: 5n, firstOffset: 8n }] : []
     }
@@ -326,7 +336,7 @@ describe('an unreadable part', () => {
     cluster.onFetch = (_, offset) => {
       if (offset > 0n) cluster.topics.delete('t')
     }
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 1, { value }), batchOf(1, 2, { value })))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 1, { value }), makeBatch(1, 2, { value })))
     expect(offsets).toEqual([0])
     expect(backup.gaps).toMatchObject([{ from: '1', to: '2', why: expect.stringContaining('deleted') }])
   })
@@ -336,7 +346,7 @@ describe('an unreadable part', () => {
       if (offset > 0n) throw new KdrError('t-0 has no leader', { code: 'no-leader' })
     }
     const value = Buffer.alloc(3 << 20)
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 1, { value }), batchOf(1, 2, { value })))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 1, { value }), makeBatch(1, 2, { value })))
     expect(offsets).toEqual([0])
     expect(backup.gaps).toEqual([{ from: '1', to: '2', why: 't-0 has no leader' }])
   })
@@ -347,15 +357,15 @@ describe('an unreadable part', () => {
       away -= 1
       if (away > 0) throw new KdrError('t-0 has no leader', { code: 'no-leader' })
     }
-    const { backup, offsets } = await read(partitionOf(batchOf(0, 5)))
+    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 5)))
     expect(offsets).toEqual(range(0, 5))
     expect(backup.gaps).toEqual([])
   })
 
   it('reaches to the end if the log was truncated', async () => {
-    const partition = partitionOf(batchOf(0, 5), batchOf(5, 10))
+    const partition = makeFakePartition(makeBatch(0, 5), makeBatch(5, 10))
     cluster.onFetch = () => {
-      partition.batches = [batchOf(0, 5)]
+      partition.batches = [makeBatch(0, 5)]
       partition.highWatermark = partition.lastStable = 5n
     }
     const { backup, offsets } = await read(partition)

@@ -1,27 +1,27 @@
 // The size of segments: it grows with the backup, so that the manifest stays readable.
 import { expect, it } from 'vitest'
-import { SegmentSize, Segments } from '../../../../src/backup/create/segments.ts'
-import { spareCompression } from '../../../../src/backup/create/spare-compression.ts'
+import { SegmentSizePolicy, SegmentWriter } from '../../../../src/backup/create/segments.ts'
+import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import { noise, rawBatch } from '../../../helpers/sample-archive.ts'
+import { makeNoise, makeRawBatch } from '../../../helpers/sample-archive.ts'
 
 const MIB = 1024 * 1024
 
 const writtenAfter = async (segments: number): Promise<readonly number[]> => {
-  const size = new SegmentSize()
+  const size = new SegmentSizePolicy()
   for (let at = 0; at < segments; at += 1) size.begin()
   const bytes: number[] = []
   const sink = {
-    compression: spareCompression('none'),
+    compression: createCompressionPolicy('none'),
     size,
     write: async (path: string, pieces: readonly Buffer[]) => {
       bytes.push(pieces.reduce((sum, { length }) => sum + length, 0))
       return { path, part: 1, offset: 0, length: 0, bytes: 0, sha256: '', encrypted: false }
     },
   }
-  const written = new Segments('t', 0, sink)
-  const payload = noise('payload', MIB)
-  for (let at = 0; at < 32; at += 1) await written.add([...walkBatches(rawBatch(BigInt(at), 1, payload))], { bytes: 0, release: () => undefined })
+  const written = new SegmentWriter('t', 0, sink)
+  const payload = makeNoise('payload', MIB)
+  for (let at = 0; at < 32; at += 1) await written.add([...walkBatches(makeRawBatch(BigInt(at), 1, payload))], { bytes: 0, release: () => undefined })
   await written.flush()
   return bytes.map((one) => Math.floor(one / MIB))
 }
@@ -38,7 +38,7 @@ const ROW = 450
 const LONGEST_STRING = 512 * MIB
 
 it('the manifest of a 10 TB backup is still readable', () => {
-  const size = new SegmentSize()
+  const size = new SegmentSizePolicy()
   let rows = 0
   for (let left = 10e12; left > 0; left -= size.bytes) {
     rows += 1

@@ -1,8 +1,8 @@
 // The reasons for a full backup: every case in which an incremental one would be wrong.
 import { describe, expect, it } from 'vitest'
-import type { PartitionPlan } from '../../../../src/backup/create/ends.ts'
-import { type ChainFacts, goOn, whyFull } from '../../../../src/backup/create/why-full.ts'
-import { FORMAT, type Manifest, type PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
+import { findFullBackupReason, type IncrementalFacts, planIncrementalReads } from '../../../../src/backup/create/incremental.ts'
+import { ARCHIVE_FORMAT, type ArchiveManifest, type PartitionBackup } from '../../../../src/backup/format/manifest.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 import { parseInstant } from '../../../../src/units.ts'
 
@@ -26,7 +26,7 @@ const before = (change: Partial<PartitionBackup> = {}): PartitionBackup => ({
   ...change,
 })
 
-const parentOf = (...partitions: readonly PartitionBackup[]): Manifest => ({
+const parentOf = (...partitions: readonly PartitionBackup[]): ArchiveManifest => ({
   backup_date: '2026-01-14T03:00:00.000Z',
   backup_type: 'full',
   kafka_brokers: '',
@@ -35,7 +35,7 @@ const parentOf = (...partitions: readonly PartitionBackup[]): Manifest => ({
   consumer_groups_count: 0,
   consumer_groups: [],
   backup_size_bytes: 0,
-  format: FORMAT,
+  format: ARCHIVE_FORMAT,
   name: 'full_backup_20260114_030000',
   status: 'complete',
   incomplete: [],
@@ -52,7 +52,7 @@ const parentOf = (...partitions: readonly PartitionBackup[]): Manifest => ({
   entries: [],
 })
 
-const plan = (change: Partial<PartitionPlan> = {}): PartitionPlan => ({
+const plan = (change: Partial<PartitionReadPlan> = {}): PartitionReadPlan => ({
   topic: 't',
   partition: 0,
   topicId: 'one',
@@ -66,24 +66,24 @@ const plan = (change: Partial<PartitionPlan> = {}): PartitionPlan => ({
   ...change,
 })
 
-const facts = (change: Partial<ChainFacts> = {}): ChainFacts => ({
+const facts = (change: Partial<IncrementalFacts> = {}): IncrementalFacts => ({
   present: new Set(['t']),
   plans: [plan()],
   epochEnds: new Map([['t-0', known(150n, 'test')]]),
-  cleaning: new Map([['t', known({ compacted: false, tombstones: 86_400_000 }, 'test')]]),
+  cleaning: new Map([['t', known({ compacted: false, deleteRetention: 86_400_000 }, 'test')]]),
   former: known(new Map(), 'test'),
   now: parseInstant('2026-01-15T02:00:00.000Z'),
   ...change,
 })
 
-const compacted = new Map([['t', known({ compacted: true, tombstones: 86_400_000 }, 'test')]])
+const compacted = new Map([['t', known({ compacted: true, deleteRetention: 86_400_000 }, 'test')]])
 
 describe('whyFull', () => {
   it('allows an incremental backup after retention in one partition', () => {
-    expect(whyFull(parentOf(before({})), facts({ plans: [plan({ logStart: 101n })] }))).toBeNull()
+    expect(findFullBackupReason(parentOf(before({})), facts({ plans: [plan({ logStart: 101n })] }))).toBeNull()
   })
 
-  it.each<[string, Partial<PartitionBackup>, Partial<ChainFacts>]>([
+  it.each<[string, Partial<PartitionBackup>, Partial<IncrementalFacts>]>([
     ['there are only new records', {}, {}],
     ['there are no changes', {}, { plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) }],
     ['the topic was deleted', {}, { plans: [], present: new Set() }],
@@ -105,10 +105,10 @@ describe('whyFull', () => {
       { cleaning: new Map(), now: parseInstant('2027-01-01T00:00:00Z'), plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) },
     ],
   ])('allows an incremental backup if %s', (_, change, seen) => {
-    expect(whyFull(parentOf(before(change)), facts(seen))).toBeNull()
+    expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toBeNull()
   })
 
-  it.each<[string, RegExp, Partial<PartitionBackup>, Partial<ChainFacts>]>([
+  it.each<[string, RegExp, Partial<PartitionBackup>, Partial<IncrementalFacts>]>([
     ['it was recreated', /recreated/, {}, { plans: [plan({ topicId: 'two' })] }],
     [
       'an older backup of the chain has a topic of the same name',
@@ -134,13 +134,13 @@ describe('whyFull', () => {
     ['tombstones may be gone', /compacted/, {}, { cleaning: compacted, now: parseInstant('2026-01-15T04:00:00.000Z') }],
     ['its cleanup policy is unknown', /cannot tell whether t is compacted/, {}, { cleaning: new Map([['t', unknown('refused', 'test')]]) }],
   ])('requires a full backup if %s', (_, reason, change, seen) => {
-    expect(whyFull(parentOf(before(change)), facts(seen))).toMatch(reason)
+    expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toMatch(reason)
   })
 })
 
 describe('goOn', () => {
   it('begins at the end of the parent, and for a new partition at its log start', () => {
-    const [known, fresh, away] = goOn(parentOf(before(), before({ partition: 1 })), [
+    const [known, fresh, away] = planIncrementalReads(parentOf(before(), before({ partition: 1 })), [
       plan(),
       plan({ partition: 2 }),
       plan({ partition: 1, problem: 'no leader', start: 0n, end: 0n }),

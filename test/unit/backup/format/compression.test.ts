@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { chooseCompression, expand } from '../../../../src/backup/format/compression.ts'
+import { chooseAutoCompression, decompressSegment } from '../../../../src/backup/format/compression.ts'
 
 const text = Buffer.from('one line after the other\n'.repeat(40_000))
 const packed = { zst: execFileSync('zstd', ['-c', '-q'], { input: text, maxBuffer: 1 << 24 }), gz: gzipSync(text) }
@@ -10,19 +10,19 @@ const packed = { zst: execFileSync('zstd', ['-c', '-q'], { input: text, maxBuffe
 describe('auto', () => {
   it('stores batches that producers compressed, and deflates others', () => {
     const batch = (codec: number, length: number) => ({ codec, bytes: Buffer.alloc(length) })
-    expect(chooseCompression([batch(3, 100), batch(0, 10)])).toBe('none')
-    expect(chooseCompression([batch(3, 10), batch(0, 100)])).toBe('gzip')
-    expect(chooseCompression([])).toBe('none')
+    expect(chooseAutoCompression([batch(3, 100), batch(0, 10)])).toBe('none')
+    expect(chooseAutoCompression([batch(3, 10), batch(0, 100)])).toBe('gzip')
+    expect(chooseAutoCompression([])).toBe('none')
   })
 })
 
 describe.each(['zst', 'gz'] as const)('content in %s', (codec) => {
   it('is decompressed to the original', async () => {
-    expect((await expand(codec, packed[codec], text.length)).equals(text)).toBe(true)
+    expect((await decompressSegment(codec, packed[codec], text.length)).equals(text)).toBe(true)
   })
 
   it('that is too large or damaged is rejected', async () => {
-    await expect(expand(codec, packed[codec], 1000)).rejects.toThrow('larger than the 1000 bytes')
-    await expect(expand(codec, Buffer.from('nothing of the kind'), 1000)).rejects.toThrow('cannot be decompressed')
+    await expect(decompressSegment(codec, packed[codec], 1000)).rejects.toThrow('larger than the 1000 bytes')
+    await expect(decompressSegment(codec, Buffer.from('nothing of the kind'), 1000)).rejects.toThrow('cannot be decompressed')
   })
 })

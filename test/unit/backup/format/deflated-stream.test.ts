@@ -1,13 +1,11 @@
 // Members of any size: the same as those that fit in memory, and no damage goes unnoticed.
 import { gunzipSync } from 'node:zlib'
 import { expect, it } from 'vitest'
-import { Damage } from '../../../../src/backup/format/damage.ts'
-import { deflatedStream, inflatedStream } from '../../../../src/backup/format/deflated-stream.ts'
-import { deflatedMember } from '../../../../src/backup/format/gzip-member.ts'
-import { openMember } from '../../../../src/backup/format/read-member.ts'
-import { noise } from '../../../helpers/sample-archive.ts'
+import { ArchiveDamageError } from '../../../../src/backup/format/errors.ts'
+import { buildDeflatedMember, deflateMemberStream, inflateMemberStream, readGzipMember } from '../../../../src/backup/format/gzip-member.ts'
+import { makeNoise } from '../../../helpers/sample-archive.ts'
 
-const PIECES = [Buffer.from('head'), noise('content', 300_000), Buffer.alloc(3_000_000, 'text that repeats '), Buffer.alloc(0)]
+const PIECES = [Buffer.from('head'), makeNoise('content', 300_000), Buffer.alloc(3_000_000, 'text that repeats '), Buffer.alloc(0)]
 const CONTENT = Buffer.concat(PIECES)
 
 async function* inPieces(bytes: Buffer, size: number): AsyncGenerator<Buffer> {
@@ -17,48 +15,48 @@ async function* inPieces(bytes: Buffer, size: number): AsyncGenerator<Buffer> {
 
 const inflated = async (member: Buffer, size: number): Promise<Buffer> => {
   const pieces: Buffer[] = []
-  for await (const piece of inflatedStream(inPieces(member, size), member.length)) pieces.push(Buffer.from(piece))
+  for await (const piece of inflateMemberStream(inPieces(member, size), member.length)) pieces.push(Buffer.from(piece))
   return Buffer.concat(pieces)
 }
 
 it('what one way writes, every way reads', async () => {
-  const streamed = Buffer.concat([...(await deflatedStream(PIECES))])
+  const streamed = Buffer.concat([...(await deflateMemberStream(PIECES))])
   expect(gunzipSync(streamed).equals(CONTENT)).toBe(true)
-  expect((await openMember(streamed, CONTENT.length)).equals(CONTENT)).toBe(true)
-  for (const member of [streamed, Buffer.concat(await deflatedMember(PIECES))])
+  expect((await readGzipMember(streamed, CONTENT.length)).equals(CONTENT)).toBe(true)
+  for (const member of [streamed, Buffer.concat(await buildDeflatedMember(PIECES))])
     for (const size of [7919, 100_000, 10_000_000]) expect((await inflated(member, size)).equals(CONTENT)).toBe(true)
-  const small = Buffer.concat([...(await deflatedStream([Buffer.from('x')]))])
+  const small = Buffer.concat([...(await deflateMemberStream([Buffer.from('x')]))])
   for (let size = 1; size < 40; size += 1) expect((await inflated(small, size)).toString()).toBe('x')
 })
 
 it('damage and foreign bytes are found', async () => {
-  const member = Buffer.concat([...(await deflatedStream([noise('small', 500)]))])
+  const member = Buffer.concat([...(await deflateMemberStream([makeNoise('small', 500)]))])
   for (let at = 0; at < member.length; at += 1) {
     const damaged = Buffer.from(member)
     damaged[at] = (damaged[at] ?? 0) ^ 4
-    await expect(inflated(damaged, 100), `byte ${at}`).rejects.toThrow(Damage)
+    await expect(inflated(damaged, 100), `byte ${at}`).rejects.toThrow(ArchiveDamageError)
   }
-  await expect(inflated(member.subarray(0, -9), 100)).rejects.toThrow(Damage)
-  await expect(inflated(Buffer.concat([member, Buffer.alloc(200_000)]), 1000)).rejects.toThrow(Damage)
-  await expect(inflated(member.subarray(0, 10), 100)).rejects.toThrow(Damage)
+  await expect(inflated(member.subarray(0, -9), 100)).rejects.toThrow(ArchiveDamageError)
+  await expect(inflated(Buffer.concat([member, Buffer.alloc(200_000)]), 1000)).rejects.toThrow(ArchiveDamageError)
+  await expect(inflated(member.subarray(0, 10), 100)).rejects.toThrow(ArchiveDamageError)
 })
 
 it('passes on the errors of the source, and stops it when nobody reads on', async () => {
   let open = true
   async function* failing(): AsyncGenerator<Buffer> {
     try {
-      yield Buffer.concat([...(await deflatedStream([Buffer.alloc(100_000_000)]))]).subarray(0, 50_000)
+      yield Buffer.concat([...(await deflateMemberStream([Buffer.alloc(100_000_000)]))]).subarray(0, 50_000)
       throw new Error('the store is gone')
     } finally {
       open = false
     }
   }
   const read = async () => {
-    for await (const _ of inflatedStream(failing(), 1_000_000));
+    for await (const _ of inflateMemberStream(failing(), 1_000_000));
   }
   await expect(read()).rejects.toThrow('the store is gone')
   open = true
-  for await (const _ of inflatedStream(failing(), 1_000_000)) break
+  for await (const _ of inflateMemberStream(failing(), 1_000_000)) break
   await new Promise((resolve) => setTimeout(resolve, 50))
   expect(open).toBe(false)
 })

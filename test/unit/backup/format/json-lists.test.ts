@@ -1,15 +1,15 @@
 // JSON in pieces of any size must give the same as JSON.parse, or be rejected.
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { Damage } from '../../../../src/backup/format/damage.ts'
-import { JsonLists } from '../../../../src/backup/format/json-lists.ts'
+import { ArchiveDamageError } from '../../../../src/backup/format/errors.ts'
+import { StreamingJsonParser } from '../../../../src/backup/format/json.ts'
 
 /** Puts the rows back into the document. Reads `size` bytes at a time, from memory that is used again. */
 const read = (text: string, size: number): unknown => {
   const partitions: { segments: unknown[] }[] = []
   const entries: unknown[] = []
   let segments: unknown[] = []
-  const lists = new JsonLists({
+  const lists = new StreamingJsonParser({
     partitions: (rows) => {
       for (const row of rows as { segments: unknown[] }[]) partitions.push('segments' in row ? { ...row, segments: [...row.segments, ...segments] } : row)
       segments = []
@@ -59,7 +59,7 @@ it.each([
   '{},{}',
   '{"a":1}]',
 ])('rejects %j', (text) => {
-  for (const size of [1, 1000]) expect(() => read(text, size)).toThrow(Damage)
+  for (const size of [1, 1000]) expect(() => read(text, size)).toThrow(ArchiveDamageError)
 })
 
 it('blanks and brackets that would fill the memory are rejected', () => {
@@ -68,10 +68,10 @@ it('blanks and brackets that would fill the memory are rejected', () => {
 
 it('it reads over the rows that nobody wants any more, and returns the rest', () => {
   const seen: unknown[] = []
-  const lists = new JsonLists({
+  const lists = new StreamingJsonParser({
     entries: (rows) => {
       seen.push(...rows)
-      lists.passNoMore()
+      lists.skipRemainingRows()
     },
   })
   const long = 'x'.repeat(70_000)

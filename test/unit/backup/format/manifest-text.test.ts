@@ -1,11 +1,10 @@
 // The text of a manifest, written in pieces: it must be the same as from JSON.stringify.
 import { expect, it } from 'vitest'
-import type { Manifest } from '../../../../src/backup/format/manifest.ts'
-import { parseManifest } from '../../../../src/backup/format/manifest-reader.ts'
-import { manifestText } from '../../../../src/backup/format/manifest-text.ts'
-import { emptyManifest } from '../../../helpers/sample-archive.ts'
+import type { ArchiveManifest } from '../../../../src/backup/format/manifest.ts'
+import { parseArchiveManifest, serializeArchiveManifest } from '../../../../src/backup/format/manifest-json.ts'
+import { makeEmptyManifest } from '../../../helpers/sample-archive.ts'
 
-const segmentsOf = (partition: number, count: number): Manifest['partitions'][number]['segments'] =>
+const segmentsOf = (partition: number, count: number): ArchiveManifest['partitions'][number]['segments'] =>
   Array.from({ length: count }, (_, at) => ({
     path: `data/orders/${partition}/${String(at).padStart(20, '0')}.seg`,
     baseOffset: String(at),
@@ -17,7 +16,7 @@ const segmentsOf = (partition: number, count: number): Manifest['partitions'][nu
     bytes: 100,
   }))
 
-const manifestOf = (counts: readonly number[]): Manifest => {
+const manifestOf = (counts: readonly number[]): ArchiveManifest => {
   const partitions = counts.map((count, partition) => ({
     topic: 'orders',
     partition,
@@ -39,23 +38,23 @@ const manifestOf = (counts: readonly number[]): Manifest => {
   const entries = partitions
     .flatMap(({ segments }) => segments)
     .map(({ path }, at) => ({ path, part: 1, offset: at * 200, length: 200, bytes: 100, sha256: 'a'.repeat(64), encrypted: false }))
-  return { ...emptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), partitions, entries }
+  return { ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), partitions, entries }
 }
 
 it.each([[], [0], [1], [999, 1000, 1001, 0, 3], [12_000]].map((counts) => [counts]))('the text is right with segments %j', (counts) => {
   const manifest = manifestOf(counts)
-  const text = Buffer.concat([...manifestText(manifest)])
+  const text = Buffer.concat([...serializeArchiveManifest(manifest)])
   expect(text.toString('utf8')).toBe(`${JSON.stringify(manifest)}\n`)
-  expect(parseManifest(text, 'it')).toEqual(manifest)
+  expect(parseArchiveManifest(text, 'it')).toEqual(manifest)
 })
 
 it.each([
-  ['partitions.1.segments.2.records', (manifest: Manifest) => Object.assign(manifest.partitions[1]?.segments[2] ?? {}, { records: -1 })],
-  ['partitions.0.end', (manifest: Manifest) => Object.assign(manifest.partitions[0] ?? {}, { end: '-1' })],
-  ['entries.3.sha256', (manifest: Manifest) => Object.assign(manifest.entries[3] ?? {}, { sha256: 'none' })],
-  ['entries.0.more', (manifest: Manifest) => Object.assign(manifest.entries[0] ?? {}, { more: 1 })],
+  ['partitions.1.segments.2.records', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[1]?.segments[2] ?? {}, { records: -1 })],
+  ['partitions.0.end', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[0] ?? {}, { end: '-1' })],
+  ['entries.3.sha256', (manifest: ArchiveManifest) => Object.assign(manifest.entries[3] ?? {}, { sha256: 'none' })],
+  ['entries.0.more', (manifest: ArchiveManifest) => Object.assign(manifest.entries[0] ?? {}, { more: 1 })],
 ])('names a wrong value: %s', (at, change) => {
   const manifest = manifestOf([2, 3])
   change(manifest)
-  expect(() => parseManifest(Buffer.concat([...manifestText(manifest)]), 'it')).toThrow(`${at}: `)
+  expect(() => parseArchiveManifest(Buffer.concat([...serializeArchiveManifest(manifest)]), 'it')).toThrow(`${at}: `)
 })

@@ -1,13 +1,21 @@
 // Packed rows must give back what they got, in memory or from the temporary file.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { PartitionBackup, Segment } from '../../../../src/backup/format/manifest.ts'
-import { digest, flag, long, nullableText, number, offset, path, rare } from '../../../../src/backup/format/rows/columns.ts'
-import { lazyArray } from '../../../../src/backup/format/rows/lazy-array.ts'
-import { PartitionRows } from '../../../../src/backup/format/rows/manifest-rows.ts'
-import { PackedRows } from '../../../../src/backup/format/rows/packed-rows.ts'
-import { PAGE, Scratch } from '../../../../src/backup/format/rows/scratch.ts'
-import { ScratchBytes } from '../../../../src/backup/format/rows/scratch-bytes.ts'
+import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import {
+  bigintColumn,
+  booleanColumn,
+  createLazyArray,
+  createNullableTextColumn,
+  createPathColumn,
+  createSparseColumn,
+  numberColumn,
+  offsetTextColumn,
+  PackedRows,
+  PartitionBackupRows,
+  sha256Column,
+} from '../../../../src/backup/format/packed-rows.ts'
+import { SCRATCH_PAGE_BYTES, ScratchByteBuffer, ScratchMemory } from '../../../../src/backup/format/scratch.ts'
 
 interface Row {
   readonly path: string
@@ -20,9 +28,18 @@ interface Row {
   readonly why: string | null
 }
 
-const rowsIn = (scratch: Scratch) =>
+const rowsIn = (scratch: ScratchMemory) =>
   new PackedRows<Row>(
-    { path: path(), size: number, sealed: flag, base: offset, end: long, sha256: digest, id: nullableText(), why: rare<string | null>(null) },
+    {
+      path: createPathColumn(),
+      size: numberColumn,
+      sealed: booleanColumn,
+      base: offsetTextColumn,
+      end: bigintColumn,
+      sha256: sha256Column,
+      id: createNullableTextColumn(),
+      why: createSparseColumn<string | null>(null),
+    },
     scratch,
   )
 
@@ -48,7 +65,7 @@ describe('packed rows', () => {
   it('are the same as before, in any order', () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.tuple(fc.nat(3000), anyRow), { selector: ([at]) => at, maxLength: 50 }), (all) => {
-        const rows = rowsIn(new Scratch(2 * PAGE))
+        const rows = rowsIn(new ScratchMemory(2 * SCRATCH_PAGE_BYTES))
         for (const [at, row] of all) rows.set(at, row)
         for (const [at, row] of all) expect(rows.get(at)).toEqual(row)
       }),
@@ -60,7 +77,7 @@ describe('packed rows', () => {
     ['a temporary file', undefined],
     ['no file', () => null],
   ])('beyond the limit are in %s', (_, open) => {
-    const scratch = new Scratch(4 * PAGE, open)
+    const scratch = new ScratchMemory(4 * SCRATCH_PAGE_BYTES, open)
     const [one, other] = [rowsIn(scratch), rowsIn(scratch)]
     const row = (at: number): Row => ({
       path: `data/orders/${at % 8}/${String(at).padStart(20, '0')}.seg`,
@@ -80,15 +97,15 @@ describe('packed rows', () => {
 })
 
 it('partitions keep their segments, also after a change', () => {
-  const segment = (at: number): Segment => ({
+  const segment = (at: number): ArchiveSegment => ({
     path: `data/orders/0/${String(at).padStart(20, '0')}.seg`,
     ...{ baseOffset: String(at), lastOffset: String(at), records: 1, batches: 1, minTimestamp: -1, maxTimestamp: at, bytes: 100 },
   })
-  const partition = (number: number, segments: readonly Segment[]): PartitionBackup => ({
+  const partition = (number: number, segments: readonly ArchiveSegment[]): PartitionBackup => ({
     ...{ topic: 'orders', partition: number, topicId: null, leaderEpoch: 0, logStart: '0', start: '0', end: '9', highWatermark: '9', records: segments.length },
     ...{ bytes: 0, minTimestamp: -1, maxTimestamp: -1, largestBatch: 0, holes: 0, gaps: [], segments },
   })
-  const rows = new PartitionRows()
+  const rows = new PartitionBackupRows()
   const all = [partition(0, [segment(0), segment(1)]), partition(1, []), partition(2, [segment(5)])]
   for (const at of [2, 0, 1]) rows.set(at, all[at] as PartitionBackup)
   expect(rows.list()).toEqual(all)
@@ -98,14 +115,14 @@ it('partitions keep their segments, also after a change', () => {
 })
 
 it('bytes come back in order', () => {
-  const bytes = new ScratchBytes(new Scratch(PAGE))
-  const pieces = [1, 70_000, 0, PAGE, 5, 200_000].map((length, at) => Buffer.alloc(length, at + 1))
+  const bytes = new ScratchByteBuffer(new ScratchMemory(SCRATCH_PAGE_BYTES))
+  const pieces = [1, 70_000, 0, SCRATCH_PAGE_BYTES, 5, 200_000].map((length, at) => Buffer.alloc(length, at + 1))
   for (const piece of pieces) bytes.push(piece)
   expect(Buffer.concat([...bytes.drain()]).equals(Buffer.concat(pieces))).toBe(true)
 })
 
 it('a lazy array works like an array', () => {
-  const lazy = lazyArray(5, (at) => ({ at }))
+  const lazy = createLazyArray(5, (at) => ({ at }))
   const plain = Array.from({ length: 5 }, (_, at) => ({ at }))
   expect(lazy).toEqual(plain)
   expect([lazy.length, lazy[4], lazy[5], lazy.at(-1), [...lazy].length, 3 in lazy, 5 in lazy]).toEqual([5, { at: 4 }, undefined, { at: 4 }, 5, true, false])

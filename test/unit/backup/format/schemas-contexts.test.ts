@@ -1,7 +1,7 @@
 // A schema manifest keeps schemas of several contexts, and the additional fields of newer registries.
 import { describe, expect, it } from 'vitest'
-import { importOrder, parseManifest, writeManifest } from '../../../../src/backup/format/schema-manifest.ts'
-import type { SchemaManifest, SchemaVersion } from '../../../../src/model/schemas.ts'
+import { parseSchemaManifest, serializeSchemaManifest, sortSchemasForImport } from '../../../../src/backup/format/schema-manifest.ts'
+import type { SchemaManifest, SchemaVersion } from '../../../../src/model/schema-registry.ts'
 
 const version = (subject: string, change: Partial<SchemaVersion> = {}): SchemaVersion => ({
   subject,
@@ -29,12 +29,15 @@ describe('a schema manifest', () => {
   it('keeps metadata and rule sets', () => {
     const ruleSet = { domainRules: [{ name: 'encrypt', kind: 'TRANSFORM', type: 'ENCRYPT' }] }
     const kept = version('orders-value', { metadata: { properties: { owner: 'shop' } }, ruleSet })
-    expect(parseManifest(writeManifest(manifest([kept])), 'm.json').versions).toEqual([kept])
+    expect(parseSchemaManifest(serializeSchemaManifest(manifest([kept])), 'm.json').versions).toEqual([kept])
   })
 
   it('resolves a reference without a context in the context of the referring schema', () => {
     const references = [{ name: 'Common', subject: 'common', version: 1 }]
-    const order = importOrder([version(':.orders:order-value', { references }), version(':.orders:common', { id: 2 }), version('common', { id: 3 })], 'm.json')
+    const order = sortSchemasForImport(
+      [version(':.orders:order-value', { references }), version(':.orders:common', { id: 2 }), version('common', { id: 3 })],
+      'm.json',
+    )
     expect(order.map(({ subject }) => subject)).toEqual([':.orders:common', ':.orders:order-value', 'common'])
   })
 })

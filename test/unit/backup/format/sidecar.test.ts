@@ -1,24 +1,24 @@
 // Reads the backup manifest beside an archive, and rejects every other file.
 import { describe, expect, it } from 'vitest'
-import { backupOf, parseSidecar, sidecarName } from '../../../../src/backup/format/backup-manifest.ts'
-import { full, incremental, SHA } from '../../../helpers/sidecars.ts'
+import { parseBackupManifest, parseManifestFileName, toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
+import { makeFullManifestFile, makeIncrementalManifestFile, SAMPLE_SHA256 } from '../../../helpers/manifest-files.ts'
 
-const first = full('full_backup_20261123_031500', '2026-11-23T03:15:00.000Z')
-const second = incremental('incremental_backup_20261124_031500', '2026-11-24T03:15:00Z', first)
+const first = makeFullManifestFile('full_backup_20261123_031500', '2026-11-23T03:15:00.000Z')
+const second = makeIncrementalManifestFile('incremental_backup_20261124_031500', '2026-11-24T03:15:00Z', first)
 
 const wordsFor = (change: object | string): string => {
   try {
-    parseSidecar(typeof change === 'string' ? change : JSON.stringify({ ...first, ...change }), 's3://b/x.manifest.json')
-  } catch (thrown) {
-    expect(thrown).toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
-    return (thrown as Error).message
+    parseBackupManifest(typeof change === 'string' ? change : JSON.stringify({ ...first, ...change }), 's3://b/x.manifest.json')
+  } catch (error) {
+    expect(error).toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
+    return (error as Error).message
   }
   return 'it is one'
 }
 
 describe('parseSidecar', () => {
   it('returns the written values, and ignores new fields of a later kdr', () => {
-    for (const sidecar of [first, second]) expect(parseSidecar(JSON.stringify({ ...sidecar, later: 1 }), 'x')).toEqual(sidecar)
+    for (const sidecar of [first, second]) expect(parseBackupManifest(JSON.stringify({ ...sidecar, later: 1 }), 'x')).toEqual(sidecar)
   })
 
   it('names the file and the fault', () => {
@@ -35,10 +35,10 @@ describe('parseSidecar', () => {
     ['the same part twice', { parts: [first.parts[0], { name: first.parts[0]?.name, bytes: 0 }] }],
     ['a wrong total of bytes', { bytes: 999 }],
     ['a date without a full time zone', { date: '2026-11-23T03:15:00+01' }],
-    ['a manifest outside of the archive', { manifest: { offset: 901, length: 100, bytes: 50, sha256: SHA } }],
+    ['a manifest outside of the archive', { manifest: { offset: 901, length: 100, bytes: 50, sha256: SAMPLE_SHA256 } }],
     ['a full backup with a parent', { chain: second.chain }],
     ['an incremental backup without a parent', { ...second, chain: { id: 'x', sequence: 1, parent: null } }],
-    ['a backup that is its own parent', { ...second, chain: { id: 'x', sequence: 1, parent: { name: second.name, sha256: SHA } } }],
+    ['a backup that is its own parent', { ...second, chain: { id: 'x', sequence: 1, parent: { name: second.name, sha256: SAMPLE_SHA256 } } }],
     ['a date that is only a word', { date: 'yesterday' }],
     ['the status of a running backup', { status: 'in-progress' }],
     ['a number above 2^53', { records: 2 ** 60 }],
@@ -50,7 +50,7 @@ describe('parseSidecar', () => {
 
 describe('names', () => {
   it('tell a manifest file from all other files', () => {
-    expect(backupOf(sidecarName('full_backup_1'))).toBe('full_backup_1')
-    for (const other of ['full_backup_1.tar.gz', '.manifest.json', 'manifest.json']) expect(backupOf(other)).toBeNull()
+    expect(parseManifestFileName(toManifestFileName('full_backup_1'))).toBe('full_backup_1')
+    for (const other of ['full_backup_1.tar.gz', '.manifest.json', 'manifest.json']) expect(parseManifestFileName(other)).toBeNull()
   })
 })

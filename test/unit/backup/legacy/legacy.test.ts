@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { isLegacy, legacyRecords, readLegacy } from '../../../../src/backup/legacy/legacy.ts'
-import { openLegacy } from '../../../../src/backup/legacy/legacy-archive.ts'
-import { segmentProblems } from '../../../../src/backup/verify/check-segment.ts'
+import { openLegacyArchive } from '../../../../src/backup/legacy/legacy-archive.ts'
+import { isLegacyArchive, readLegacyBackup, streamLegacyRecords } from '../../../../src/backup/legacy/read-legacy.ts'
+import { findSegmentProblems } from '../../../../src/backup/verify/verify-file.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
-import { never, writeSample } from '../../../helpers/sample-archive.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20250102_030405'
 const LONG = `pyairtable.${'x'.repeat(200)}`
@@ -56,15 +56,15 @@ const packed = (format = 'gnu') => {
     '\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\nbilling orders 0 7 9 2 - - -\nbilling orders 1 - 9 - - - -\n',
   )
   execFileSync('tar', [`--format=${format}`, '-czf', 'x.tar.gz', NAME], { cwd: folder })
-  const store = memoryStore()
+  const store = createMemoryStore()
   store.objects.set(`${NAME}.tar.gz`, readFileSync(join(folder, 'x.tar.gz')))
   return store
 }
 
-const recordsOf = async (store: ReturnType<typeof memoryStore>, name: string) => {
+const recordsOf = async (store: ReturnType<typeof createMemoryStore>, name: string) => {
   const records = []
   const bad: number[] = []
-  for await (const record of legacyRecords(store, NAME, name, (line) => bad.push(line), never)) records.push(record)
+  for await (const record of streamLegacyRecords(store, NAME, name, (line) => bad.push(line), NO_ABORT)) records.push(record)
   return { records, bad }
 }
 
@@ -73,8 +73,8 @@ describe('an archive of the old script', () => {
     topic('orders', 'CreateTime:5\tPartition:2\tOffset:7\tkey\ta\tb\nCreateTime:6\tPartition:0\tOffset:1\tnull\tnull\n')
     topic(LONG, 'LogAppendTime:5\tPartition:0\tOffset:0\t\t\n')
     const store = packed(format)
-    expect(await isLegacy(store, NAME, never)).toBe(true)
-    const legacy = await readLegacy(store, NAME, never)
+    expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(true)
+    const legacy = await readLegacyBackup(store, NAME, NO_ABORT)
     expect(legacy.manifest).toMatchObject({ backup_type: 'full', topics: ['orders'] })
     expect(legacy.topics.find(({ name }) => name === 'orders')).toEqual({
       name: 'orders',
@@ -103,10 +103,10 @@ describe('an archive of the old script', () => {
       (index) => `CreateTime:${index}\tPartition:${index % 2}\tOffset:${50 + (index >> 1) + (index > 600 ? 5 : 0)}\tk${index}\t${value}`,
     )
     topic('orders', `${lines.join('\n')}\nnot a record\n`)
-    const { archive, lossy } = await openLegacy(packed(), NAME, never)
+    const { archive, lossy } = await openLegacyArchive(packed(), NAME, NO_ABORT)
     expect(lossy).toContain('topic orders: kdr cannot read 1 lines of its text as records')
     expect(archive.manifest).toMatchObject({ status: 'incomplete', topics: ['orders'] })
-    expect((await archive.metadata(never)).groups).toHaveLength(1)
+    expect((await archive.metadata(NO_ABORT)).groups).toHaveLength(1)
     expect(archive.manifest.partitions.map(({ start, end, records, holes }) => ({ start, end, records, holes }))).toEqual([
       { start: '50', end: '655', records: 600, holes: 5 },
       { start: '50', end: '655', records: 600, holes: 5 },
@@ -116,8 +116,8 @@ describe('an archive of the old script', () => {
     // Reads backwards, so that no segment is in memory yet.
     for (const partition of [...archive.manifest.partitions].reverse()) {
       for (const segment of [...partition.segments].reverse()) {
-        const { bytes, release } = await archive.segment(partition, segment, never)
-        expect(segmentProblems(bytes, segment)).toEqual([])
+        const { bytes, release } = await archive.segment(partition, segment, NO_ABORT)
+        expect(findSegmentProblems(bytes, segment)).toEqual([])
         for (const batch of walkBatches(bytes)) for (const { key, offset } of decodeRecords(batch)) keys.set(`${partition.partition} ${key}`, Number(offset))
         release()
       }
@@ -145,7 +145,7 @@ describe('an archive of the old script', () => {
     let count = 0
     let most = 0
     const before = process.memoryUsage().arrayBuffers
-    for await (const _ of legacyRecords(store, NAME, 'orders', () => {}, never)) {
+    for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT)) {
       count += 1
       if (count % 1000 === 0) most = Math.max(most, process.memoryUsage().arrayBuffers - before)
     }
@@ -163,28 +163,31 @@ describe('an archive of the old script', () => {
       Buffer.concat([bytes.subarray(0, 300), Buffer.alloc(20), bytes.subarray(320)]),
     ]) {
       store.objects.set(`${NAME}.tar.gz`, changed)
-      await expect(readLegacy(store, NAME, never)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
+      await expect(readLegacyBackup(store, NAME, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
     }
   })
 
   it('with links or paths to other folders is rejected', async () => {
     const store = packed()
     symlinkSync('/etc/passwd', join(folder, NAME, 'link'))
-    await expect(readLegacy(packed(), NAME, never)).rejects.toMatchObject({ code: 'archive-corrupt', message: expect.stringContaining('SymbolicLink') })
+    await expect(readLegacyBackup(packed(), NAME, NO_ABORT)).rejects.toMatchObject({
+      code: 'archive-corrupt',
+      message: expect.stringContaining('SymbolicLink'),
+    })
     for (const to of ['/etc', '../../../..', 'elsewhere', `${NAME}/../..`]) {
       execFileSync('tar', ['-P', '--format=gnu', `--transform=s,^${NAME},${to},`, '-czf', 'evil.tar.gz', `${NAME}/backup-manifest.json`], { cwd: folder })
       store.objects.set(`${NAME}.tar.gz`, readFileSync(join(folder, 'evil.tar.gz')))
-      await expect(readLegacy(store, NAME, never)).rejects.toMatchObject({ code: 'archive-corrupt' })
-      expect(await isLegacy(store, NAME, never)).toBe(false)
+      await expect(readLegacyBackup(store, NAME, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt' })
+      expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(false)
     }
   })
 
   it('is not confused with finished and unfinished archives of kdr', async () => {
-    const store = memoryStore()
-    await writeSample({ store, name: NAME })
-    expect(await isLegacy(store, NAME, never)).toBe(false)
+    const store = createMemoryStore()
+    await writeSampleArchive({ store, name: NAME })
+    expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(false)
     store.objects.delete(`${NAME}.manifest.json`)
-    expect(await isLegacy(store, NAME, never)).toBe(false)
-    expect(await isLegacy(store, 'nothing', never)).toBe(false)
+    expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(false)
+    expect(await isLegacyArchive(store, 'nothing', NO_ABORT)).toBe(false)
   })
 })

@@ -2,14 +2,21 @@
 // a kept backup, or an unreadable backup.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { EXPIRED, type Manifest, type Sidecar } from '../../../../src/backup/format/manifest.ts'
-import type { Holding, Holdings } from '../../../../src/backup/prune/holdings.ts'
-import { type Held, type HeldTopic, heldIn, keyOf, type Lack } from '../../../../src/backup/prune/partition-coverage.ts'
+import { type ArchiveManifest, type BackupManifest, GAP_REASON_EXPIRED } from '../../../../src/backup/format/manifest.ts'
+import {
+  type CoverageByTopic,
+  computeCoverage,
+  type InventoriedBackup,
+  type MissingOffsets,
+  type StoreInventory,
+  type TopicCoverage,
+  toCoverageKey,
+} from '../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../src/backup/prune/plan.ts'
-import type { PrunePolicy } from '../../../../src/backup/prune/rules.ts'
-import type { LooseArchive } from '../../../../src/backup/read/archives-without-manifest.ts'
+import type { PrunePolicy } from '../../../../src/backup/prune/retention-rules.ts'
+import type { UnlistedArchive } from '../../../../src/backup/read/unlisted-archives.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import { full, incremental } from '../../../helpers/sidecars.ts'
+import { makeFullManifestFile, makeIncrementalManifestFile } from '../../../helpers/manifest-files.ts'
 
 const DAY = 86_400_000
 const NOW = Date.parse('2026-11-23T00:00:00Z')
@@ -21,37 +28,50 @@ const OFFSETS = 70
 type Holes = Readonly<Record<number, readonly (readonly [number, number])[] | 'all'>>
 
 /** A topic `orders`, or `orders@id` with that id. It has two partitions, with the given holes. */
-const heldOf = (text: string, holes: Holes = {}): HeldTopic => {
+const heldOf = (text: string, holes: Holes = {}): TopicCoverage => {
   const [topic = '', id = 'one'] = text.split('@')
-  const lackOf = (ranges: Holes[number]): Lack =>
+  const lackOf = (ranges: Holes[number]): MissingOffsets =>
     ranges === 'all' ? { ranges: [[0n, BigInt(OFFSETS)]], all: true } : { ranges: ranges.map(([from, to]) => [BigInt(from), BigInt(to)]), all: false }
   return { topic, id: id === 'none' ? null : id, partitions: 2, lacks: new Map(Object.entries(holes).map(([at, ranges]) => [Number(at), lackOf(ranges)])) }
 }
-const held = (topics: readonly string[], holes: Holes = {}): Held => new Map(topics.map((text) => [keyOf(heldOf(text)), heldOf(text, holes)]))
+const held = (topics: readonly string[], holes: Holes = {}): CoverageByTopic =>
+  new Map(topics.map((text) => [toCoverageKey(heldOf(text)), heldOf(text, holes)]))
 
 /** A full backup `days` ago and an incremental one on each following day, `length` backups in total. */
-const chain = (name: string, days: number, length: number, topics: readonly string[] = ['orders'], change: Partial<Sidecar> = {}): readonly Holding[] => {
-  const backups = [full(name, ago(days), change)]
-  for (let at = 1; at < length; at += 1) backups.push(incremental(`${name}-${at}`, ago(days - at), backups[at - 1] as Sidecar, change))
-  return backups.map((sidecar) => ({ sidecar, topics: held(topics), recipients: '', broken: null }))
+const chain = (
+  name: string,
+  days: number,
+  length: number,
+  topics: readonly string[] = ['orders'],
+  change: Partial<BackupManifest> = {},
+): readonly InventoriedBackup[] => {
+  const backups = [makeFullManifestFile(name, ago(days), change)]
+  for (let at = 1; at < length; at += 1) backups.push(makeIncrementalManifestFile(`${name}-${at}`, ago(days - at), backups[at - 1] as BackupManifest, change))
+  return backups.map((backupManifest) => ({ backupManifest, topics: held(topics), recipients: '', broken: null }))
 }
 /** A chain with holes in the full backup, which make the whole chain incomplete. */
-const holed = (name: string, days: number, length: number, holes: Holes, topics?: readonly string[]): readonly Holding[] =>
+const holed = (name: string, days: number, length: number, holes: Holes, topics?: readonly string[]): readonly InventoriedBackup[] =>
   chain(name, days, length, topics).map((one, at) =>
-    at > 0 ? one : { ...one, sidecar: { ...one.sidecar, status: 'incomplete' as const }, topics: held(topics ?? ['orders'], holes) },
+    at > 0 ? one : { ...one, backupManifest: { ...one.backupManifest, status: 'incomplete' as const }, topics: held(topics ?? ['orders'], holes) },
   )
-const broken = (backups: readonly Holding[], at: number): readonly Holding[] =>
+const broken = (backups: readonly InventoriedBackup[], at: number): readonly InventoriedBackup[] =>
   backups.map((one, index) => (index === at ? { ...one, topics: held([]), broken: 'its part is missing' } : one))
-const store = (backups: readonly Holding[], rest: Partial<Holdings> = {}): Holdings => ({ backups, unreadable: [], loose: [], shared: [], ...rest })
-const plan = (backups: readonly Holding[], policy: PrunePolicy) => planPrune(store(backups), policy, NOW)
-const going = (backups: readonly Holding[], policy: PrunePolicy): readonly string[] =>
+const store = (backups: readonly InventoriedBackup[], rest: Partial<StoreInventory> = {}): StoreInventory => ({
+  backups,
+  unreadable: [],
+  loose: [],
+  shared: [],
+  ...rest,
+})
+const plan = (backups: readonly InventoriedBackup[], policy: PrunePolicy) => planPrune(store(backups), policy, NOW)
+const going = (backups: readonly InventoriedBackup[], policy: PrunePolicy): readonly string[] =>
   plan(backups, policy)
     .chains.filter(({ action }) => action === 'delete')
     .map(({ name }) => name)
-const whyOf = (backups: readonly Holding[], policy: PrunePolicy, name: string): string | undefined =>
+const whyOf = (backups: readonly InventoriedBackup[], policy: PrunePolicy, name: string): string | undefined =>
   plan(backups, policy).chains.find((each) => each.name === name)?.why
 
-const loose = (name: string, hours: number, kind: LooseArchive['kind'] = 'unfinished'): LooseArchive => ({
+const loose = (name: string, hours: number, kind: UnlistedArchive['kind'] = 'unfinished'): UnlistedArchive => ({
   name,
   parts: [{ name: `${name}.tar.gz`, bytes: 5, modified: NOW - hours * 3_600_000 }],
   kind,
@@ -80,21 +100,21 @@ describe('planPrune', () => {
   })
 
   it.each([
-    [EXPIRED, ['a']],
+    [GAP_REASON_EXPIRED, ['a']],
     ['the leader answered KAFKA_STORAGE_ERROR', []],
   ] as const)('keeps no older chain for records that the cluster has lost: %s', (why, gone) => {
     const row = { topic: 'orders', topicId: 'one', partition: 0, start: '50', end: '90', gaps: [{ from: '50', to: '80', why }] }
     const [first, second] = chain('b', 10, 2)
     const late = [
-      first as Holding,
-      { ...(second as Holding), topics: heldIn({ partitions: [row, { ...row, partition: 1, gaps: [] }] } as unknown as Manifest) },
+      first as InventoriedBackup,
+      { ...(second as InventoriedBackup), topics: computeCoverage({ partitions: [row, { ...row, partition: 1, gaps: [] }] } as unknown as ArchiveManifest) },
     ]
     expect(going([...chain('a', 60, 3), ...late], { keepFull: 1 })).toEqual(gone)
   })
 
   it('does not count a backup as complete if an earlier one of its chain is incomplete', () => {
     const [gap, ...rest] = chain('e', 3, 3)
-    const late = [{ ...(gap as Holding), sidecar: { ...(gap as Holding).sidecar, status: 'incomplete' as const } }, ...rest]
+    const late = [{ ...(gap as InventoriedBackup), backupManifest: { ...(gap as InventoriedBackup).backupManifest, status: 'incomplete' as const } }, ...rest]
     expect(going([...four, ...late], { keepFull: 0 })).toEqual(['a', 'b', 'c'])
   })
 
@@ -114,7 +134,7 @@ describe('planPrune', () => {
 
   it('counts a topic that only incremental backups have', () => {
     const [first, second] = chain('n', 90, 2)
-    const late = [first as Holding, { ...(second as Holding), topics: held(['orders', 'new']) }]
+    const late = [first as InventoriedBackup, { ...(second as InventoriedBackup), topics: held(['orders', 'new']) }]
     expect(whyOf([...late, ...four], { keepFull: 1 }, 'n')).toBe('the newest of new')
   })
 
@@ -161,7 +181,7 @@ describe('planPrune', () => {
     expect(whyOf(gap, { keepDays: 0 }, 'a')).toBe('the last complete copy')
     // b has a hole in another topic, so only a is a complete backup. But b is the last complete copy of orders.
     const other = [...holed('b', 40, 1, { 0: [[5, 9]] }, ['payments']), ...holed('c', 20, 1, { 1: [[7, 8]] })].map((one) =>
-      one.sidecar.name === 'b' ? { ...one, topics: new Map([...one.topics, ...held(['orders'])]) } : one,
+      one.backupManifest.name === 'b' ? { ...one, topics: new Map([...one.topics, ...held(['orders'])]) } : one,
     )
     expect(going([...other, ...holed('d', 5, 1, { 1: [[7, 8]] })], { keepDays: 0 })).toEqual(['c'])
     expect(whyOf(other, { keepDays: 0 }, 'b')).toBe('the last copy of payments')
@@ -261,7 +281,7 @@ describe('planPrune', () => {
     const orphaned = [...chain('y', 95, 1), first, third, ...four].filter((one) => one !== undefined)
     expect(going(orphaned, { keepFull: 1 })).toEqual(['y', 'a', 'b', 'c'])
     expect(whyOf(orphaned, { keepFull: 1 }, 'z')).toBe('z-2 belongs to this chain and cannot be restored as it is')
-    const going2 = (rest: Partial<Holdings>) =>
+    const going2 = (rest: Partial<StoreInventory>) =>
       planPrune(store(four, rest), { keepFull: 1 }, NOW)
         .chains.filter(({ action }) => action === 'delete')
         .map(({ name }) => name)
@@ -319,7 +339,9 @@ const anyStore = fc.array(anyChain, { maxLength: 7 }).map((chains) =>
     return backups
       .map((one, link) => (link === 0 && holes !== null && one.broken === null ? { ...one, topics: held(topics, holes) } : one))
       .filter((_, link) => link !== lost)
-      .map((one, link) => (link === swapped ? { ...one, sidecar: { ...one.sidecar, manifest: { ...one.sidecar.manifest, sha256: 'b'.repeat(64) } } } : one))
+      .map((one, link) =>
+        link === swapped ? { ...one, backupManifest: { ...one.backupManifest, manifest: { ...one.backupManifest.manifest, sha256: 'b'.repeat(64) } } } : one,
+      )
   }),
 )
 const anyPolicy = fc.record({ keepDays: fc.integer({ min: 0, max: 100 }), keepFull: fc.nat(3) })
@@ -328,9 +350,9 @@ const anyPolicy = fc.record({ keepDays: fc.integer({ min: 0, max: 100 }), keepFu
  * Everything that these backups can restore, computed independently: topics, complete topics, complete partitions, single
  * offsets.
  */
-const restorable = (backups: readonly Holding[]): ReadonlySet<string> => {
+const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> => {
   const found = new Set<string>()
-  const lacking = (of: Holding, key: string, partition: number, offset: number): boolean => {
+  const lacking = (of: InventoriedBackup, key: string, partition: number, offset: number): boolean => {
     return (
       of.topics
         .get(key)
@@ -338,28 +360,28 @@ const restorable = (backups: readonly Holding[]): ReadonlySet<string> => {
         ?.ranges.some(([from, to]) => from <= offset && offset < to) === true
     )
   }
-  const walk = (one: Holding, before: readonly Holding[]): void => {
+  const walk = (one: InventoriedBackup, before: readonly InventoriedBackup[]): void => {
     if (one.broken !== null) return
     const line = [...before, one]
-    const all = line.every(({ sidecar }) => sidecar.status === 'complete')
-    found.add(`${one.sidecar.cluster_id}`)
-    if (all) found.add(`${one.sidecar.cluster_id} complete`)
+    const all = line.every(({ backupManifest }) => backupManifest.status === 'complete')
+    found.add(`${one.backupManifest.cluster_id}`)
+    if (all) found.add(`${one.backupManifest.cluster_id} complete`)
     for (const key of one.topics.keys()) {
-      const name = `${one.sidecar.cluster_id} ${key}`
+      const name = `${one.backupManifest.cluster_id} ${key}`
       found.add(name)
       if (all) found.add(`${name} complete`)
       if (line.every(({ topics }) => topics.get(key)?.lacks.size === 0)) found.add(`${name} whole`)
       for (const partition of [0, 1]) {
         if (line.every(({ topics }) => !topics.get(key)?.lacks.has(partition))) found.add(`${name} ${partition} whole`)
-        for (let at = 0; at < 7; at += 1) if (!lacking(line[0] as Holding, key, partition, at)) found.add(`${name} ${partition} ${at}`)
+        for (let at = 0; at < 7; at += 1) if (!lacking(line[0] as InventoriedBackup, key, partition, at)) found.add(`${name} ${partition} ${at}`)
       }
     }
     for (const child of backups) {
-      const { parent } = child.sidecar.chain
-      if (parent?.name === one.sidecar.name && parent.sha256 === one.sidecar.manifest.sha256) walk(child, line)
+      const { parent } = child.backupManifest.chain
+      if (parent?.name === one.backupManifest.name && parent.sha256 === one.backupManifest.manifest.sha256) walk(child, line)
     }
   }
-  for (const one of backups) if (one.sidecar.type === 'full') walk(one, [])
+  for (const one of backups) if (one.backupManifest.type === 'full') walk(one, [])
   return found
 }
 
@@ -368,10 +390,10 @@ it('a plan never deletes the last copy of a topic, the last complete one, the pa
     fc.property(anyStore, anyPolicy, (backups, policy) => {
       const made = plan(backups, policy)
       const deleted = new Set(made.chains.filter(({ action }) => action === 'delete').flatMap((each) => each.backups.map(({ name }) => name)))
-      const left = backups.filter(({ sidecar }) => !deleted.has(sidecar.name))
+      const left = backups.filter(({ backupManifest }) => !deleted.has(backupManifest.name))
       expect(restorable(left)).toEqual(restorable(backups))
-      for (const { sidecar } of left) if (sidecar.chain.parent !== null) expect(deleted.has(sidecar.chain.parent.name)).toBe(false)
-      for (const { sidecar, broken: why } of backups) if (why !== null) expect(deleted.has(sidecar.name)).toBe(false)
+      for (const { backupManifest } of left) if (backupManifest.chain.parent !== null) expect(deleted.has(backupManifest.chain.parent.name)).toBe(false)
+      for (const { backupManifest, broken: why } of backups) if (why !== null) expect(deleted.has(backupManifest.name)).toBe(false)
       expect(made.chains.flatMap((each) => each.backups).length + made.broken.length).toBe(backups.length)
     }),
     { numRuns: 1000 },

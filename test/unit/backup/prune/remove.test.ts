@@ -5,15 +5,15 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { afterAll, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../src/adapters/directory/open-directory.ts'
-import { holdingsOf } from '../../../../src/backup/prune/holdings.ts'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
+import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../src/backup/prune/plan.ts'
-import { type RemovalRecord, removalsOf, remove } from '../../../../src/backup/prune/remove.ts'
-import { listBackups } from '../../../../src/backup/read/list-backups.ts'
+import { listBackupRemovals, type RemovalJournal, removeBackups } from '../../../../src/backup/prune/remove.ts'
+import { listBackups } from '../../../../src/backup/read/catalog.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
-import { namesOf, of } from '../../../contract/backup-store.contract.ts'
-import { writeSample } from '../../../helpers/sample-archive.ts'
+import { listObjectNames, toSource } from '../../../contract/backup-store.contract.ts'
+import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const scratch = mkdtempSync(path.join(tmpdir(), 'kdr-prune-'))
 afterAll(() => rmSync(scratch, { recursive: true, force: true }))
@@ -25,16 +25,16 @@ const B = 'full_backup_20261125_031500'
 
 const stored = async () => {
   const folder = mkdtempSync(path.join(scratch, 'store-'))
-  const store = openDirectory({ path: folder })
-  const { sidecar } = await writeSample({ store, name: A, chain: { id: 'a', sequence: 0, parent: null } })
-  await writeSample({ store, name: A1, chain: { id: 'a', sequence: 1, parent: { name: A, sha256: sidecar.manifest.sha256 } }, start: 20n })
-  await writeSample({ store, name: B, chain: { id: 'b', sequence: 0, parent: null }, date: '2026-11-25T03:15:00.250Z' })
+  const store = openDirectoryStore({ path: folder })
+  const { sidecar } = await writeSampleArchive({ store, name: A, chain: { id: 'a', sequence: 0, parent: null } })
+  await writeSampleArchive({ store, name: A1, chain: { id: 'a', sequence: 1, parent: { name: A, sha256: sidecar.manifest.sha256 } }, start: 20n })
+  await writeSampleArchive({ store, name: B, chain: { id: 'b', sequence: 0, parent: null }, date: '2026-11-25T03:15:00.250Z' })
   return { folder, store }
 }
-const planOf = async (store: BackupStore) => planPrune(await holdingsOf(store, signal), { keepFull: 1 }, NOW)
+const planOf = async (store: BackupStore) => planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, NOW)
 const recording = () => {
   const lines: string[] = []
-  const record: RemovalRecord = {
+  const record: RemovalJournal = {
     announce: ({ name }) => void lines.push(`delete ${name}`),
     gone: ({ name }) => void lines.push(`gone ${name}`),
     stays: ({ name }) => void lines.push(`stays ${name}`),
@@ -45,32 +45,32 @@ const recording = () => {
 describe('prune', () => {
   it('deletes only the backups in the plan, the last of a chain first, and announces each', async () => {
     const { store } = await stored()
-    await store.put('notes.txt', of('mine'), signal)
+    await store.put('notes.txt', toSource('mine'), signal)
     const { lines, record } = recording()
-    const { removed, locked, stopped } = await remove(store, removalsOf(await planOf(store)), record, signal)
+    const { removed, locked, stopped } = await removeBackups(store, listBackupRemovals(await planOf(store)), record, signal)
     expect({ removed: removed.map(({ name }) => name), locked, stopped }).toEqual({ removed: [A1, A], locked: [], stopped: false })
     expect(lines).toEqual([`delete ${A1}`, `gone ${A1}`, `delete ${A}`, `gone ${A}`])
-    expect(await namesOf(store)).toEqual([`${B}.manifest.json`, `${B}.tar.gz`, 'notes.txt'])
+    expect(await listObjectNames(store)).toEqual([`${B}.manifest.json`, `${B}.tar.gz`, 'notes.txt'])
   })
 
   it('deletes the manifest file before the archive', async () => {
     const { store } = await stored()
     const order: string[] = []
-    await remove({ ...store, remove: async (names) => void order.push(...names) }, removalsOf(await planOf(store)), recording().record, signal)
+    await removeBackups({ ...store, remove: async (names) => void order.push(...names) }, listBackupRemovals(await planOf(store)), recording().record, signal)
     expect(order).toEqual([`${A1}.manifest.json`, `${A1}.tar.gz`, `${A}.manifest.json`, `${A}.tar.gz`])
   })
 
   it('deletes nothing if the announcement fails', async () => {
     const { store } = await stored()
-    const before = await namesOf(store)
+    const before = await listObjectNames(store)
     const record = {
       ...recording().record,
       announce: () => {
         throw new Error('the journal cannot be written')
       },
     }
-    await expect(remove(store, removalsOf(await planOf(store)), record, signal)).rejects.toThrow('the journal')
-    expect(await namesOf(store)).toEqual(before)
+    await expect(removeBackups(store, listBackupRemovals(await planOf(store)), record, signal)).rejects.toThrow('the journal')
+    expect(await listObjectNames(store)).toEqual(before)
   })
 
   it('stops between two deletions, and the remaining backups are complete', async () => {
@@ -78,7 +78,7 @@ describe('prune', () => {
     const stop = new AbortController()
     const { record } = recording()
     const stopping = { ...record, gone: () => stop.abort() }
-    const pruned = await remove(store, removalsOf(await planOf(store)), stopping, stop.signal)
+    const pruned = await removeBackups(store, listBackupRemovals(await planOf(store)), stopping, stop.signal)
     expect(pruned).toMatchObject({ removed: [{ name: A1 }], stopped: true })
     expect((await listBackups(store, signal)).map(({ name }) => name)).toEqual([A, B])
   })
@@ -94,7 +94,7 @@ describe('prune', () => {
       },
     }
     const { lines, record } = recording()
-    const pruned = await remove(locking, removalsOf(await planOf(store)), record, signal)
+    const pruned = await removeBackups(locking, listBackupRemovals(await planOf(store)), record, signal)
     expect(pruned).toMatchObject({ removed: [], locked: [{ name: A1, why: 'it is kept until next year' }, { name: A }] })
     expect(lines).toEqual([`delete ${A1}`, `stays ${A1}`])
     expect((await listBackups(store, signal)).map(({ name }) => name)).toEqual([A, A1, B])
@@ -107,16 +107,16 @@ describe('holdingsOf', () => {
     const bytes = readFileSync(path.join(folder, `${B}.tar.gz`))
     bytes.fill(0, bytes.length - 1500, bytes.length - 600)
     writeFileSync(path.join(folder, `${B}.tar.gz`), bytes)
-    await store.put('full_backup_20261130_000000.manifest.json', of('{'), signal)
-    const { backups, unreadable } = await holdingsOf(store, signal)
-    expect(backups.map(({ sidecar, topics, broken }) => [sidecar.name, [...topics.keys()], broken === null])).toEqual([
+    await store.put('full_backup_20261130_000000.manifest.json', toSource('{'), signal)
+    const { backups, unreadable } = await readStoreInventory(store, signal)
+    expect(backups.map(({ backupManifest, topics, broken }) => [backupManifest.name, [...topics.keys()], broken === null])).toEqual([
       [A, ['orders abcdefghijklmnopqrstuw'], true],
       [A1, ['orders abcdefghijklmnopqrstuw'], true],
       [B, [], false],
     ])
     expect(unreadable).toEqual([expect.objectContaining({ name: 'full_backup_20261130_000000', chain: null })])
     // The newest backup does not count as a copy, so the older one stays.
-    expect(removalsOf(await planOf(store))).toEqual([])
+    expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
   it('does not count a backup whose manifest file differs from its archive, because a restore would reject it', async () => {
@@ -124,17 +124,17 @@ describe('holdingsOf', () => {
     const file = path.join(folder, `${B}.manifest.json`)
     // As from an older kdr: a checksum would show the change at once.
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), checksum: undefined, records: 41 }))
-    const { backups } = await holdingsOf(store, signal)
+    const { backups } = await readStoreInventory(store, signal)
     expect(backups.map(({ broken }) => broken)).toEqual([null, null, expect.stringContaining('it differs from the manifest in the archive: records')])
-    expect(removalsOf(await planOf(store))).toEqual([])
+    expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
   it('finds the chain of a backup with a damaged manifest file from its archive', async () => {
     const { store, folder } = await stored()
     writeFileSync(path.join(folder, `${A1}.manifest.json`), '{')
-    expect((await holdingsOf(store, signal)).unreadable).toEqual([expect.objectContaining({ name: A1, chain: 'a' })])
+    expect((await readStoreInventory(store, signal)).unreadable).toEqual([expect.objectContaining({ name: A1, chain: 'a' })])
     // A1 still continues A.
-    expect(removalsOf(await planOf(store))).toEqual([])
+    expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
   it('tells unfinished archives from complete, cut-off and foreign ones', async () => {
@@ -142,7 +142,7 @@ describe('holdingsOf', () => {
     // An archive of a killed backup, one that lost its manifest file, one that was copied only in part, and a foreign one.
     const small: BackupStore = { ...store, partLimit: 6000 }
     const torn = 'full_backup_20261126_000000'
-    const { sidecar } = await writeSample({ store: small, name: torn, payload: 4000, inTurn: true })
+    const { sidecar } = await writeSampleArchive({ store: small, name: torn, payload: 4000, inTurn: true })
     expect(sidecar.parts.length).toBeGreaterThan(2)
     await store.remove([`${torn}.manifest.json`, ...sidecar.parts.slice(2).map(({ name }) => name)], signal)
     await store.remove([`${A1}.manifest.json`], signal)
@@ -150,7 +150,7 @@ describe('holdingsOf', () => {
     writeFileSync(path.join(folder, half), readFileSync(path.join(folder, `${A}.tar.gz`)).subarray(0, -700))
     writeFileSync(path.join(folder, 'full_backup_20250101_000000.tar.gz'), 'another program')
     writeFileSync(path.join(folder, `${B}.part-2.tar.gz`), 'a part of a listed backup')
-    const { loose } = await holdingsOf(store, signal)
+    const { loose } = await readStoreInventory(store, signal)
     expect(loose.map(({ name, kind, chain }) => [name, kind, chain?.id])).toEqual([
       ['full_backup_20250101_000000', 'foreign', undefined],
       [torn, 'unfinished', undefined],
@@ -163,9 +163,9 @@ describe('holdingsOf', () => {
     for (const name of [half, `${A1}.tar.gz`, files[0] ?? ''])
       utimesSync(path.join(folder, name), new Date(now - 25 * 3_600_000), new Date(now - 25 * 3_600_000))
     // One file of the archive is younger than a day.
-    expect(removalsOf(planPrune(await holdingsOf(store, signal), policy, now))).toEqual([])
+    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), policy, now))).toEqual([])
     utimesSync(path.join(folder, files[1] ?? ''), new Date(now - 25 * 3_600_000), new Date(now - 25 * 3_600_000))
-    expect(removalsOf(planPrune(await holdingsOf(store, signal), policy, now)).map(({ objects }) => objects)).toEqual([files])
+    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), policy, now)).map(({ objects }) => objects)).toEqual([files])
   })
 
   it('keeps what several kdr have begun within a week: the slowest may need longer than a day', async () => {
@@ -173,9 +173,10 @@ describe('holdingsOf', () => {
     const name = 'full_backup_20261126_000000'
     const archive = path.join(folder, `${name}.tar.gz`)
     writeFileSync(archive, readFileSync(path.join(folder, `${A}.tar.gz`)).subarray(0, 20))
-    await store.put(`${name}.shards.json`, of('{}'), signal)
+    await store.put(`${name}.shards.json`, toSource('{}'), signal)
     const now = Date.now()
-    const planAt = async (later: number) => removalsOf(planPrune(await holdingsOf(store, signal), { keepDays: 36_500 }, now + later)).map((each) => each.name)
+    const planAt = async (later: number) =>
+      listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, now + later)).map((each) => each.name)
     expect(await planAt(3 * 86_400_000)).toEqual([])
     expect(await planAt(8 * 86_400_000)).toEqual([`${name}.tar.gz`])
   })
@@ -185,14 +186,14 @@ describe('holdingsOf', () => {
     const killed = 'full_backup_20261126_000000'
     writeFileSync(path.join(folder, `${killed}.tar.gz`), readFileSync(path.join(folder, `${A}.tar.gz`)).subarray(0, bytes))
     writeFileSync(path.join(folder, 'full_backup_20250101_000000.tar.gz'), gzipSync('folder/').subarray(0, 20))
-    const { loose } = await holdingsOf(store, signal)
+    const { loose } = await readStoreInventory(store, signal)
     expect(loose.map(({ name, kind }) => [name, kind])).toEqual([
       ['full_backup_20250101_000000', 'foreign'],
       [killed, 'unfinished'],
     ])
-    expect(removalsOf(planPrune(await holdingsOf(store, signal), { keepDays: 36_500 }, Date.now()))).toEqual([])
+    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now()))).toEqual([])
     utimesSync(path.join(folder, `${killed}.tar.gz`), new Date(Date.now() - 25 * 3_600_000), new Date(Date.now() - 25 * 3_600_000))
-    expect(removalsOf(planPrune(await holdingsOf(store, signal), { keepDays: 36_500 }, Date.now())).map(({ objects }) => objects)).toEqual([
+    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now())).map(({ objects }) => objects)).toEqual([
       [`${killed}.tar.gz`],
     ])
   })
@@ -200,8 +201,8 @@ describe('holdingsOf', () => {
   it('never deletes a full backup without a manifest file while incremental backups continue it', async () => {
     const { store } = await stored()
     await store.remove([`${A}.manifest.json`], signal)
-    const made = planPrune(await holdingsOf(store, signal), { keepFull: 1 }, NOW)
-    expect(removalsOf(made)).toEqual([])
+    const made = planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, NOW)
+    expect(listBackupRemovals(made)).toEqual([])
     expect(made.loose).toEqual([
       expect.objectContaining({
         name: `${A}.tar.gz`,
@@ -218,6 +219,6 @@ describe('holdingsOf', () => {
         for await (const object of store.list(options, stop)) if (object.name !== `${B}.manifest.json`) yield object
       },
     }
-    expect((await holdingsOf(forgetful, signal)).loose).toEqual([])
+    expect((await readStoreInventory(forgetful, signal)).loose).toEqual([])
   })
 })

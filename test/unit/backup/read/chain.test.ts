@@ -1,34 +1,42 @@
 // Chains of backups: complete ones, ones with a missing backup, and ones whose backups do not fit together.
 import { describe, expect, it } from 'vitest'
-import type { ChainLink, Manifest, Sidecar } from '../../../../src/backup/format/manifest.ts'
-import { openChain } from '../../../../src/backup/read/chain.ts'
-import { type MemoryStore, memoryStore } from '../../../helpers/memory-store.ts'
-import { never, writeSample } from '../../../helpers/sample-archive.ts'
+import type { ArchiveManifest, BackupChainLink, BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const NAMES = ['full_backup_20261123_000000', 'incremental_backup_20261123_010000', 'incremental_backup_20261123_020000']
 
-const linkTo = ({ name, chain, manifest }: Sidecar): ChainLink => ({ id: chain.id, sequence: chain.sequence + 1, parent: { name, sha256: manifest.sha256 } })
+const linkTo = ({ name, chain, manifest }: BackupManifest): BackupChainLink => ({
+  id: chain.id,
+  sequence: chain.sequence + 1,
+  parent: { name, sha256: manifest.sha256 },
+})
 
-const writeChain = async (store: MemoryStore, change: (manifest: Manifest, index: number) => Manifest = (manifest) => manifest, starts = [0n, 20n, 40n]) => {
-  let chain: ChainLink = { id: 'chain', sequence: 0, parent: null }
+const writeChain = async (
+  store: MemoryStore,
+  change: (manifest: ArchiveManifest, index: number) => ArchiveManifest = (manifest) => manifest,
+  starts = [0n, 20n, 40n],
+) => {
+  let chain: BackupChainLink = { id: 'chain', sequence: 0, parent: null }
   for (const [index, name] of NAMES.entries()) {
-    const { sidecar } = await writeSample({ store, name, chain, start: starts[index]!, change: (manifest) => change(manifest, index) })
+    const { sidecar } = await writeSampleArchive({ store, name, chain, start: starts[index]!, change: (manifest) => change(manifest, index) })
     chain = linkTo(sidecar)
   }
 }
 
-const open = (store: MemoryStore) => openChain(store, NAMES[2]!, null, never)
+const open = (store: MemoryStore) => openBackupChain(store, NAMES[2]!, null, NO_ABORT)
 
 describe('a chain', () => {
   it('begins with the full backup', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store)
     expect((await open(store)).map(({ manifest }) => manifest.name)).toEqual(NAMES)
-    expect((await openChain(store, NAMES[0]!, null, never)).map(({ manifest }) => manifest.name)).toEqual([NAMES[0]])
+    expect((await openBackupChain(store, NAMES[0]!, null, NO_ABORT)).map(({ manifest }) => manifest.name)).toEqual([NAMES[0]])
   })
 
   it.each([0, 1])('without backup %i is rejected with the name of the missing backup', async (missing) => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store)
     store.objects.delete(`${NAMES[missing]}.manifest.json`)
     await expect(open(store)).rejects.toMatchObject({
@@ -39,17 +47,17 @@ describe('a chain', () => {
   })
 
   it('that continues another archive of the same name is rejected', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store)
     store.objects.delete(`${NAMES[1]}.manifest.json`)
     store.objects.delete(`${NAMES[1]}.tar.gz`)
-    const { sidecar } = await writeSample({ store, name: 'full_backup_20261122_000000' })
-    await writeSample({ store, name: NAMES[1]!, chain: linkTo(sidecar), start: 20n })
+    const { sidecar } = await writeSampleArchive({ store, name: 'full_backup_20261122_000000' })
+    await writeSampleArchive({ store, name: NAMES[1]!, chain: linkTo(sidecar), start: 20n })
     await expect(open(store)).rejects.toMatchObject({ code: 'chain-broken', message: expect.stringContaining('SHA-256') })
   })
 
   it('with missing offsets between two backups is rejected', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store, undefined, [0n, 20n, 41n])
     await expect(open(store)).rejects.toMatchObject({
       code: 'chain-broken',
@@ -58,22 +66,22 @@ describe('a chain', () => {
   })
 
   it.each([
-    ['of another cluster', (manifest: Manifest) => ({ ...manifest, cluster_id: 'other' }), 'cluster'],
+    ['of another cluster', (manifest: ArchiveManifest) => ({ ...manifest, cluster_id: 'other' }), 'cluster'],
     [
       'of a recreated topic',
-      (manifest: Manifest) => ({ ...manifest, partitions: manifest.partitions.map((row) => ({ ...row, topicId: 'other' })) }),
+      (manifest: ArchiveManifest) => ({ ...manifest, partitions: manifest.partitions.map((row) => ({ ...row, topicId: 'other' })) }),
       'another topic',
     ],
-    ['of another chain', (manifest: Manifest) => ({ ...manifest, chain: { ...manifest.chain, id: 'other' } }), 'different chains'],
-    ['of another number', (manifest: Manifest) => ({ ...manifest, chain: { ...manifest.chain, sequence: 7 } }), 'number'],
+    ['of another chain', (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, id: 'other' } }), 'different chains'],
+    ['of another number', (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, sequence: 7 } }), 'number'],
   ])('with a backup %s is rejected', async (_, change, words) => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store, (manifest, index) => (index === 2 ? change(manifest) : manifest))
     await expect(open(store)).rejects.toMatchObject({ code: 'chain-broken', message: expect.stringContaining(words) })
   })
 
   it('with a damaged backup is rejected as damaged', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await writeChain(store)
     store.objects.set(`${NAMES[1]}.tar.gz`, store.objects.get(`${NAMES[1]}.tar.gz`)!.subarray(1))
     await expect(open(store)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })

@@ -3,38 +3,37 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeEach, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../src/adapters/directory/open-directory.ts'
-import { sidecarName } from '../../../../src/backup/format/backup-manifest.ts'
-import type { Sidecar } from '../../../../src/backup/format/manifest.ts'
-import { findBackup } from '../../../../src/backup/read/find-backup.ts'
-import { listBackups, scanStore } from '../../../../src/backup/read/list-backups.ts'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
+import { toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
+import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import { findBackup, listBackups, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
-import { of } from '../../../contract/backup-store.contract.ts'
-import { full, incremental } from '../../../helpers/sidecars.ts'
+import { toSource } from '../../../contract/backup-store.contract.ts'
+import { makeFullManifestFile, makeIncrementalManifestFile } from '../../../helpers/manifest-files.ts'
 
 const scratch = mkdtempSync(path.join(tmpdir(), 'kdr-list-'))
 afterAll(() => rmSync(scratch, { recursive: true, force: true }))
 const signal = new AbortController().signal
 let store: BackupStore
 beforeEach(() => {
-  store = openDirectory({ path: mkdtempSync(path.join(scratch, 'store-')) })
+  store = openDirectoryStore({ path: mkdtempSync(path.join(scratch, 'store-')) })
 })
 
-const first = full('full_backup_20261120_000000', '2026-11-20T00:00:00Z')
-const second = incremental('incremental_backup_20261121_000000', '2026-11-21T00:00:00Z', first)
-const third = incremental('incremental_backup_20261122_000000', '2026-11-22T00:00:00Z', second, { status: 'incomplete' })
+const first = makeFullManifestFile('full_backup_20261120_000000', '2026-11-20T00:00:00Z')
+const second = makeIncrementalManifestFile('incremental_backup_20261121_000000', '2026-11-21T00:00:00Z', first)
+const third = makeIncrementalManifestFile('incremental_backup_20261122_000000', '2026-11-22T00:00:00Z', second, { status: 'incomplete' })
 
-const put = async (sidecar: Sidecar, { part = true, as = sidecar.name } = {}): Promise<void> => {
-  if (part) for (const { name, bytes } of sidecar.parts) await store.put(name, of(Buffer.alloc(bytes)), signal)
-  await store.put(sidecarName(as), of(JSON.stringify(sidecar)), signal)
+const put = async (sidecar: BackupManifest, { part = true, as = sidecar.name } = {}): Promise<void> => {
+  if (part) for (const { name, bytes } of sidecar.parts) await store.put(name, toSource(Buffer.alloc(bytes)), signal)
+  await store.put(toManifestFileName(as), toSource(JSON.stringify(sidecar)), signal)
 }
 
 describe('scanStore', () => {
   it('returns the backups, oldest first, and other files separately', async () => {
     for (const each of [third, first, second]) await put(each)
-    await store.put('full_backup_20250101_000000.tar.gz', of('of the old script, or left unfinished'), signal)
-    await store.put('notes.txt', of(''), signal)
-    const { backups, damaged, loose } = await scanStore(store, signal)
+    await store.put('full_backup_20250101_000000.tar.gz', toSource('of the old script, or left unfinished'), signal)
+    await store.put('notes.txt', toSource(''), signal)
+    const { backups, damaged, loose } = await scanBackupStore(store, signal)
     expect([backups, damaged]).toEqual([[first, second, third], []])
     expect(loose.map(({ name }) => name)).toEqual(['full_backup_20250101_000000.tar.gz'])
   })
@@ -42,16 +41,16 @@ describe('scanStore', () => {
   it('names damaged backups and lists the others', async () => {
     await put(first)
     await put(second, { part: false })
-    await store.put(sidecarName('cut'), of('{"format":'), signal)
-    await store.put('cut.tar.gz', of('x'), signal)
+    await store.put(toManifestFileName('cut'), toSource('{"format":'), signal)
+    await store.put('cut.tar.gz', toSource('x'), signal)
     await put(first, { part: false, as: 'renamed' })
-    await store.put(sidecarName('huge'), of(Buffer.alloc(2 ** 20 + 1)), signal)
+    await store.put(toManifestFileName('huge'), toSource(Buffer.alloc(2 ** 20 + 1)), signal)
     await put(
       { ...third, bytes: 9, parts: [{ name: `${third.name}.tar.gz`, bytes: 9 }], manifest: { ...third.manifest, offset: 0, length: 9 } },
       { part: false },
     )
-    await store.put(`${third.name}.tar.gz`, of('too short'.slice(2)), signal)
-    const { backups, damaged, loose } = await scanStore(store, signal)
+    await store.put(`${third.name}.tar.gz`, toSource('too short'.slice(2)), signal)
+    const { backups, damaged, loose } = await scanBackupStore(store, signal)
     expect(backups).toHaveLength(3)
     expect(loose).toEqual([])
     const whys = Object.fromEntries(damaged.map(({ name, why }) => [name, why]))
@@ -62,8 +61,10 @@ describe('scanStore', () => {
   })
 
   it('reads thousands of backups, 32 at a time', async () => {
-    const many = Array.from({ length: 3000 }, (_, at) => full(`full_backup_${at + 10_000}`, new Date(1_600_000_000_000 + at * 60_000).toISOString()))
-    const texts = new Map(many.map((one) => [sidecarName(one.name), JSON.stringify(one)]))
+    const many = Array.from({ length: 3000 }, (_, at) =>
+      makeFullManifestFile(`full_backup_${at + 10_000}`, new Date(1_600_000_000_000 + at * 60_000).toISOString()),
+    )
+    const texts = new Map(many.map((one) => [toManifestFileName(one.name), JSON.stringify(one)]))
     let [under, most] = [0, 0]
     const counting: BackupStore = {
       ...store,
@@ -95,12 +96,12 @@ describe('findBackup', () => {
     expect(await findBackup(store, 'latest', signal)).toEqual(third)
     await store.remove([`${second.name}.tar.gz`], signal)
     expect(await findBackup(store, 'latest', signal)).toEqual(first)
-    await store.remove([sidecarName(first.name)], signal)
+    await store.remove([toManifestFileName(first.name)], signal)
     await expect(findBackup(store, 'latest', signal)).rejects.toThrow(second.name)
   })
 
   it('says why an archive is not a backup', async () => {
-    await store.put('half.tar.gz', of('x'), signal)
+    await store.put('half.tar.gz', toSource('x'), signal)
     await expect(findBackup(store, 'half', signal)).rejects.toMatchObject({ exit: 'noSuchStore', message: expect.stringContaining('half.manifest.json') })
     for (const name of ['none', '../none', '']) await expect(findBackup(store, name, signal)).rejects.toMatchObject({ code: 'no-such-backup' })
     await put(first, { as: 'other' })

@@ -1,7 +1,7 @@
 // How many requests it takes to read the small entries of an archive.
 import { randomBytes } from 'node:crypto'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { readingNearby } from '../../../../src/backup/read/read-nearby.ts'
+import { createReadAhead } from '../../../../src/backup/read/read-entries.ts'
 import type { BackupStoreReader, ByteRange } from '../../../../src/ports/backup-store.ts'
 
 const FILE = randomBytes(2_000_000)
@@ -20,7 +20,7 @@ beforeEach(() => {
       return FILE.subarray(range.start, range.end)
     },
   }
-  read = readingNearby(store, [{ name: 'a', bytes: FILE.length }])
+  read = createReadAhead(store, [{ name: 'a', bytes: FILE.length }])
 })
 
 const reads = async (start: number, end: number, until = signal): Promise<boolean> => FILE.subarray(start, end).equals(await read('a', { start, end }, until))

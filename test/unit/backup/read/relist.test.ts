@@ -1,19 +1,18 @@
 // Writes a lost manifest file again, byte by byte the same: for every kind of archive, but never for an incomplete one.
 import { describe, expect, it } from 'vitest'
-import { openSealer } from '../../../../src/backup/format/encryption.ts'
-import { endingOf } from '../../../../src/backup/read/last-manifest.ts'
-import { lostSidecar, relist } from '../../../../src/backup/read/relist.ts'
-import { verifyFile } from '../../../../src/backup/verify/verify-file.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
-import { never, type SampleOptions, writeSample } from '../../../helpers/sample-archive.ts'
+import { createArchiveEncrypter } from '../../../../src/backup/format/encryption.ts'
+import { readPartEnding, rebuildManifestFile, relistBackup } from '../../../../src/backup/read/unlisted-archives.ts'
+import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const SIDECAR = `${NAME}.manifest.json`
 
-const lost = async (how: Partial<SampleOptions> & { readonly partLimit?: number } = {}) => {
-  const store = memoryStore()
+const lost = async (how: Partial<SampleArchiveOptions> & { readonly partLimit?: number } = {}) => {
+  const store = createMemoryStore()
   const { partLimit, ...rest } = how
-  await writeSample({ ...rest, store: partLimit === undefined ? store : { ...store, partLimit } })
+  await writeSampleArchive({ ...rest, store: partLimit === undefined ? store : { ...store, partLimit } })
   const sidecar = store.objects.get(SIDECAR) ?? Buffer.alloc(0)
   store.objects.delete(SIDECAR)
   return { store, sidecar }
@@ -22,7 +21,7 @@ const lost = async (how: Partial<SampleOptions> & { readonly partLimit?: number 
 const kinds: readonly (readonly [string, () => Promise<Parameters<typeof lost>[0]>])[] = [
   ['deflated', async () => ({ compression: 'gzip' })],
   ['stored', async () => ({ compression: 'none' })],
-  ['sealed', async () => ({ sealer: await openSealer({ recipients: [], passphrase: 'a long passphrase' }) })],
+  ['sealed', async () => ({ sealer: await createArchiveEncrypter({ recipients: [], passphrase: 'a long passphrase' }) })],
   ['of several files', async () => ({ partLimit: 6000, payload: 4000, inTurn: true })],
   [
     'with a manifest that is longer than a first look',
@@ -34,11 +33,11 @@ const noisy = (count: number): string[] => Array.from({ length: count }, (_, at)
 describe('an archive', () => {
   it.each(kinds)('%s gets its lost manifest file back unchanged', async (_, how) => {
     const { store, sidecar } = await lost(await how())
-    const found = await lostSidecar(store, NAME, never)
+    const found = await rebuildManifestFile(store, NAME, NO_ABORT)
     expect(found?.text.toString()).toBe(sidecar.toString())
-    if (found !== null) await relist(store, found, never)
-    expect(await verifyFile(store, NAME, null, () => {}, never)).toEqual([])
-    expect(await lostSidecar(store, NAME, never)).toBeNull()
+    if (found !== null) await relistBackup(store, found, NO_ABORT)
+    expect(await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).toEqual([])
+    expect(await rebuildManifestFile(store, NAME, NO_ABORT)).toBeNull()
   })
 
   it('that is incomplete gets no manifest file', async () => {
@@ -47,26 +46,26 @@ describe('an archive', () => {
     const last = `${NAME}.part-${parts.length}.tar.gz`
     const bytes = store.objects.get(last) ?? Buffer.alloc(0)
     store.objects.delete(last)
-    await expect(lostSidecar(store, NAME, never)).rejects.toMatchObject({ exit: 'corrupt', message: expect.stringContaining('never finished') })
+    await expect(rebuildManifestFile(store, NAME, NO_ABORT)).rejects.toMatchObject({ exit: 'corrupt', message: expect.stringContaining('never finished') })
     store.objects.set(last, bytes)
     const second = store.objects.get(`${NAME}.part-2.tar.gz`) ?? Buffer.alloc(0)
     store.objects.set(`${NAME}.part-2.tar.gz`, second.subarray(0, -1))
-    await expect(lostSidecar(store, NAME, never)).rejects.toMatchObject({ exit: 'corrupt' })
+    await expect(rebuildManifestFile(store, NAME, NO_ABORT)).rejects.toMatchObject({ exit: 'corrupt' })
     store.objects.delete(`${NAME}.tar.gz`)
-    await expect(lostSidecar(store, NAME, never)).rejects.toMatchObject({ code: 'no-such-backup' })
+    await expect(rebuildManifestFile(store, NAME, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-backup' })
   })
 
   it('that was renamed gets no manifest file', async () => {
     const { store } = await lost()
     store.objects.set('full_backup_20300101_000000.tar.gz', store.objects.get(`${NAME}.tar.gz`) ?? Buffer.alloc(0))
-    await expect(lostSidecar(store, 'full_backup_20300101_000000', never)).rejects.toMatchObject({ exit: 'corrupt' })
+    await expect(rebuildManifestFile(store, 'full_backup_20300101_000000', NO_ABORT)).rejects.toMatchObject({ exit: 'corrupt' })
   })
 
   it('does not get its manifest file overwritten if another process wrote one meanwhile', async () => {
     const { store } = await lost()
-    const found = await lostSidecar(store, NAME, never)
+    const found = await rebuildManifestFile(store, NAME, NO_ABORT)
     store.objects.set(SIDECAR, Buffer.from('{}'))
-    if (found !== null) await expect(relist(store, found, never)).rejects.toMatchObject({ code: 'archive-changed' })
+    if (found !== null) await expect(relistBackup(store, found, NO_ABORT)).rejects.toMatchObject({ code: 'archive-changed' })
     expect(store.objects.get(SIDECAR)?.toString()).toBe('{}')
   })
 })
@@ -77,7 +76,7 @@ it('an archive with a cut-off or damaged end is never treated as unfinished', as
   const whole = store.objects.get(name) ?? Buffer.alloc(0)
   const ending = (bytes: Buffer) => {
     store.objects.set(name, bytes)
-    return endingOf(store, { name, bytes: bytes.length, modified: 0 }, never)
+    return readPartEnding(store, { name, bytes: bytes.length, modified: 0 }, NO_ABORT)
   }
   expect(await ending(whole)).toMatchObject({ manifest: { name: NAME } })
   for (let cut = 1; cut < 3000; cut += 7) expect(await ending(whole.subarray(0, -cut))).toBe('unclear')

@@ -1,15 +1,15 @@
 // How partitions share requests, on a simulated cluster that checks sequence numbers as brokers do.
 import { describe, expect, it } from 'vitest'
 import { createSimulation, type Simulation } from '../../../../src/adapters/simulated/open.ts'
-import type { PartitionBackup, Segment } from '../../../../src/backup/format/manifest.ts'
-import { feedOf, fillerFeed, fillerMemory, memoryFor } from '../../../../src/backup/restore/feed.ts'
-import type { LoadPartition } from '../../../../src/backup/restore/lane.ts'
-import { type LoadOptions, loadPartitions } from '../../../../src/backup/restore/load.ts'
+import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import { estimateFeedMemory, estimateFillerMemory, openFillerFeed, openPartitionFeed } from '../../../../src/backup/restore/batch-feed.ts'
+import { loadPartitions, type RecordLoadOptions } from '../../../../src/backup/restore/load.ts'
 import type { RestoreArchive } from '../../../../src/backup/restore/options.ts'
-import type { StoredPartition } from '../../../../src/backup/restore/stored.ts'
+import type { PartitionToLoad } from '../../../../src/backup/restore/sender.ts'
+import type { StoredPartition } from '../../../../src/backup/restore/stored-partitions.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { encodeBatches } from '../../../../src/model/batches/records.ts'
-import type { KafkaRestoreWriter, RawProduce } from '../../../../src/ports/kafka-backup.ts'
+import type { KafkaRestoreWriter, RawProduceBatch } from '../../../../src/ports/kafka-backup.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
 
 const signal = new AbortController().signal
@@ -35,21 +35,21 @@ const storedWith = (segments: readonly (readonly Buffer[])[], held = { now: 0, m
         return { bytes: Buffer.from(bytes), release: () => (held.now -= 1) }
       },
     } as unknown as RestoreArchive
-    const segment = { bytes: bytes.length, batches: batches.length, records: batches.length } as Segment
+    const segment = { bytes: bytes.length, batches: batches.length, records: batches.length } as ArchiveSegment
     return { archive, partition: {} as PartitionBackup, segment }
   }),
 })
 
 interface Loaded {
-  readonly requests: (readonly RawProduce[])[]
+  readonly requests: (readonly RawProduceBatch[])[]
   /** The most requests that were under way at once. */
   readonly most: number
   readonly records: number
   readonly took: number
 }
 
-const load = async (simulation: Simulation, partitions: readonly LoadPartition[], options: Partial<LoadOptions> = {}): Promise<Loaded> => {
-  const requests: (readonly RawProduce[])[] = []
+const load = async (simulation: Simulation, partitions: readonly PartitionToLoad[], options: Partial<RecordLoadOptions> = {}): Promise<Loaded> => {
+  const requests: (readonly RawProduceBatch[])[] = []
   let [underWay, most, records] = [0, 0, 0]
   const { restore } = simulation.write
   const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
@@ -84,7 +84,7 @@ describe('many small partitions', () => {
       simulation,
       leaders.map((leader, partition) => {
         const stored = storedWith([[batch]])
-        return { topic: TOPIC, partition, leader, next: 0n, end: 5n, memory: memoryFor(stored), feed: () => feedOf(stored, 0, null) }
+        return { topic: TOPIC, partition, leader, next: 0n, end: 5n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
       }),
     )
     expect(requests.length).toBeLessThanOrEqual(12)
@@ -97,9 +97,9 @@ describe('many small partitions', () => {
     const simulation = open(40)
     const held = { now: 0, most: 0 }
     const batch = batchOf(1, 'x'.repeat(300_000))
-    const partitions = Array.from({ length: 40 }, (_, partition): LoadPartition => {
+    const partitions = Array.from({ length: 40 }, (_, partition): PartitionToLoad => {
       const stored = storedWith([[batch], [batch]], held)
-      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 2n, memory: 16 << 20, feed: () => feedOf(stored, 0, null) }
+      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 2n, memory: 16 << 20, feed: () => openPartitionFeed(stored, 0, null) }
     })
     await load(simulation, partitions)
     expect(held).toEqual({ now: 0, most: 12 })
@@ -108,9 +108,9 @@ describe('many small partitions', () => {
 
   it('do not wait for the memory of a partition that is larger than all of it', async () => {
     const simulation = open(3)
-    const partitions = [0, 1, 2].map((partition): LoadPartition => {
+    const partitions = [0, 1, 2].map((partition): PartitionToLoad => {
       const stored = storedWith([[batchOf(1, 'x')]])
-      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: partition === 1 ? 1 << 30 : 1, feed: () => feedOf(stored, 0, null) }
+      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: partition === 1 ? 1 << 30 : 1, feed: () => openPartitionFeed(stored, 0, null) }
     })
     await load(simulation, partitions)
     expect(await endsOf(simulation, 3)).toEqual([1n, 1n, 1n])
@@ -118,9 +118,17 @@ describe('many small partitions', () => {
 })
 
 describe('a partition with many batches', () => {
-  const streaming = (batches: number, size: number): LoadPartition => {
+  const streaming = (batches: number, size: number): PartitionToLoad => {
     const stored = storedWith(Array.from({ length: batches }, () => [batchOf(1, 'x'.repeat(size))]))
-    return { topic: TOPIC, partition: 0, leader: 1, next: 0n, end: BigInt(batches), memory: memoryFor(stored), feed: () => feedOf(stored, 0, null) }
+    return {
+      topic: TOPIC,
+      partition: 0,
+      leader: 1,
+      next: 0n,
+      end: BigInt(batches),
+      memory: estimateFeedMemory(stored),
+      feed: () => openPartitionFeed(stored, 0, null),
+    }
   }
 
   it('has up to five requests under way, however small they are', async () => {
@@ -138,9 +146,9 @@ describe('a partition with many batches', () => {
 })
 
 describe('a request that is under way when kdr may no longer write', () => {
-  const partitionIn = (): LoadPartition => {
+  const partitionIn = (): PartitionToLoad => {
     const stored = storedWith([[batchOf(1, 'x')]])
-    return { topic: TOPIC, partition: 0, leader: 1, next: 0n, end: 1n, memory: memoryFor(stored), feed: () => feedOf(stored, 0, null) }
+    return { topic: TOPIC, partition: 0, leader: 1, next: 0n, end: 1n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
   }
   /** The first request waits for its broker until it is cut. */
   const slow = (simulation: Simulation, cut: number[]) => {
@@ -149,9 +157,9 @@ describe('a request that is under way when kdr may no longer write', () => {
       if (cut.length > 0) return restore.produceRaw(rows, until)
       return simulation.clock.sleep(minutes(10), until).then(
         () => [],
-        (thrown: unknown) => {
+        (error: unknown) => {
           cut.push(simulation.clock.monotonic())
-          throw thrown
+          throw error
         },
       )
     }
@@ -187,9 +195,9 @@ describe('a request that is under way when kdr may no longer write', () => {
 
 it('a rate limit also spreads small partitions over time', async () => {
   const simulation = open(100)
-  const partitions = Array.from({ length: 100 }, (_, partition): LoadPartition => {
+  const partitions = Array.from({ length: 100 }, (_, partition): PartitionToLoad => {
     const stored = storedWith([[batchOf(1, 'x'.repeat(10_000))]])
-    return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: memoryFor(stored), feed: () => feedOf(stored, 0, null) }
+    return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
   })
   const { requests, took } = await load(simulation, partitions, { bytesPerSecond: 100_000 })
   for (const rows of requests) expect(rows.reduce((sum, { batch }) => sum + batch.length, 0)).toBeLessThanOrEqual(100_000)
@@ -198,9 +206,9 @@ it('a rate limit also spreads small partitions over time', async () => {
 
 it('empty records fill many partitions at once', async () => {
   const simulation = open(200)
-  const fills = Array.from({ length: 200 }, (_, partition): LoadPartition => {
+  const fills = Array.from({ length: 200 }, (_, partition): PartitionToLoad => {
     const count = partition === 0 ? 250_000n : 30n
-    return { topic: TOPIC, partition, leader: -1, next: 0n, end: count, memory: fillerMemory(count), feed: () => fillerFeed(count) }
+    return { topic: TOPIC, partition, leader: -1, next: 0n, end: count, memory: estimateFillerMemory(count), feed: () => openFillerFeed(count) }
   })
   const { requests } = await load(simulation, fills)
   expect(requests.length).toBeLessThanOrEqual(6)

@@ -1,13 +1,13 @@
 // The batches that a restore sends from a segment: unchanged ones if Kafka accepts them, and every record once.
 import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
-import { piecesOf, type Shape } from '../../../../src/backup/restore/pieces.ts'
-import { AT, type BatchView, BIT, walkBatches } from '../../../../src/model/batches/batch.ts'
-import { decodeRecords, encodeBatches, type StoredRecord } from '../../../../src/model/batches/records.ts'
+import { prepareSegmentBatches, type RecordFilter } from '../../../../src/backup/restore/batch-feed.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, type BatchView, walkBatches } from '../../../../src/model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 
 const T0 = 1_767_225_600_000
 
-const record = (offset: number, size = 8000): StoredRecord => ({
+const record = (offset: number, size = 8000): DecodedRecord => ({
   offset: BigInt(offset),
   timestamp: T0 + offset,
   key: offset % 2 === 0 ? null : Buffer.from(`k${offset}`),
@@ -19,35 +19,35 @@ const batch = (from: number, to: number, { codec = 0, size = 8000 } = {}): Buffe
   const records = Array.from({ length: to - from }, (_, at) => record(from + at, size))
   const [only] = encodeBatches(records, { codec, maxBytes: 1 << 24 })
   const bytes = only?.batch ?? Buffer.alloc(0)
-  bytes.writeBigInt64BE(BigInt(from), AT.baseOffset)
+  bytes.writeBigInt64BE(BigInt(from), BATCH_FIELD_OFFSET.baseOffset)
   return bytes
 }
 
 const withAttribute = (bytes: Buffer, bit: number): Buffer => {
-  bytes.writeInt16BE(bytes.readInt16BE(AT.attributes) | bit, AT.attributes)
+  bytes.writeInt16BE(bytes.readInt16BE(BATCH_FIELD_OFFSET.attributes) | bit, BATCH_FIELD_OFFSET.attributes)
   return bytes
 }
 
 /** The batch as Java's producer writes it if its codec is lz4, which could not make it smaller. */
 const inFrame = (plain: Buffer, offset: number): Buffer => {
-  const records = plain.subarray(AT.records)
+  const records = plain.subarray(BATCH_FIELD_OFFSET.records)
   const size = Buffer.alloc(4)
   size.writeUInt32LE(records.length + 0x80000000)
-  const bytes = Buffer.concat([plain.subarray(0, AT.records), Buffer.from('04224d18604082', 'hex'), size, records, Buffer.alloc(4)])
-  bytes.writeInt32BE(bytes.length - AT.leaderEpoch, AT.length)
-  bytes.writeInt16BE(3, AT.attributes)
-  bytes.writeBigInt64BE(BigInt(offset), AT.baseOffset)
+  const bytes = Buffer.concat([plain.subarray(0, BATCH_FIELD_OFFSET.records), Buffer.from('04224d18604082', 'hex'), size, records, Buffer.alloc(4)])
+  bytes.writeInt32BE(bytes.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
+  bytes.writeInt16BE(3, BATCH_FIELD_OFFSET.attributes)
+  bytes.writeBigInt64BE(BigInt(offset), BATCH_FIELD_OFFSET.baseOffset)
   return bytes
 }
 
 /** A batch whose last offset is after its last record, as after compaction. */
 const hollow = (bytes: Buffer): Buffer => {
-  bytes.writeInt32BE(bytes.readInt32BE(AT.lastOffsetDelta) + 1, AT.lastOffsetDelta)
+  bytes.writeInt32BE(bytes.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta) + 1, BATCH_FIELD_OFFSET.lastOffsetDelta)
   return bytes
 }
 
-const read = (batches: readonly Buffer[], shape: Partial<Shape> = {}) => {
-  const pieces = [...piecesOf(Buffer.concat(batches), batches.length, { skip: 0, toTime: null, ...shape })]
+const read = (batches: readonly Buffer[], shape: Partial<RecordFilter> = {}) => {
+  const pieces = [...prepareSegmentBatches(Buffer.concat(batches), batches.length, { skip: 0, toTime: null, ...shape })]
   const views = pieces.flatMap(({ batch: bytes }) => [...walkBatches(bytes)])
   expect(views.map(({ count }) => count)).toEqual(pieces.map(({ count }) => count))
   return { pieces, views, times: views.flatMap((view: BatchView) => decodeRecords(view).map(({ timestamp }) => Number(timestamp) - T0)) }
@@ -71,7 +71,7 @@ describe('pieces of a segment', () => {
   })
 
   it('are merged if lz4 could not compress them, but not if it could', () => {
-    const random = (from: number, to: number): StoredRecord[] =>
+    const random = (from: number, to: number): DecodedRecord[] =>
       range(from, to).map((at) => ({ ...record(at), value: Buffer.concat(range(0, 250).map((part) => createHash('sha256').update(`${at} ${part}`).digest())) }))
     const noise = range(0, 10).map((at) => {
       const [only] = encodeBatches(random(at * 2, at * 2 + 2), { codec: 0, maxBytes: 1 << 24 })
@@ -105,7 +105,7 @@ describe('pieces of a segment', () => {
   })
 
   it('have the timestamps of the broker as create time', () => {
-    const { views, times } = read([withAttribute(batch(0, 4), BIT.logAppendTime)])
+    const { views, times } = read([withAttribute(batch(0, 4), BATCH_ATTRIBUTE.logAppendTime)])
     expect(times).toEqual([3, 3, 3, 3])
     expect(views[0]?.logAppendTime).toBe(false)
   })
@@ -117,7 +117,7 @@ describe('pieces of a segment', () => {
   })
 
   it.each(range(0, 13))('begin after %i skipped records', (skip) => {
-    const batches = [batch(0, 3), hollow(batch(3, 6)), batch(7, 12), withAttribute(batch(12, 13), BIT.logAppendTime)]
+    const batches = [batch(0, 3), hollow(batch(3, 6)), batch(7, 12), withAttribute(batch(12, 13), BATCH_ATTRIBUTE.logAppendTime)]
     expect(read(batches, { skip }).times).toEqual([...range(0, 6), ...range(7, 13)].slice(skip))
   })
 

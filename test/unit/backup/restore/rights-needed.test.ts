@@ -1,21 +1,33 @@
 // The permissions that a restore lacks, and the commands that grant them.
 import { describe, expect, it } from 'vitest'
-import { grantArguments, grantsOf, grantWords, judgeNeeds, type Need } from '../../../../src/backup/restore/rights-needed.ts'
+import {
+  buildKafkaAclsArgs,
+  describeAclGrant,
+  findPermissionGaps,
+  groupIntoAclGrants,
+  type RequiredPermission,
+} from '../../../../src/backup/restore/permissions.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
-import type { Operations, Permits } from '../../../../src/ports/kafka-backup.ts'
+import type { AclOperations, AuthorizedOperations } from '../../../../src/ports/kafka-backup.ts'
 
-const may = (...operations: readonly string[]) => known<Operations>(new Set(operations), 'test')
-const permits = (more: Partial<Permits>): Permits => ({ principal: null, cluster: may(), topics: new Map(), groups: new Map(), ...more })
-const need = (operation: string, more: Partial<Need> = {}): Need => ({ resource: 'TOPIC', name: 'a', operation, ...more })
+const may = (...operations: readonly string[]) => known<AclOperations>(new Set(operations), 'test')
+const permits = (more: Partial<AuthorizedOperations>): AuthorizedOperations => ({
+  principal: null,
+  cluster: may(),
+  topics: new Map(),
+  groups: new Map(),
+  ...more,
+})
+const need = (operation: string, more: Partial<RequiredPermission> = {}): RequiredPermission => ({ resource: 'TOPIC', name: 'a', operation, ...more })
 
 describe('permissions for a restore', () => {
   it('are missing if a broker denies them, and unknown without an answer', () => {
     const needs = [need('WRITE'), need('READ'), need('WRITE', { name: 'b' }), need('ALTER', { resource: 'CLUSTER', name: '' })]
-    const judged = judgeNeeds(
+    const judged = findPermissionGaps(
       permits({
         topics: new Map([
           ['a', may('READ')],
-          ['b', unknown<Operations>('no', 'test')],
+          ['b', unknown<AclOperations>('no', 'test')],
         ]),
       }),
       needs,
@@ -27,22 +39,22 @@ describe('permissions for a restore', () => {
     ['on the topic', may('CREATE'), may(), 'held'],
     ['on the cluster', may(), may('CREATE'), 'held'],
     ['nowhere', may(), may(), 'missing'],
-    ['not on the topic, and unknown on the cluster', may(), unknown<Operations>('no', 'test'), 'unknown'],
-    ['unknown on the topic, and not on the cluster', unknown<Operations>('no', 'test'), may(), 'unknown'],
+    ['not on the topic, and unknown on the cluster', may(), unknown<AclOperations>('no', 'test'), 'unknown'],
+    ['unknown on the topic, and not on the cluster', unknown<AclOperations>('no', 'test'), may(), 'unknown'],
   ])('to create, %s', (_, topic, cluster, verdict) => {
-    const { missing, unknown: open } = judgeNeeds(permits({ cluster, topics: new Map([['a', topic]]) }), [need('CREATE', { orOnCluster: true })])
+    const { missing, unknown: open } = findPermissionGaps(permits({ cluster, topics: new Map([['a', topic]]) }), [need('CREATE', { orOnCluster: true })])
     expect(missing.length > 0 ? 'missing' : open.length > 0 ? 'unknown' : 'held').toBe(verdict)
   })
 
   it('are granted by one command for all topics with the same missing permissions', () => {
     const names = ['a', 'b', 'c', 'd', 'e', 'f']
-    const grants = grantsOf([
+    const grants = groupIntoAclGrants([
       ...names.flatMap((name) => [need('WRITE', { name }), need('ALTER_CONFIGS', { name })]),
       need('ALTER', { resource: 'CLUSTER', name: '' }),
       need('READ', { resource: 'GROUP', name: 'g' }),
     ])
-    expect(grants.map(grantWords)).toEqual(['AlterConfigs, Write on topics a, b, c, d, e and 1 more', 'Alter on the cluster', 'Read on group g'])
-    expect(grants.map((grant) => grantArguments(grant, 'User:kdr').join(' '))).toEqual([
+    expect(grants.map(describeAclGrant)).toEqual(['AlterConfigs, Write on topics a, b, c, d, e and 1 more', 'Alter on the cluster', 'Read on group g'])
+    expect(grants.map((grant) => buildKafkaAclsArgs(grant, 'User:kdr').join(' '))).toEqual([
       `--add --allow-principal User:kdr --operation AlterConfigs --operation Write ${names.map((name) => `--topic ${name}`).join(' ')}`,
       '--add --allow-principal User:kdr --operation Alter --cluster',
       '--add --allow-principal User:kdr --operation Read --group g',

@@ -1,24 +1,26 @@
 // Checks the disks of each broker: a certain lack of space stops a restore, a possible one causes a note.
 import { describe, expect, it } from 'vitest'
-import { type Disk, freeIn, type Need, roomFor } from '../../../../src/backup/restore/disk-space.ts'
+import { type BrokerFreeSpace, checkRestoreDiskSpace, computeLogDirFreeBytes, type PartitionSpaceNeed } from '../../../../src/backup/restore/disk-space.ts'
 
 const GB = 2 ** 30
-const disks = (...free: readonly (number | null)[]): readonly Disk[] => free.map((gb, broker) => ({ broker, freeBytes: gb === null ? null : gb * GB }))
-const need = (gb: number, replicationFactor: number, replicas: readonly number[] | null = null): Need => ({
+const disks = (...free: readonly (number | null)[]): readonly BrokerFreeSpace[] =>
+  free.map((gb, broker) => ({ broker, freeBytes: gb === null ? null : gb * GB }))
+const need = (gb: number, replicationFactor: number, replicas: readonly number[] | null = null): PartitionSpaceNeed => ({
   bytes: gb * GB,
   replicationFactor,
   replicas,
   replaced: false,
 })
-const replaced = (one: Need): Need => ({ ...one, replaced: true })
-const room = (needs: readonly Need[], free: readonly Disk[] | null, deleted = 0) => roomFor({ needs, disks: free, deleted })
+const replaced = (one: PartitionSpaceNeed): PartitionSpaceNeed => ({ ...one, replaced: true })
+const room = (needs: readonly PartitionSpaceNeed[], free: readonly BrokerFreeSpace[] | null, deleted = 0) =>
+  checkRestoreDiskSpace({ needs, disks: free, deleted })
 
 describe('the disk space', () => {
   it('is enough if every broker has enough', () => {
     expect(room([need(3, 2), need(1, 1, [0])], disks(10, 10, 10))).toEqual({ notes: [expect.stringMatching(/7.* of 30.* free$/)], refused: null })
   })
 
-  it.each<[string, readonly Need[], readonly Disk[], RegExp]>([
+  it.each<[string, readonly PartitionSpaceNeed[], readonly BrokerFreeSpace[], RegExp]>([
     ['a broker that gets the replicas', [need(5, 2, [0, 1])], disks(4, 100, 100), /broker 0 has 4.*needs 5/],
     ['a broker that gets a replica of every partition', [need(5, 3)], disks(100, 100, 4), /broker 2 has 4.*needs 5/],
     ['all of them together', [need(10, 2)], disks(6, 6, 6), /all brokers together have 18.* free/],
@@ -65,6 +67,6 @@ describe('the free space of a broker', () => {
     ['a directory that failed', [dir(40 * GB, 100 * GB), dir(null, null, 'KAFKA_STORAGE_ERROR')], 40 * GB],
     ['a directory that does not say', [dir(40 * GB, 100 * GB), dir(null, null)], null],
   ])('%s', (_, dirs, free) => {
-    expect(freeIn(dirs)).toBe(free)
+    expect(computeLogDirFreeBytes(dirs)).toBe(free)
   })
 })

@@ -1,21 +1,27 @@
 // Who may write a shard of a restore: the last kdr that took it, as long as it sees that this is so.
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
-import { claim, endLoad, loadsIn, type Notes, type SharedLoad, sharedLoads } from '../../../../src/backup/restore/shards/notes.ts'
-import { Permit, type SharedPorts } from '../../../../src/backup/restore/shards/permit.ts'
-import { sharesOf } from '../../../../src/backup/restore/shards/shares.ts'
-import { stopLoads, takeShard } from '../../../../src/backup/restore/shards/take-shard.ts'
+import { acquireRestoreShard, LoadWriteLease, type ShardedLoadPorts, stopShardedLoads } from '../../../../src/backup/restore/shard-lease.ts'
+import {
+  type LoadMarkerStore,
+  listShardedLoads,
+  markLoadEnded,
+  parseLoadMarkers,
+  type ShardedLoad,
+  tryClaimShard,
+} from '../../../../src/backup/restore/shard-markers.ts'
+import { splitIntoShards } from '../../../../src/backup/shards/balance.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import type { Processes } from '../../../../src/ports/processes.ts'
+import type { ProcessLiveness } from '../../../../src/ports/workers.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
 
 const { signal } = new AbortController()
 const ID = 'restores/cluster.run-1'
 
 it('gives every partition to exactly one shard, and each shard about the same number of bytes', () => {
   const plans = Array.from({ length: 1000 }, (_, at) => ({ at, bytes: 1 + ((at * 7919) % 1000) }))
-  const shares = sharesOf(plans, ({ bytes }) => bytes, 7)
+  const shares = splitIntoShards(plans, ({ bytes }) => bytes, 7)
   expect(
     shares
       .flat()
@@ -24,12 +30,12 @@ it('gives every partition to exactly one shard, and each shard about the same nu
   ).toEqual(plans.map(({ at }) => at))
   const sizes = shares.map((share) => share.reduce((sum, { bytes }) => sum + bytes, 0))
   expect(Math.max(...sizes) / Math.min(...sizes)).toBeLessThan(1.01)
-  expect(sharesOf([], () => 0, 3)).toEqual([[], [], []])
+  expect(splitIntoShards([], () => 0, 3)).toEqual([[], [], []])
 })
 
 it('reads from file names who has taken which shard', () => {
   const names = [`${ID}.plan.json`, `${ID}.shard-2.1.json`, `${ID}.shard-2.1.left.json`, `${ID}.shard-2.2.json`, `${ID}.shard-10.1.json`]
-  expect(loadsIn([...names, 'restores/cluster.run-0.shard-2.1.json', 'restores/other'])).toEqual([
+  expect(parseLoadMarkers([...names, 'restores/cluster.run-0.shard-2.1.json', 'restores/other'])).toEqual([
     {
       id: ID,
       over: false,
@@ -39,30 +45,30 @@ it('reads from file names who has taken which shard', () => {
       ]),
     },
   ])
-  expect(loadsIn([...names, `${ID}.over.json`])[0]?.over).toBe(true)
+  expect(parseLoadMarkers([...names, `${ID}.over.json`])[0]?.over).toBe(true)
 })
 
 describe('a shard', () => {
-  const store = memoryStore()
+  const store = createMemoryStore()
   const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
-  const load: SharedLoad = { id: ID, over: false, claims: new Map() }
+  const load: ShardedLoad = { id: ID, over: false, claims: new Map() }
   const own = { user: 'ada', host: 'a', machine: 'm', namespace: '', boot: 'b', pid: 1, processStart: '' }
-  const begin = (isGone: Processes['isGone'] = () => false) => {
+  const begin = (isGone: ProcessLiveness['isGone'] = () => false) => {
     store.objects.clear()
     store.objects.set(`${ID}.plan.json`, Buffer.from('{}\n'))
-    const notes: Notes = { store, processes: { own, isGone } }
-    const ports: SharedPorts = { notes, clock, cluster: async () => 'cluster' }
-    return { notes, ports }
+    const markers: LoadMarkerStore = { store, processes: { own, isGone } }
+    const ports: ShardedLoadPorts = { markers, clock, cluster: async () => 'cluster' }
+    return { notes: markers, ports }
   }
   const nobody = () => {}
 
   it('belongs to the last kdr that took it, once the one before has stopped', async () => {
     const { ports } = begin()
-    const [first, second] = [new Permit(load, 'cluster', ports), new Permit(load, 'cluster', ports)]
-    const one = await takeShard(first, ports, 2, nobody, signal)
+    const [first, second] = [new LoadWriteLease(load, 'cluster', ports), new LoadWriteLease(load, 'cluster', ports)]
+    const one = await acquireRestoreShard(first, ports, 2, nobody, signal)
     expect(one.mayWrite()).toBe(true)
     const began = clock.monotonic()
-    const taking = takeShard(second, ports, 2, nobody, signal)
+    const taking = acquireRestoreShard(second, ports, 2, nobody, signal)
     await clock.sleep(seconds(6))
     expect(() => one.mayWrite()).toThrow('another kdr has taken shard 2')
     await one.release()
@@ -82,10 +88,10 @@ describe('a shard', () => {
       [true, 'another'],
     ] as const) {
       const { notes, ports } = begin(() => gone)
-      await claim({ store, processes: { ...notes.processes, own: { ...own, boot } } }, ID, 2, 1, signal)
-      const permit = new Permit(load, 'cluster', ports)
+      await tryClaimShard({ store, processes: { ...notes.processes, own: { ...own, boot } } }, ID, 2, 1, signal)
+      const permit = new LoadWriteLease(load, 'cluster', ports)
       const began = clock.monotonic()
-      await takeShard(permit, ports, 2, nobody, signal)
+      await acquireRestoreShard(permit, ports, 2, nobody, signal)
       waited.push(clock.monotonic() - began)
       permit.close()
     }
@@ -94,12 +100,12 @@ describe('a shard', () => {
 
   it('is free for a restore that may only read the store, if the load before has been stopped', async () => {
     const { notes, ports } = begin()
-    await claim(notes, ID, 2, 1, signal)
-    await endLoad(notes, ID, signal)
+    await tryClaimShard(notes, ID, 2, 1, signal)
+    await markLoadEnded(notes, ID, signal)
     const denied = () => Promise.reject(new KdrError('access denied', { code: 'store-denied' }))
-    const reading: SharedPorts = { ...ports, notes: { ...notes, store: { ...store, put: denied, remove: denied } } }
+    const reading: ShardedLoadPorts = { ...ports, markers: { ...notes, store: { ...store, put: denied, remove: denied } } }
     const began = clock.monotonic()
-    await stopLoads(reading, await sharedLoads(notes, 'cluster', signal), nobody, signal)
+    await stopShardedLoads(reading, await listShardedLoads(notes, 'cluster', signal), nobody, signal)
     expect(clock.monotonic() - began).toBe(minutes(2))
   })
 
@@ -109,7 +115,7 @@ describe('a shard', () => {
     const stopping: typeof store = {
       ...store,
       put: async (name, source, limit) => {
-        await endLoad(ports.notes, ID, limit)
+        await markLoadEnded(ports.markers, ID, limit)
         silent = true
         return store.put(name, source, limit)
       },
@@ -120,9 +126,9 @@ describe('a shard', () => {
       silent = false
       throw new KdrError('no broker answers', { code: 'no-broker-answered' })
     }
-    const blind = { ...ports, notes: { ...ports.notes, store: stopping }, cluster }
-    const permit = new Permit(load, 'cluster', blind)
-    await expect(takeShard(permit, blind, 2, nobody, signal)).rejects.toThrow('has been stopped')
+    const blind = { ...ports, markers: { ...ports.markers, store: stopping }, cluster }
+    const permit = new LoadWriteLease(load, 'cluster', blind)
+    await expect(acquireRestoreShard(permit, blind, 2, nobody, signal)).rejects.toThrow('has been stopped')
     permit.close()
   })
 
@@ -131,10 +137,10 @@ describe('a shard', () => {
     ['nothing, if another kdr leads', false],
   ])('that kdr gives up while it waits for it, ends %s', async (_, leads) => {
     const { notes, ports } = begin()
-    await claim(notes, ID, 1, 1, signal)
-    const permit = new Permit(load, 'cluster', ports)
-    await expect(takeShard(permit, ports, 1, nobody, clock.deadline(seconds(20)), leads)).rejects.toThrow()
-    expect((await sharedLoads(notes, 'cluster', signal))[0]).toMatchObject({ over: leads })
+    await tryClaimShard(notes, ID, 1, 1, signal)
+    const permit = new LoadWriteLease(load, 'cluster', ports)
+    await expect(acquireRestoreShard(permit, ports, 1, nobody, clock.deadline(seconds(20)), leads)).rejects.toThrow()
+    expect((await listShardedLoads(notes, 'cluster', signal))[0]).toMatchObject({ over: leads })
     permit.close()
   })
 
@@ -142,23 +148,23 @@ describe('a shard', () => {
     const { ports } = begin()
     let asleep = 0
     const sleepy = { ...ports, clock: { ...clock, now: () => clock.now() + asleep } }
-    const permit = new Permit(load, 'cluster', sleepy)
-    const held = await takeShard(permit, sleepy, 2, nobody, signal)
+    const permit = new LoadWriteLease(load, 'cluster', sleepy)
+    const held = await acquireRestoreShard(permit, sleepy, 2, nobody, signal)
     asleep = minutes(30)
     expect(held.mayWrite()).toBe(false)
-    await permit.look(signal)
+    await permit.tryRenew(signal)
     expect(held.mayWrite()).toBe(true)
     permit.close()
   })
 
   it('may not be written any longer when the restore is stopped, or when another cluster answers', async () => {
     const { ports } = begin()
-    const held = new Permit(load, 'cluster', ports)
-    const moved = new Permit(load, 'cluster', { ...ports, cluster: async () => 'new' })
-    await moved.look(signal)
+    const held = new LoadWriteLease(load, 'cluster', ports)
+    const moved = new LoadWriteLease(load, 'cluster', { ...ports, cluster: async () => 'new' })
+    await moved.tryRenew(signal)
     expect(() => moved.mayWrite()).toThrow('has been stopped')
-    await stopLoads(ports, await sharedLoads(ports.notes, 'cluster', signal), nobody, signal)
-    await held.look(signal)
+    await stopShardedLoads(ports, await listShardedLoads(ports.markers, 'cluster', signal), nobody, signal)
+    await held.tryRenew(signal)
     expect(() => held.mayWrite()).toThrow('has been stopped')
     expect([...store.objects.keys()]).toEqual([])
     held.close()

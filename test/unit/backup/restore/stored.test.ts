@@ -1,11 +1,16 @@
 // The records of a partition in a chain: from every backup, but not from a deleted topic of the same name.
 import { describe, expect, it } from 'vitest'
-import { type ChainLink, EXPIRED, type Manifest } from '../../../../src/backup/format/manifest.ts'
+import { type ArchiveManifest, type BackupChainLink, GAP_REASON_EXPIRED } from '../../../../src/backup/format/manifest.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { recompressed } from '../../../../src/backup/restore/recompressed.ts'
-import { begunAnew, preservedFrom, recordsBefore, storedPartitions } from '../../../../src/backup/restore/stored.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
-import { never, writeSample } from '../../../helpers/sample-archive.ts'
+import { describeZstdFallback } from '../../../../src/backup/restore/batch-feed.ts'
+import {
+  computePreservedBaseOffset,
+  countDenseRecordsBefore,
+  findRecreatedInChain,
+  listStoredPartitions,
+} from '../../../../src/backup/restore/stored-partitions.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 interface LinkShape {
   readonly start: bigint
@@ -16,19 +21,19 @@ interface LinkShape {
 
 const shaped =
   ({ id, gap }: LinkShape) =>
-  (manifest: Manifest): Manifest => ({
+  (manifest: ArchiveManifest): ArchiveManifest => ({
     ...manifest,
     partitions: manifest.partitions.map((row) => ({ ...row, topicId: id ?? row.topicId, gaps: gap === undefined ? [] : [{ from: '0', to: '1', why: gap }] })),
   })
 
 const chainOf = async (...links: readonly LinkShape[]) => {
-  const store = memoryStore()
-  let chain: ChainLink = { id: 'chain', sequence: 0, parent: null }
+  const store = createMemoryStore()
+  let chain: BackupChainLink = { id: 'chain', sequence: 0, parent: null }
   const archives = []
   for (const [at, link] of links.entries()) {
     const name = `${at === 0 ? 'full' : 'incremental'}_backup_20261123_0${at}0000`
-    const { sidecar } = await writeSample({ store, name, chain, topic: link.gone ? 'invoices' : 'orders', start: link.start, change: shaped(link) })
-    archives.push({ ...(await openArchive(store, name, null, never)) })
+    const { sidecar } = await writeSampleArchive({ store, name, chain, topic: link.gone ? 'invoices' : 'orders', start: link.start, change: shaped(link) })
+    archives.push({ ...(await openArchive(store, name, null, NO_ABORT)) })
     chain = { id: 'chain', sequence: at + 1, parent: { name, sha256: sidecar.manifest.sha256 } }
   }
   return archives
@@ -36,36 +41,36 @@ const chainOf = async (...links: readonly LinkShape[]) => {
 
 describe('re-encoded batches', () => {
   it('cause a note only if this Node cannot write zstd', async () => {
-    const stored = storedPartitions(await chainOf({ start: 0n }), ['orders'])
-    expect(recompressed(stored, true)).toBeNull()
-    expect(recompressed(stored, false)).toMatch(/2 partitions .* become gzip/)
-    expect(recompressed([{ ...stored[0]!, segments: [] }], false)).toBeNull()
-    expect(recompressed([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(/^kdr must re-encode batches of 1 partition/)
+    const stored = listStoredPartitions(await chainOf({ start: 0n }), ['orders'])
+    expect(describeZstdFallback(stored, true)).toBeNull()
+    expect(describeZstdFallback(stored, false)).toMatch(/2 partitions .* become gzip/)
+    expect(describeZstdFallback([{ ...stored[0]!, segments: [] }], false)).toBeNull()
+    expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(/^kdr must re-encode batches of 1 partition/)
   })
 })
 
 describe('a partition of a chain', () => {
   it('has the segments of every backup', async () => {
     const archives = await chainOf({ start: 0n }, { start: 20n, gap: 'lost' }, { start: 40n })
-    const [first] = storedPartitions(archives, ['orders'])
+    const [first] = listStoredPartitions(archives, ['orders'])
     expect(first).toMatchObject({ records: 60, first: 0n, end: 60n, dense: true })
     expect(first?.gaps).toEqual([{ from: '0', to: '1', why: 'incremental_backup_20261123_010000: lost' }])
-    expect(begunAnew(archives, ['orders'])).toEqual(new Map())
+    expect(findRecreatedInChain(archives, ['orders'])).toEqual(new Map())
   })
 
   it('has no records of a deleted topic with the same name', async () => {
     const archives = await chainOf({ start: 0n, gap: 'of the other' }, { start: 0n, gone: true }, { start: 0n, id: 'other' }, { start: 20n, id: 'other' })
-    const stored = storedPartitions(archives, ['orders'])
+    const stored = listStoredPartitions(archives, ['orders'])
     expect(stored).toHaveLength(2)
     expect(stored[0]).toMatchObject({ records: 40, first: 0n, end: 40n, dense: true, gaps: [] })
-    expect(begunAnew(archives, ['orders'])).toEqual(new Map([['orders', 'incremental_backup_20261123_020000']]))
+    expect(findRecreatedInChain(archives, ['orders'])).toEqual(new Map([['orders', 'incremental_backup_20261123_020000']]))
     // The last archive does not have a topic that was deleted before it.
-    expect(storedPartitions(archives.slice(0, 2), ['orders'])).toEqual([])
+    expect(listStoredPartitions(archives.slice(0, 2), ['orders'])).toEqual([])
   })
 })
 
 describe('a partition with records that expired before a backup read them', () => {
-  const gap = (from: number, to: number, why = EXPIRED) => ({ from: String(from), to: String(to), why })
+  const gap = (from: number, to: number, why = GAP_REASON_EXPIRED) => ({ from: String(from), to: String(to), why })
   const stored = { first: 10n, records: 30, dense: true }
 
   it.each([
@@ -75,11 +80,11 @@ describe('a partition with records that expired before a backup read them', () =
     ['all of them move up to where the source went on', [gap(40, 90)], 30, 60n],
     ['those of a time before that stay', [gap(20, 50)], 10, 10n],
   ])('%s', (_, gaps, records, base) => {
-    expect(preservedFrom({ ...stored, gaps }, records)).toBe(base)
+    expect(computePreservedBaseOffset({ ...stored, gaps }, records)).toBe(base)
   })
 
   it('has the right number of records before every offset', () => {
-    const places = [5n, 10n, 15n, 20n, 30n, 50n, 55n].map((offset) => recordsBefore({ first: 10n, gaps: [gap(0, 10), gap(20, 50)] }, offset))
+    const places = [5n, 10n, 15n, 20n, 30n, 50n, 55n].map((offset) => countDenseRecordsBefore({ first: 10n, gaps: [gap(0, 10), gap(20, 50)] }, offset))
     expect(places).toEqual([-5n, 0n, 5n, 10n, 10n, 10n, 15n])
   })
 
@@ -89,9 +94,9 @@ describe('a partition with records that expired before a backup read them', () =
       const [full, next] = archives
       if (full === undefined || next === undefined) throw new Error('two were made')
       const partitions = next.manifest.partitions.map((row) => ({ ...row, start: '20', gaps: [gap(20, 40, why)] }))
-      return storedPartitions([full, { ...next, manifest: { ...next.manifest, partitions } }], ['orders'])[0]
+      return listStoredPartitions([full, { ...next, manifest: { ...next.manifest, partitions } }], ['orders'])[0]
     }
-    expect(await lacking(EXPIRED)).toMatchObject({ records: 40, dense: true })
+    expect(await lacking(GAP_REASON_EXPIRED)).toMatchObject({ records: 40, dense: true })
     expect(await lacking('the leader answered KAFKA_STORAGE_ERROR')).toMatchObject({ records: 40, dense: false })
   })
 })

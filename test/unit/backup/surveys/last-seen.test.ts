@@ -1,9 +1,8 @@
 // Finds the last survey before a loss in a few steps. The result must be the same as after reading all surveys.
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { type LostTopic, lastSeen } from '../../../../src/backup/surveys/last-seen.ts'
-import type { StoredSurvey } from '../../../../src/backup/surveys/store.ts'
-import { type SavedSurvey, savedPartitions } from '../../../../src/model/saved-survey.ts'
+import { findLastSurveyBeforeLoss, type LostTopicIdentity, type SavedSurveyFile } from '../../../../src/backup/saved-surveys.ts'
+import { iterateSavedPartitions, type SavedSurvey } from '../../../../src/model/saved-survey.ts'
 
 interface Life {
   readonly from: number
@@ -11,7 +10,7 @@ interface Life {
   readonly to: number
 }
 
-const stored = (takenAt: number): StoredSurvey => ({ name: String(takenAt), takenAt, cluster: 'prod', whole: true })
+const stored = (takenAt: number): SavedSurveyFile => ({ name: String(takenAt), takenAt, cluster: 'prod', whole: true })
 
 /** Each topic `t<n>` has one partition. Its high watermark is the time of the survey. */
 const surveyAt = (takenAt: number, lives: readonly Life[]): SavedSurvey => {
@@ -40,16 +39,20 @@ it('the result has the last state of every lost topic, from surveys of this clus
     fc.asyncProperty(fc.array(life, { minLength: 1, maxLength: 4 }), fc.uniqueArray(fc.nat(COUNT - 1)), async (drawn, foreign) => {
       const lives = drawn.map(({ from, length }) => ({ from, to: Math.min(from + length, COUNT) }))
       const surveys = Array.from({ length: COUNT }, (_, at) => stored(at))
-      const read = async ({ takenAt }: StoredSurvey) => (foreign.includes(takenAt) ? null : surveyAt(takenAt, lives))
+      const read = async ({ takenAt }: SavedSurveyFile) => (foreign.includes(takenAt) ? null : surveyAt(takenAt, lives))
       // A backup has each topic at some time between two surveys.
       const lost = drawn.map(
-        ({ from, length, backup }, at): LostTopic => ({ name: `t${at}`, id: `id${at}`, seenAt: from + (backup % Math.min(length, COUNT - from)) + 0.5 }),
+        ({ from, length, backup }, at): LostTopicIdentity => ({
+          name: `t${at}`,
+          id: `id${at}`,
+          seenAt: from + (backup % Math.min(length, COUNT - from)) + 0.5,
+        }),
       )
-      const found = await lastSeen({ surveys, read }, lost)
+      const found = await findLastSurveyBeforeLoss({ surveys, read }, lost)
       const last = lives.map(({ from, to }) => surveys.findLast(({ takenAt }) => takenAt >= from && takenAt < to && !foreign.includes(takenAt))?.takenAt ?? -1)
       expect(found?.survey.takenAt ?? -1).toBe(Math.max(...last))
       if (found === null) return
-      const ends = new Map(Array.from(savedPartitions(found.survey), ({ topic, highWatermark }) => [topic.id, Number(highWatermark)]))
+      const ends = new Map(Array.from(iterateSavedPartitions(found.survey), ({ topic, highWatermark }) => [topic.id, Number(highWatermark)]))
       expect(lives.map((_, at) => ends.get(`id${at}`) ?? -1)).toEqual(last)
       expect(found.survey.complete).toBe(!last.includes(-1))
     }),
@@ -60,10 +63,10 @@ it('the result has the last state of every lost topic, from surveys of this clus
 it('kdr reads only a few of many surveys', async () => {
   const surveys = Array.from({ length: 3000 }, (_, at) => stored(at))
   let reads = 0
-  const read = async ({ takenAt }: StoredSurvey) => {
+  const read = async ({ takenAt }: SavedSurveyFile) => {
     reads += 1
     return surveyAt(takenAt, [{ from: 2990, to: 2995 }])
   }
-  expect((await lastSeen({ surveys, read }, [{ name: 't0', id: 'id0', seenAt: 2991.5 }]))?.survey.takenAt).toBe(2994)
+  expect((await findLastSurveyBeforeLoss({ surveys, read }, [{ name: 't0', id: 'id0', seenAt: 2991.5 }]))?.survey.takenAt).toBe(2994)
   expect(reads).toBeLessThan(20)
 })

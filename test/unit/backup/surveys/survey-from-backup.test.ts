@@ -1,11 +1,14 @@
 // Turns a backup into a saved survey. Topics that the backup left out may have lost records.
 import { expect, it } from 'vitest'
-import type { Manifest } from '../../../../src/backup/format/manifest.ts'
-import { surveyOfBackup } from '../../../../src/backup/surveys/from-backup.ts'
-import { emptyManifest } from '../../../helpers/sample-archive.ts'
+import type { ArchiveManifest } from '../../../../src/backup/format/manifest.ts'
+import { manifestToSavedSurvey } from '../../../../src/backup/saved-surveys.ts'
+import { makeEmptyManifest } from '../../../helpers/sample-archive.ts'
 
-const surveyOf = (more: Partial<Manifest>) =>
-  surveyOfBackup({ ...emptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), status: 'complete', ...more }, 'prod')
+const surveyOf = (more: Partial<ArchiveManifest>) =>
+  manifestToSavedSurvey(
+    { ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), status: 'complete', ...more },
+    'prod',
+  )
 
 it('is complete if the backup left out only topics of Kafka and kdr', () => {
   const left_out = ['__consumer_offsets', '__kdr_canary_1'].map((topic) => ({ topic, why: 'not replayed' }))

@@ -1,13 +1,22 @@
 // Saved surveys beside the backups: small, unchanged after reading, deleted in time, and ignored by listings of backups.
 import { gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { holdingsOf } from '../../../../src/backup/prune/holdings.ts'
-import { scanStore } from '../../../../src/backup/read/list-backups.ts'
-import { parseSavedSurvey } from '../../../../src/backup/surveys/parse.ts'
-import { listSurveys, mayBeOf, outdated, pruneSurveys, readSurvey, storedSurvey, storeSurvey, surveyFrom } from '../../../../src/backup/surveys/store.ts'
-import { type SavedSurvey, savedPartitions, savedSurveyText } from '../../../../src/model/saved-survey.ts'
+import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
+import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
+import {
+  canBelongToCluster,
+  decodeSavedSurvey,
+  findExpiredSurveys,
+  listSavedSurveys,
+  parseSavedSurvey,
+  parseSurveyName,
+  pruneSavedSurveys,
+  readSavedSurvey,
+  writeSavedSurvey,
+} from '../../../../src/backup/saved-surveys.ts'
+import { iterateSavedPartitions, type SavedSurvey, serializeSavedSurvey } from '../../../../src/model/saved-survey.ts'
 import { hours, minutes } from '../../../../src/units.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
 
 const signal = new AbortController().signal
 const AT = Date.UTC(2026, 10, 23, 3, 15)
@@ -44,88 +53,90 @@ const surveyOf = (topics: number, partitions: number, more: Partial<SavedSurvey>
 describe('a saved survey', () => {
   it('is the same after reading', () => {
     const survey = surveyOf(2, 2, { columns: { ...surveyOf(2, 2).columns, highWatermark: [1n, null, 2n ** 62n, 4n] }, transactions: null })
-    expect(parseSavedSurvey(savedSurveyText(survey), 'x')).toEqual(survey)
-    expect(surveyFrom(gzipSync(savedSurveyText(survey)), 'x')).toEqual(survey)
+    expect(parseSavedSurvey(serializeSavedSurvey(survey), 'x')).toEqual(survey)
+    expect(decodeSavedSurvey(gzipSync(serializeSavedSurvey(survey)), 'x')).toEqual(survey)
   })
 
   it('of 50,000 partitions is well under 10 MB', () => {
-    const bytes = gzipSync(savedSurveyText(surveyOf(5000, 10))).length
+    const bytes = gzipSync(serializeSavedSurvey(surveyOf(5000, 10))).length
     expect(bytes).toBeLessThan(3_000_000)
   })
 
   it.each([
     ['no JSON', 'nonsense'],
-    ['a later version', savedSurveyText(surveyOf(1, 1)).replace('survey/1', 'survey/2')],
-    ['of a time that is none', savedSurveyText(surveyOf(1, 1)).replace(/"takenAt":"[^"]+/, '"takenAt":"2026-01-01T00:00:00+01')],
-    ['a column that is too short', savedSurveyText(surveyOf(1, 2)).replace(/"leaderEpoch":\[0,1\]/, '"leaderEpoch":[0]')],
+    ['a later version', serializeSavedSurvey(surveyOf(1, 1)).replace('survey/1', 'survey/2')],
+    ['of a time that is none', serializeSavedSurvey(surveyOf(1, 1)).replace(/"takenAt":"[^"]+/, '"takenAt":"2026-01-01T00:00:00+01')],
+    ['a column that is too short', serializeSavedSurvey(surveyOf(1, 2)).replace(/"leaderEpoch":\[0,1\]/, '"leaderEpoch":[0]')],
   ])('that is %s is rejected', (_, text) => {
     expect(() => parseSavedSurvey(text, 'x')).toThrow(expect.objectContaining({ code: 'bad-survey', exit: 'corrupt' }))
   })
 
   it('that is cut off is rejected', () => {
-    expect(() => surveyFrom(gzipSync(savedSurveyText(surveyOf(1, 1))).subarray(0, 90), 'x')).toThrow(expect.objectContaining({ code: 'bad-survey' }))
+    expect(() => decodeSavedSurvey(gzipSync(serializeSavedSurvey(surveyOf(1, 1))).subarray(0, 90), 'x')).toThrow(
+      expect.objectContaining({ code: 'bad-survey' }),
+    )
   })
 })
 
 describe('a survey in a store', () => {
   it('is not in a listing of backups', async () => {
-    const store = memoryStore()
-    const { name } = await storeSurvey(store, surveyOf(1, 1, { cluster: 'prod/eu_1' }), signal)
-    const partial = await storeSurvey(store, surveyOf(1, 1, { takenAt: AT + 1, complete: false }), signal)
-    expect(await listSurveys(store, signal)).toEqual([
+    const store = createMemoryStore()
+    const { name } = await writeSavedSurvey(store, surveyOf(1, 1, { cluster: 'prod/eu_1' }), signal)
+    const partial = await writeSavedSurvey(store, surveyOf(1, 1, { takenAt: AT + 1, complete: false }), signal)
+    expect(await listSavedSurveys(store, signal)).toEqual([
       { name, takenAt: AT, cluster: expect.stringMatching(/^prod-eu-1_[0-9a-f]{16}$/), whole: true },
       { name: partial.name, takenAt: AT + 1, cluster: 'prod', whole: false },
     ])
-    expect(Array.from(savedPartitions(await readSurvey(store, name, signal)))).toHaveLength(1)
-    expect(await scanStore(store, signal)).toEqual({ backups: [], damaged: [], loose: [] })
-    expect(await holdingsOf(store, signal)).toEqual({ backups: [], unreadable: [], loose: [], shared: [] })
-    await expect(readSurvey(store, 'survey_20260101_000000000_prod', signal)).rejects.toMatchObject({ code: 'no-such-survey', exit: 'noSuchStore' })
+    expect(Array.from(iterateSavedPartitions(await readSavedSurvey(store, name, signal)))).toHaveLength(1)
+    expect(await scanBackupStore(store, signal)).toEqual({ backups: [], damaged: [], loose: [] })
+    expect(await readStoreInventory(store, signal)).toEqual({ backups: [], unreadable: [], loose: [], shared: [] })
+    await expect(readSavedSurvey(store, 'survey_20260101_000000000_prod', signal)).rejects.toMatchObject({ code: 'no-such-survey', exit: 'noSuchStore' })
   })
 
   it('stays for 2 days, and the last one of each day for 30 days', () => {
     const stored = (takenAt: number) => ({ name: String(takenAt), takenAt, cluster: 'prod', whole: true })
     const all = Array.from({ length: 40 * 24 }, (_, hour) => stored(AT - hours(40 * 24 - hour)))
-    const gone = new Set(outdated(all, AT))
+    const gone = new Set(findExpiredSurveys(all, AT))
     const kept = all.filter((survey) => !gone.has(survey))
     expect(kept.filter(({ takenAt }) => takenAt >= AT - hours(48))).toHaveLength(48)
     expect(kept.filter(({ takenAt }) => takenAt < AT - hours(48)).map(({ takenAt }) => new Date(takenAt).getUTCHours())).toEqual(Array(28).fill(23))
   })
 
   it('is ignored if its name has no date, and kdr deletes the others', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     store.objects.set('surveys/survey_20261345_000000000_prod.json.gz', Buffer.from('x'))
-    await storeSurvey(store, surveyOf(1, 1, { takenAt: AT - hours(900) }), signal)
-    expect(await listSurveys(store, signal)).toHaveLength(1)
-    expect(await pruneSurveys(store, 'prod', AT, signal)).toBe(1)
+    await writeSavedSurvey(store, surveyOf(1, 1, { takenAt: AT - hours(900) }), signal)
+    expect(await listSavedSurveys(store, signal)).toHaveLength(1)
+    expect(await pruneSavedSurveys(store, 'prod', AT, signal)).toBe(1)
     expect([...store.objects.keys()]).toEqual(['surveys/survey_20261345_000000000_prod.json.gz'])
   })
 
   it('is deleted only for its own cluster', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     for (const cluster of ['prod', 'test'])
-      for (const age of [0, hours(900)]) await storeSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - age - minutes(1) }), signal)
-    expect(await pruneSurveys(store, 'prod', AT, signal)).toBe(1)
-    expect((await listSurveys(store, signal)).map(({ cluster }) => cluster)).toEqual(['test', 'prod', 'test'])
+      for (const age of [0, hours(900)]) await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - age - minutes(1) }), signal)
+    expect(await pruneSavedSurveys(store, 'prod', AT, signal)).toBe(1)
+    expect((await listSavedSurveys(store, signal)).map(({ cluster }) => cluster)).toEqual(['test', 'prod', 'test'])
   })
 
   it('is neither read nor deleted for a cluster with a similar name', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const clusters = ['prod_eu', 'prod-eu', 'prod/eu', 'x'.repeat(101), 'x'.repeat(102)]
-    for (const cluster of clusters) await storeSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - hours(900) }), signal)
-    const surveys = await listSurveys(store, signal)
+    for (const cluster of clusters) await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - hours(900) }), signal)
+    const surveys = await listSavedSurveys(store, signal)
     expect(new Set(surveys.map(({ cluster }) => cluster)).size).toBe(clusters.length)
-    expect(surveys.filter((survey) => mayBeOf(survey, 'prod-eu'))).toHaveLength(1)
-    expect(await pruneSurveys(store, 'prod-eu', AT, signal)).toBe(1)
-    expect(await listSurveys(store, signal)).toHaveLength(clusters.length - 1)
+    expect(surveys.filter((survey) => canBelongToCluster(survey, 'prod-eu'))).toHaveLength(1)
+    expect(await pruneSavedSurveys(store, 'prod-eu', AT, signal)).toBe(1)
+    expect(await listSavedSurveys(store, signal)).toHaveLength(clusters.length - 1)
   })
 
   it('is still found under the old form of its name', () => {
-    const survey = storedSurvey('survey_20261123_030000000_prod-eu_partial')
+    const survey = parseSurveyName('survey_20261123_030000000_prod-eu_partial')
     expect(survey).toMatchObject({ cluster: 'prod-eu', whole: false })
-    expect(survey !== null && mayBeOf(survey, 'prod_eu')).toBe(true)
+    expect(survey !== null && canBelongToCluster(survey, 'prod_eu')).toBe(true)
   })
 
   it('has a name that is not the name of a backup', () => {
-    expect(storedSurvey('full_backup_20261123_031500')).toBeNull()
+    expect(parseSurveyName('full_backup_20261123_031500')).toBeNull()
   })
 })

@@ -1,16 +1,16 @@
 // Compares the records of an archive with its manifest: kdr must find and name every difference.
 import { describe, expect, it } from 'vitest'
-import type { BackupMetadata, Manifest, PartitionBackup, Segment } from '../../../../src/backup/format/manifest.ts'
-import type { Archive } from '../../../../src/backup/read/read-archive.ts'
-import { inOrder } from '../../../../src/backup/verify/findings.ts'
-import { verifyRecords } from '../../../../src/backup/verify/verify-records.ts'
-import { encodeBatches, type StoredRecord } from '../../../../src/model/batches/records.ts'
-import { emptyManifest, metadata, never } from '../../../helpers/sample-archive.ts'
+import type { ArchiveManifest, ArchiveSegment, BackupMetadata, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import type { BackupArchive } from '../../../../src/backup/read/read-archive.ts'
+import { flattenFindings } from '../../../../src/backup/verify/results.ts'
+import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
+import { type DecodedRecord, encodeBatches } from '../../../../src/model/batches/records.ts'
+import { makeEmptyManifest, NO_ABORT, SAMPLE_METADATA } from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const TIME = 1_700_000_000_000
 
-const record = (offset: number, value: Buffer | null = Buffer.from(`value ${offset}`)): StoredRecord => ({
+const record = (offset: number, value: Buffer | null = Buffer.from(`value ${offset}`)): DecodedRecord => ({
   offset: BigInt(offset),
   timestamp: TIME + offset,
   key: null,
@@ -18,7 +18,7 @@ const record = (offset: number, value: Buffer | null = Buffer.from(`value ${offs
   headers: [],
 })
 
-const batchesOf = (records: readonly StoredRecord[]): Buffer =>
+const batchesOf = (records: readonly DecodedRecord[]): Buffer =>
   Buffer.concat(
     encodeBatches(records, { codec: 0, maxBytes: 1 << 20 }).map(({ batch, baseOffset }) => {
       batch.writeBigInt64BE(baseOffset, 0)
@@ -27,7 +27,7 @@ const batchesOf = (records: readonly StoredRecord[]): Buffer =>
   )
 
 interface Change {
-  readonly segment?: Partial<Segment>
+  readonly segment?: Partial<ArchiveSegment>
   readonly partition?: Partial<PartitionBackup>
   readonly bytes?: (bytes: Buffer) => Buffer
   readonly metadata?: Partial<BackupMetadata>
@@ -39,11 +39,11 @@ const flipped = (bytes: Buffer): Buffer => {
 }
 
 /** Two batches of orders-0 with the offsets 0 to 4 and 7 to 9, so two offsets are missing. */
-const archive = (change: Change = {}, records: readonly StoredRecord[] = [0, 1, 2, 3, 4].map((at) => record(at))): Archive => {
+const archive = (change: Change = {}, records: readonly DecodedRecord[] = [0, 1, 2, 3, 4].map((at) => record(at))): BackupArchive => {
   const first = batchesOf(records)
   const second = batchesOf([7, 8, 9].map((at) => record(at)))
   const bytes = Buffer.concat([first, second])
-  const segment: Segment = {
+  const segment: ArchiveSegment = {
     path: 'data/orders/0/00000000000000000000.seg',
     baseOffset: '0',
     lastOffset: '9',
@@ -73,18 +73,18 @@ const archive = (change: Change = {}, records: readonly StoredRecord[] = [0, 1, 
     segments: [segment],
     ...change.partition,
   }
-  const manifest: Manifest = { ...emptyManifest(NAME, { id: 'c', sequence: 0, parent: null }), partitions: [partition] }
+  const manifest: ArchiveManifest = { ...makeEmptyManifest(NAME, { id: 'c', sequence: 0, parent: null }), partitions: [partition] }
   return {
-    sidecar: { name: NAME } as Archive['sidecar'],
+    backupManifest: { name: NAME } as BackupArchive['backupManifest'],
     manifest,
     entry: async () => Buffer.alloc(0),
     segment: async () => ({ bytes: change.bytes?.(Buffer.from(bytes)) ?? bytes, release: () => {} }),
-    metadata: async () => ({ ...metadata, topics: metadata.topics.map((topic) => ({ ...topic, id: null, partitions: 1 })), ...change.metadata }),
+    metadata: async () => ({ ...SAMPLE_METADATA, topics: SAMPLE_METADATA.topics.map((topic) => ({ ...topic, id: null, partitions: 1 })), ...change.metadata }),
   }
 }
 
-const said = async (given: Archive): Promise<string> => {
-  const { problems } = inOrder((await verifyRecords(given, () => {}, never)).found)
+const said = async (given: BackupArchive): Promise<string> => {
+  const { problems } = flattenFindings((await verifyArchiveRecords(given, () => {}, NO_ABORT)).found)
   return problems.map(({ what, where }) => `${where}: ${what}`).join('\n')
 }
 
@@ -98,7 +98,7 @@ const groups = (offset: string, archivedIndex: number | null, partition = 0): Ba
 ]
 
 it('finds no problem in a good archive', async () => {
-  expect(await verifyRecords(archive(), () => {}, never)).toEqual({ found: [], partitions: 1, records: 8 })
+  expect(await verifyArchiveRecords(archive(), () => {}, NO_ABORT)).toEqual({ found: [], partitions: 1, records: 8 })
 })
 
 describe('finds', () => {
@@ -130,7 +130,8 @@ describe('finds', () => {
 })
 
 describe('warns', () => {
-  const warnings = async (given: Archive) => inOrder((await verifyRecords(given, () => {}, never)).found).warnings.map(({ what }) => what)
+  const warnings = async (given: BackupArchive) =>
+    flattenFindings((await verifyArchiveRecords(given, () => {}, NO_ABORT)).found).warnings.map(({ what }) => what)
 
   it('of a group with an offset after the end of the log', async () => {
     expect(await warnings(archive({ metadata: { groups: groups('50', 8) } }))).toEqual([

@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import zlib from 'node:zlib'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { MANIFEST, type Manifest } from '../../../../src/backup/format/manifest.ts'
-import { scanStore } from '../../../../src/backup/read/list-backups.ts'
+import { type ArchiveManifest, MANIFEST_ENTRY_PATH } from '../../../../src/backup/format/manifest.ts'
+import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { verifyFile } from '../../../../src/backup/verify/verify-file.ts'
+import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
 import { openArchiveWriter } from '../../../../src/backup/write/write-archive.ts'
-import { memoryStore } from '../../../helpers/memory-store.ts'
-import { emptyManifest, metadata, never, noise, writeSample } from '../../../helpers/sample-archive.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { makeEmptyManifest, makeNoise, NO_ABORT, SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const chain = { id: 'chain', sequence: 0, parent: null }
@@ -27,23 +27,23 @@ afterEach(() => {
 
 const shell = (line: string): string => execFileSync('bash', ['-euo', 'pipefail', '-c', line], { cwd: folder, encoding: 'utf8' })
 
-const onDisk = (store: ReturnType<typeof memoryStore>): void => {
+const onDisk = (store: ReturnType<typeof createMemoryStore>): void => {
   for (const [name, bytes] of store.objects) writeFileSync(join(folder, name), bytes)
 }
 
 describe('an archive', () => {
   it('is readable with tar, gzip and jq', async () => {
-    const store = memoryStore()
-    const { manifest } = await writeSample({ store })
+    const store = createMemoryStore()
+    const { manifest } = await writeSampleArchive({ store })
     onDisk(store)
     shell(`gzip -t ${NAME}.tar.gz && tar -xzf ${NAME}.tar.gz`)
-    expect(JSON.parse(shell(`tar -xzf ${NAME}.tar.gz ${MANIFEST} && jq .topics ${MANIFEST}`))).toEqual(['orders'])
-    expect(shell(`jq -r .backup_date ${MANIFEST}; jq -r .status ${MANIFEST}`)).toBe('2026-11-23T03:15:00.250Z\ncomplete\n')
-    expect(shell(`tar -tzf ${NAME}.tar.gz`).split('\n').slice(0, 2)).toEqual([MANIFEST, 'metadata/topics.json'])
-    const archive = await openArchive(store, NAME, null, never)
+    expect(JSON.parse(shell(`tar -xzf ${NAME}.tar.gz ${MANIFEST_ENTRY_PATH} && jq .topics ${MANIFEST_ENTRY_PATH}`))).toEqual(['orders'])
+    expect(shell(`jq -r .backup_date ${MANIFEST_ENTRY_PATH}; jq -r .status ${MANIFEST_ENTRY_PATH}`)).toBe('2026-11-23T03:15:00.250Z\ncomplete\n')
+    expect(shell(`tar -tzf ${NAME}.tar.gz`).split('\n').slice(0, 2)).toEqual([MANIFEST_ENTRY_PATH, 'metadata/topics.json'])
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
     for (const partition of manifest.partitions) {
       for (const segment of partition.segments) {
-        const { bytes, release } = await archive.segment(partition, segment, never)
+        const { bytes, release } = await archive.segment(partition, segment, NO_ABORT)
         expect(readFileSync(join(folder, segment.path)).equals(bytes)).toBe(true)
         release()
       }
@@ -51,57 +51,57 @@ describe('an archive', () => {
   })
 
   it('that is cut off has the provisional manifest, and tar fails', async () => {
-    const store = memoryStore()
-    await writeSample({ store })
+    const store = createMemoryStore()
+    await writeSampleArchive({ store })
     onDisk(store)
     const bytes = readFileSync(join(folder, `${NAME}.tar.gz`))
     writeFileSync(join(folder, 'cut.tar.gz'), bytes.subarray(0, bytes.length >> 1))
     expect(() => shell('tar -xzf cut.tar.gz 2>/dev/null')).toThrow()
-    expect(shell(`jq -r .status ${MANIFEST}`)).toBe('in-progress\n')
+    expect(shell(`jq -r .status ${MANIFEST_ENTRY_PATH}`)).toBe('in-progress\n')
   })
 
   it('is the same after reading', async () => {
-    const store = memoryStore()
-    const { sidecar, manifest } = await writeSample({ store })
-    const archive = await openArchive(store, NAME, null, never)
-    expect(archive.sidecar).toEqual(sidecar)
+    const store = createMemoryStore()
+    const { sidecar, manifest } = await writeSampleArchive({ store })
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
+    expect(archive.backupManifest).toEqual(sidecar)
     expect(archive.manifest).toEqual({ ...manifest, entries: archive.manifest.entries })
     expect(archive.manifest.entries).toHaveLength(11)
     expect(sidecar).toMatchObject({ records: 40, topics: 1, max_timestamp: 1_700_000_000_500, status: 'complete', encrypted: false })
-    expect(await archive.metadata(never)).toEqual(metadata)
+    expect(await archive.metadata(NO_ABORT)).toEqual(SAMPLE_METADATA)
   })
 
   it('has several files if the store limits their size, and tar can read each file', async () => {
-    const store = memoryStore({ partLimit: 2500 })
-    const { sidecar, manifest } = await writeSample({ store, inTurn: true })
+    const store = createMemoryStore({ partLimit: 2500 })
+    const { sidecar, manifest } = await writeSampleArchive({ store, inTurn: true })
     expect(sidecar.parts.length).toBeGreaterThan(2)
     expect(sidecar.parts.map(({ name }) => name).slice(0, 2)).toEqual([`${NAME}.tar.gz`, `${NAME}.part-2.tar.gz`])
     expect([...store.objects].map(([name]) => name).sort()).toEqual([...sidecar.parts.map(({ name }) => name), `${NAME}.manifest.json`].sort())
-    expect(await verifyFile(store, NAME, null, () => {}, never)).toEqual([])
-    const archive = await openArchive(store, NAME, null, never)
+    expect(await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).toEqual([])
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
     expect(new Set(archive.manifest.entries.map(({ part }) => part)).size).toBeGreaterThan(1)
-    expect(await archive.metadata(never)).toEqual(metadata)
+    expect(await archive.metadata(NO_ABORT)).toEqual(SAMPLE_METADATA)
     onDisk(store)
     // Extracts the parts in order, so that the final manifest replaces the provisional one.
     for (const { name } of sidecar.parts) shell(`gzip -t ${name} && tar -xzf ${name}`)
-    expect(shell(`jq -r .status ${MANIFEST}`)).toBe('complete\n')
+    expect(shell(`jq -r .status ${MANIFEST_ENTRY_PATH}`)).toBe('complete\n')
     for (const partition of manifest.partitions)
       for (const segment of partition.segments) {
-        const { bytes, release } = await archive.segment(partition, segment, never)
+        const { bytes, release } = await archive.segment(partition, segment, NO_ABORT)
         expect(readFileSync(join(folder, segment.path)).equals(bytes)).toBe(true)
         release()
       }
   })
 
   it('of several files names a missing, cut-off or foreign file', async () => {
-    const store = memoryStore({ partLimit: 2500 })
-    await writeSample({ store, inTurn: true })
+    const store = createMemoryStore({ partLimit: 2500 })
+    await writeSampleArchive({ store, inTurn: true })
     const second = `${NAME}.part-2.tar.gz`
     const whole = store.objects.get(second) as Buffer
-    const problems = async () => (await verifyFile(store, NAME, null, () => {}, never)).map(({ where, what }) => `${where} ${what}`)
+    const problems = async () => (await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).map(({ where, what }) => `${where} ${what}`)
     store.objects.delete(second)
     expect(await problems()).toEqual([expect.stringMatching(/part-2\.tar\.gz it is missing/)])
-    expect((await scanStore(store, never)).damaged).toEqual([{ name: NAME, why: `its part ${second} is missing` }])
+    expect((await scanBackupStore(store, NO_ABORT)).damaged).toEqual([{ name: NAME, why: `its part ${second} is missing` }])
     store.objects.set(second, whole.subarray(1))
     expect(await problems()).toEqual([expect.stringMatching(/part-2\.tar\.gz it has \d+ bytes/)])
     const flipped = Buffer.from(whole)
@@ -111,26 +111,26 @@ describe('an archive', () => {
   })
 
   it('leaves no files if the caller abandons it', async () => {
-    const store = memoryStore({ partLimit: 1000 })
-    const writer = openArchiveWriter({ store, name: NAME, provisional: emptyManifest(NAME, chain), encryption: null }, never)
+    const store = createMemoryStore({ partLimit: 1000 })
+    const writer = openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, NO_ABORT)
     for (let at = 0; at < 5; at += 1)
-      await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [noise(String(at), 900)], { compression: 'none' })
+      await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], { compression: 'none' })
     expect([...store.objects.keys()]).toContain(`${NAME}.part-2.tar.gz`)
     await writer.abandon(new Error('enough'))
     expect([...store.objects.keys()]).toEqual([])
   })
 
   it('leaves no files if the store fails for one of them', async () => {
-    const store = memoryStore({ partLimit: 1000 })
+    const store = createMemoryStore({ partLimit: 1000 })
     const put = store.put
     store.put = async (name, source, signal) => {
       if (!name.includes('part-3')) return put(name, source, signal)
       throw new Error('the disk is full')
     }
-    const writer = openArchiveWriter({ store, name: NAME, provisional: emptyManifest(NAME, chain), encryption: null }, never)
+    const writer = openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, NO_ABORT)
     const adding = async () => {
       for (let at = 0; at < 9; at += 1)
-        await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [noise(String(at), 900)], { compression: 'none' })
+        await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], { compression: 'none' })
     }
     await expect(adding()).rejects.toThrow('the disk is full')
     expect([...store.objects.keys()]).toContain(`${NAME}.tar.gz`)
@@ -139,40 +139,40 @@ describe('an archive', () => {
   })
 
   it('can have topics with the longest names', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const topic = 't'.repeat(249)
-    const { manifest } = await writeSample({ store, topic })
+    const { manifest } = await writeSampleArchive({ store, topic })
     onDisk(store)
     shell(`tar -xzf ${NAME}.tar.gz`)
-    const archive = await openArchive(store, NAME, null, never)
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
     const [partition] = manifest.partitions
     for (const segment of partition!.segments) {
-      expect(readFileSync(join(folder, segment.path)).equals((await archive.segment(partition!, segment, never)).bytes)).toBe(true)
+      expect(readFileSync(join(folder, segment.path)).equals((await archive.segment(partition!, segment, NO_ABORT)).bytes)).toBe(true)
     }
   })
 
   it.each(['none', 'gzip'] as const)('with compression %s can have large segments in shared memory', async (compression) => {
-    const store = memoryStore()
-    const { manifest } = await writeSample({ store, compression, payload: 3 << 20 })
+    const store = createMemoryStore()
+    const { manifest } = await writeSampleArchive({ store, compression, payload: 3 << 20 })
     onDisk(store)
     shell(`gzip -t ${NAME}.tar.gz && tar -tzf ${NAME}.tar.gz`)
-    const archive = await openArchive(store, NAME, null, never)
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
     const [partition] = manifest.partitions
-    expect((await archive.segment(partition!, partition!.segments[1]!, never)).bytes.subarray(61, 61 + 1000)).toEqual(noise('orders 1 0', 1000))
+    expect((await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.subarray(61, 61 + 1000)).toEqual(makeNoise('orders 1 0', 1000))
   })
 
   const opensZstd = async () => {
-    const store = memoryStore()
-    const { manifest } = await writeSample({ store, compression: 'zstd' })
+    const store = createMemoryStore()
+    const { manifest } = await writeSampleArchive({ store, compression: 'zstd' })
     onDisk(store)
     shell(`tar -xzf ${NAME}.tar.gz && find data -name '*.zst' | xargs zstd -d -q`)
-    const archive = await openArchive(store, NAME, null, never)
+    const archive = await openArchive(store, NAME, null, NO_ABORT)
     const segment = manifest.partitions[1]!.segments[0]!
     expect(segment.path).toMatch(/\.seg\.zst$/)
-    expect((await archive.segment(manifest.partitions[1]!, segment, never)).bytes).toEqual(readFileSync(join(folder, segment.path.slice(0, -4))))
+    expect((await archive.segment(manifest.partitions[1]!, segment, NO_ABORT)).bytes).toEqual(readFileSync(join(folder, segment.path.slice(0, -4))))
   }
   const refusesZstd = async () => {
-    await expect(writeSample({ store: memoryStore(), compression: 'zstd' })).rejects.toMatchObject({ code: 'zstd-unsupported', exit: 'usage' })
+    await expect(writeSampleArchive({ store: createMemoryStore(), compression: 'zstd' })).rejects.toMatchObject({ code: 'zstd-unsupported', exit: 'usage' })
   }
   it(
     `with compression zstd has segments that zstd opens, or is refused: ${hasZstd ? 'this Node has it' : 'this Node has none'}`,
@@ -181,11 +181,11 @@ describe('an archive', () => {
 })
 
 describe('the writer', () => {
-  const open = (store: ReturnType<typeof memoryStore>, signal = never) =>
-    openArchiveWriter({ store, name: NAME, provisional: emptyManifest(NAME, chain), encryption: null }, signal)
+  const open = (store: ReturnType<typeof createMemoryStore>, signal = NO_ABORT) =>
+    openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, signal)
 
   it('writes in the order of the calls, even if a later entry is ready first', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const writer = open(store)
     const slow = writer.addSegment('data/orders/0/00000000000000000000.seg', [Buffer.alloc(4 << 20, 'slow')], { compression: 'gzip' })
     const quick = writer.addSegment('data/orders/1/00000000000000000000.seg', [Buffer.from('quick')], { compression: 'none' })
@@ -195,22 +195,30 @@ describe('the writer', () => {
   })
 
   it('leaves no files after abandon, and rejects later calls', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const writer = open(store)
     await writer.add('metadata/topics.json', Buffer.from('[]'))
     await writer.abandon(new Error('no more'))
     await expect(writer.add('metadata/acls.json', Buffer.from('[]'))).rejects.toThrow('no more')
-    await expect(writer.finish(emptyManifest(NAME, chain))).rejects.toThrow('no more')
+    await expect(writer.finish(makeEmptyManifest(NAME, chain))).rejects.toThrow('no more')
     expect([...store.objects.keys()]).toEqual([])
   })
 
   it.each([
-    ['its manifest', (manifest: Manifest): Manifest => ({ ...manifest, topics: ['no topic of Kafka/s'] }), /manifest.*topics\.0: must be a topic name/],
-    ['a time in it', (manifest: Manifest): Manifest => ({ ...manifest, finished_at: '+012345-01-01T00:00:00.000Z' }), /finished_at: must be a time/],
-    ['its number of topics', (manifest: Manifest): Manifest => ({ ...manifest, topics_count: 7 }), /its number of topics is wrong/],
+    [
+      'its manifest',
+      (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, topics: ['no topic of Kafka/s'] }),
+      /manifest.*topics\.0: must be a topic name/,
+    ],
+    [
+      'a time in it',
+      (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, finished_at: '+012345-01-01T00:00:00.000Z' }),
+      /finished_at: must be a time/,
+    ],
+    ['its number of topics', (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, topics_count: 7 }), /its number of topics is wrong/],
   ])('does not keep an archive that its reader would reject: %s', async (_, change, why) => {
-    const store = memoryStore()
-    await expect(open(store).finish({ ...change(emptyManifest(NAME, chain)), status: 'complete' })).rejects.toMatchObject({
+    const store = createMemoryStore()
+    await expect(open(store).finish({ ...change(makeEmptyManifest(NAME, chain)), status: 'complete' })).rejects.toMatchObject({
       code: 'archive-unreadable',
       message: expect.stringMatching(why),
     })
@@ -218,7 +226,7 @@ describe('the writer', () => {
   })
 
   it('leaves no files after an interruption', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const off = new AbortController()
     const writer = open(store, off.signal)
     await writer.add('metadata/topics.json', Buffer.from('[]'))
@@ -229,21 +237,21 @@ describe('the writer', () => {
   })
 
   it('leaves no files if the store fails for the manifest file', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const put = store.put
     store.put = (name, source, signal) => (name.endsWith('.json') ? Promise.reject(new Error('disk full')) : put(name, source, signal))
-    await expect(writeSample({ store })).rejects.toThrow('disk full')
+    await expect(writeSampleArchive({ store })).rejects.toThrow('disk full')
     expect([...store.objects.keys()]).toEqual([])
   })
 
   it('passes on the errors of the store', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     store.put = () => Promise.reject(new Error('disk full'))
-    await expect(writeSample({ store })).rejects.toThrow('disk full')
+    await expect(writeSampleArchive({ store })).rejects.toThrow('disk full')
   })
 
   it('rejects paths that a reader would reject', async () => {
-    const writer = open(memoryStore())
+    const writer = open(createMemoryStore())
     for (const path of ['/etc/passwd', '../x', 'data/../../x', 'data/a/0/1.seg', 'data/../0/00000000000000000000.seg', 'other.json']) {
       await expect(writer.add(path, Buffer.alloc(0))).rejects.toThrow('an archive cannot have an entry')
     }
@@ -251,10 +259,10 @@ describe('the writer', () => {
   })
 
   it('does not delete a finished backup', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const writer = open(store)
     for (const key of ['topics', 'acls']) await writer.add(`metadata/${key}.json`, Buffer.from('[]'))
-    await writer.finish({ ...emptyManifest(NAME, chain), status: 'complete' })
+    await writer.finish({ ...makeEmptyManifest(NAME, chain), status: 'complete' })
     await writer.abandon(new Error('late'))
     expect(store.objects.size).toBe(2)
   })

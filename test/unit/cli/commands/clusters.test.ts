@@ -2,16 +2,16 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { foundFile } from '../../../../src/config/found-file.ts'
 import { parseConfig } from '../../../../src/config/parse.ts'
-import { type Kdr, kdrIn } from '../../../helpers/kdr.ts'
-import { type Surroundings, surroundings } from '../../../helpers/surroundings.ts'
+import { renderDiscoveredConfig } from '../../../../src/config/templates.ts'
+import { createFakeMachine, type FakeMachine } from '../../../helpers/fake-machine.ts'
+import { createKdrRunner, type KdrRunner } from '../../../helpers/kdr.ts'
 
-let around: Surroundings
-let kdr: Kdr
+let around: FakeMachine
+let kdr: KdrRunner
 beforeAll(async () => {
-  around = surroundings()
-  kdr = kdrIn(around.home)
+  around = createFakeMachine()
+  kdr = createKdrRunner(around.home)
   await around.kubernetes([['events', { app: 'kafka' }]])
   await around.docker([['streams', ['KAFKA_BROKER_ID=1']]])
 })
@@ -51,7 +51,7 @@ it('kdr config init writes it, and each cluster is listed once', async () => {
 
 it('names with signs of YAML are written as text', () => {
   const kubernetes = (context: string, namespace: string) => ({ what: 'Kubernetes, 1 pod', platform: { kind: 'kubernetes' as const, context, namespace } })
-  const text = foundFile([kubernetes('arn:aws:eks:eu: #1', '123'), { what: 'Docker', platform: { kind: 'docker', project: '123' } }])
+  const text = renderDiscoveredConfig([kubernetes('arn:aws:eks:eu: #1', '123'), { what: 'Docker', platform: { kind: 'docker', project: '123' } }])
   writeFileSync(join(around.home, 'odd.yaml'), text)
   expect(parseConfig(text, 'odd.yaml', () => {}).settings.clusters).toMatchObject({
     '123-arn-aws-eks-eu-1': { platform: { kubernetes: { context: 'arn:aws:eks:eu: #1', namespace: '123' } } },

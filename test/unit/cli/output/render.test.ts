@@ -1,15 +1,12 @@
 // The text output in 80 columns and without colour.
 import { describe, expect, it } from 'vitest'
-import { junitReport } from '../../../../src/cli/output/junit.ts'
-import { liveRenderer } from '../../../../src/cli/output/live.ts'
-import { plainRenderer } from '../../../../src/cli/output/plain.ts'
-import { planRenderer } from '../../../../src/cli/output/plan.ts'
-import { shown } from '../../../../src/cli/output/safe-text.ts'
-import { clip, styleFor, table, widthOf, wrap } from '../../../../src/cli/output/text.ts'
-import { endingLines, objectiveWords } from '../../../../src/cli/output/words.ts'
-import type { Terminal } from '../../../../src/cli/terminal.ts'
+import { createJunitReport } from '../../../../src/cli/output/junit.ts'
+import { createDryRunRenderer, createLiveRenderer, createLogRenderer } from '../../../../src/cli/output/renderers.ts'
+import { formatRunEnding, formatRunObjectives } from '../../../../src/cli/output/run-messages.ts'
+import { clipText, formatTable, loadTextStyle, measureColumns, wrapText } from '../../../../src/cli/output/text.ts'
+import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { Gate, RunEvent } from '../../../../src/engine/events.ts'
-import type { Preview } from '../../../../src/engine/step.ts'
+import type { StepPreview } from '../../../../src/engine/step.ts'
 
 interface Screen extends Terminal {
   readonly text: () => string
@@ -36,7 +33,7 @@ const screen = (given: Partial<Terminal> = {}): Screen => {
 }
 
 const at = (seconds: number) => ({ at: new Date(Date.UTC(2026, 10, 22, 3, 0, seconds)).toISOString() })
-const preview: Preview = {
+const preview: StepPreview = {
   sentence: 'start kafka2, broker 2, on its own disk',
   changes: ['broker 2 registers again and catches up'],
   commands: ['nohup sh /srv/labs/lab/kafka2/start.sh > /dev/null 2>&1 &'],
@@ -128,7 +125,7 @@ const REFUSED: readonly RunEvent[] = [
   { ...at(3), type: 'step.failed', ...key, why: 'min-isr refuses: broker 3 is down too', hint: 'bring broker 3 back first', kind: 'refused' },
 ]
 
-const style = await styleFor({ colour: false, unicode: true })
+const style = await loadTextStyle({ colour: false, unicode: true })
 
 /** The lines that a terminal shows at the end, without rewritten ones. */
 const remains = (text: string): string =>
@@ -141,7 +138,7 @@ describe('on a terminal', () => {
   const play = (events: readonly RunEvent[], given: Partial<Terminal> = {}) => {
     const terminal = screen(given)
     let now = Date.UTC(2026, 10, 22, 3, 0, 0)
-    const renderer = liveRenderer(terminal, { style, now: () => now, asks: true })
+    const renderer = createLiveRenderer(terminal, { style, now: () => now, asks: true })
     for (const event of events) {
       now = Date.parse(event.at)
       renderer.sink(event)
@@ -184,7 +181,7 @@ describe('on a terminal', () => {
 
   it('fits 80 columns, except for commands, which are not wrapped', () => {
     for (const line of play([...RUN, ...REFUSED]).split(/[\n\r]/))
-      if (!line.includes('$ ')) expect(widthOf(line.replace('\u001b[2K', ''))).toBeLessThanOrEqual(80)
+      if (!line.includes('$ ')) expect(measureColumns(line.replace('\u001b[2K', ''))).toBeLessThanOrEqual(80)
   })
 
   it('rewrites no line while a question is open', () => {
@@ -228,7 +225,7 @@ describe('on a terminal', () => {
   })
 
   it('has ASCII symbols for terminals without Unicode', async () => {
-    const ascii = await styleFor({ colour: false, unicode: false })
+    const ascii = await loadTextStyle({ colour: false, unicode: false })
     expect(
       Object.values(ascii)
         .filter((value) => typeof value === 'string')
@@ -239,7 +236,7 @@ describe('on a terminal', () => {
 
 it('without a terminal, kdr prints a line with its time for each change of a step', () => {
   const terminal = screen({ live: false })
-  const { sink } = plainRenderer(terminal, style)
+  const { sink } = createLogRenderer(terminal, style)
   for (const event of RUN) sink(event)
   expect(terminal.text()).toMatchInlineSnapshot(`
     "03:00:00 Single broker failure
@@ -264,7 +261,7 @@ it('without a terminal, kdr prints a line with its time for each change of a ste
 
 it('a plan has numbers, gates, commands and refusals', () => {
   const terminal = screen()
-  const { sink } = planRenderer(terminal, style)
+  const { sink } = createDryRunRenderer(terminal, style)
   const dry: readonly RunEvent[] = [
     { ...started, mode: 'dry-run' },
     ...RUN.slice(1, 4),
@@ -327,28 +324,28 @@ describe('the ending', () => {
       'UNKNOWN: check the cluster before you do anything else: it cannot be seen',
     ],
   ] as const)('%#', (event, first) => {
-    expect(endingLines(event, begun)[0]).toBe(first)
+    expect(formatRunEnding(event, begun)[0]).toBe(first)
   })
 
   it('shows an accepted loss as the time of the lost records', () => {
     const begunInTime = { ...begun, rpoTargetRecords: null, rpoTargetSeconds: 3600 }
     const lost = { ...finished, rpoRecords: null, rpoSeconds: 2100, lossAccepted: ['all'] }
-    expect(endingLines(lost, begunInTime)).toContain('RPO the records of 35 min are lost, of 1 h: target met')
-    expect(objectiveWords(begunInTime)).toContain('recovered within 10 min, at most the records of 1 h lost')
+    expect(formatRunEnding(lost, begunInTime)).toContain('RPO the records of 35 min are lost, of 1 h: target met')
+    expect(formatRunObjectives(begunInTime)).toContain('recovered within 10 min, at most the records of 1 h lost')
   })
 
   it('a failed run does not claim to have met its time target', () => {
-    expect(endingLines({ ...finished, outcome: 'failed', exitCode: 6, why: 'billing is not back' }, begun).join()).not.toContain('RTO')
+    expect(formatRunEnding({ ...finished, outcome: 'failed', exitCode: 6, why: 'billing is not back' }, begun).join()).not.toContain('RTO')
   })
 
   it('compares the time with the target and with past runs', () => {
-    expect(endingLines(finished, begun)).toContain('RTO 32 s of 10 min: target met (past runs took 48.2 s, 52 s)')
-    expect(endingLines({ ...finished, rtoSeconds: 700 }, begun)[1]).toContain('TARGET MISSED')
+    expect(formatRunEnding(finished, begun)).toContain('RTO 32 s of 10 min: target met (past runs took 48.2 s, 52 s)')
+    expect(formatRunEnding({ ...finished, rtoSeconds: 700 }, begun)[1]).toContain('TARGET MISSED')
   })
 })
 
 it('JUnit has a case for each step, each guard and the run', () => {
-  const report = junitReport()
+  const report = createJunitReport()
   for (const event of [...RUN.slice(0, 4), ...REFUSED, { ...(RUN.at(-1) as RunEvent), exitCode: 5, why: '<refused> & "over"' } as RunEvent]) report.sink(event)
   expect(report.text()).toMatchInlineSnapshot(`
     "<?xml version="1.0" encoding="UTF-8"?>
@@ -366,19 +363,19 @@ it('JUnit has a case for each step, each guard and the run', () => {
 
 describe('text', () => {
   it('wraps at blanks and keeps long words whole', () => {
-    expect(wrap('one two three-is-a-long-word four', 12, '> ', '  ')).toEqual(['> one two', '  three-is-a-long-word', '  four'])
+    expect(wrapText('one two three-is-a-long-word four', 12, '> ', '  ')).toEqual(['> one two', '  three-is-a-long-word', '  four'])
   })
   it('clips to one line', () => {
-    expect(clip('one\ntwo three', 8)).toBe('one two…')
-    expect(clip('short', 8)).toBe('short')
+    expect(clipText('one\ntwo three', 8)).toBe('one two…')
+    expect(clipText('short', 8)).toBe('short')
   })
   it('aligns columns with and without colour', async () => {
-    const { red } = await styleFor({ colour: true, unicode: true })
+    const { red } = await loadTextStyle({ colour: true, unicode: true })
     expect(
-      table([
+      formatTable([
         ['a', 'bbb', 'c'],
         [red('aa'), 'b', 'c'],
-      ]).map(shown),
+      ]).map(toTerminalText),
     ).toEqual(['a   bbb  c', '\u001b[31maa\u001b[39m  b    c'])
   })
 })

@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest'
-import { parseLoss } from '../../../../src/cli/run/grants.ts'
-import { suggest } from '../../../../src/config/suggest.ts'
+import { parseAcceptedLoss } from '../../../../src/cli/run/approval.ts'
+import { findNearestWord } from '../../../../src/config/suggest.ts'
 
 it('names every partition of an accepted loss', () => {
-  expect(parseLoss('orders:0-2,5')).toEqual(['orders-0', 'orders-1', 'orders-2', 'orders-5'])
-  expect(parseLoss('a.b_c-d:7')).toEqual(['a.b_c-d-7'])
+  expect(parseAcceptedLoss('orders:0-2,5')).toEqual(['orders-0', 'orders-1', 'orders-2', 'orders-5'])
+  expect(parseAcceptedLoss('a.b_c-d:7')).toEqual(['a.b_c-d-7'])
 })
 
 it.each(['orders', ':1', 'orders:', 'orders:1-', 'orders:*', 'orders:2-1', 'or ders:1', 'orders:1,,2'])('rejects %j as partitions', (text) => {
-  expect(() => parseLoss(text)).toThrow('does not name partitions')
+  expect(() => parseAcceptedLoss(text)).toThrow('does not name partitions')
 })
 
 it.each([
@@ -16,5 +16,5 @@ it.each([
   ['plat', 'platform'],
   ['xyzzy', undefined],
 ])('suggests for %s: %s', (typed, near) => {
-  expect(suggest(typed, ['platform', 'kafka', 'bootstrap', 'tls'])).toBe(near)
+  expect(findNearestWord(typed, ['platform', 'kafka', 'bootstrap', 'tls'])).toBe(near)
 })

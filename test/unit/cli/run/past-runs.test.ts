@@ -3,9 +3,9 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { fileRunStore } from '../../../../src/adapters/system/run-store.ts'
-import { allRuns, latestUnfinished, pastRuns, whyUnreadable } from '../../../../src/cli/run/past-runs.ts'
-import { finished, keepRun, started } from '../../../helpers/runs.ts'
+import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
+import { describeUnreadableRun, findLatestResumableRun, listPastRtoSeconds, listRunSummaries } from '../../../../src/cli/run/history.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../helpers/runs.ts'
 
 let root = ''
 beforeEach(() => {
@@ -14,7 +14,7 @@ beforeEach(() => {
 afterEach(() => fs.rmSync(root, { recursive: true }))
 
 const record = (run: string, ended: boolean): void => {
-  keepRun(fileRunStore(root), run, [started(run), ...(ended ? [finished(run)] : [])])
+  writeRunJournal(createFileRunStore(root), run, [makeRunStarted(run), ...(ended ? [makeRunFinished(run)] : [])])
 }
 
 const path = (...names: readonly string[]) => join(root, 'runs', ...names)
@@ -28,10 +28,10 @@ it('skips copies, renamed folders and files that are not journals, and names the
   fs.mkdirSync(path('20261203-c', 'journal.ndjson'), { recursive: true })
   fs.mkdirSync(path('20261204-d'))
   fs.writeFileSync(path('20261204-d', 'journal.ndjson'), '{"seq":0,"type":"run.started"}\n')
-  const store = fileRunStore(root)
-  expect(pastRuns(store, 'single-broker', 'x')).toEqual([12])
-  expect(latestUnfinished(store).run).toBe('20261202-b')
-  expect(Object.fromEntries(allRuns(store).map((summary) => [summary.run, whyUnreadable(summary)]))).toEqual({
+  const store = createFileRunStore(root)
+  expect(listPastRtoSeconds(store, 'single-broker', 'x')).toEqual([12])
+  expect(findLatestResumableRun(store).run).toBe('20261202-b')
+  expect(Object.fromEntries(listRunSummaries(store).map((summary) => [summary.run, describeUnreadableRun(summary)]))).toEqual({
     '20261201-a': null,
     '20261202-b': null,
     '20261201-a (copy)': 'it holds the journal of run 20261201-a',

@@ -1,13 +1,14 @@
 // Platform permissions: one without an answer is unknown, not missing, and kdr demands none that it can spare.
 import { expect, it } from 'vitest'
-import { demandWorkers, permissionFindings } from '../../../../src/cli/run/platform-permissions.ts'
-import type { World } from '../../../../src/cli/wiring/open-world.ts'
+import { checkPlatformPermissions } from '../../../../src/cli/commands/doctor/permissions.ts'
+import { requireJobPermissions } from '../../../../src/cli/run/permissions.ts'
+import type { World } from '../../../../src/cli/wiring/world.ts'
 import { type Known, known, unknown } from '../../../../src/model/known.ts'
 
 const never = new AbortController().signal
 const asked = (...allowed: readonly Known<boolean>[]) => {
   const permissions = async () => allowed.map((each, at) => ({ verb: 'get', resource: `kind${at}`, namespace: 'kafka', allowed: each }))
-  return permissionFindings({ ports: { platform: { permissions } } } as unknown as World, never)
+  return checkPlatformPermissions({ ports: { platform: { permissions } } } as unknown as World, never)
 }
 const silent = unknown<boolean>('connect ECONNREFUSED', 'the API server')
 
@@ -28,6 +29,6 @@ it('runs Jobs without the permission to list them, which an earlier deploy/rbac-
     permissions: async () =>
       ['create', 'get', 'list', 'delete'].map((verb) => ({ verb, resource: 'jobs.batch', namespace: 'kafka', allowed: known(verb !== refused, 'review') })),
   })
-  await demandWorkers('prod', without('list'), never)
-  await expect(demandWorkers('prod', without('create'), never)).rejects.toMatchObject({ code: 'permission-missing', exit: 'refused' })
+  await requireJobPermissions('prod', without('list'), never)
+  await expect(requireJobPermissions('prod', without('create'), never)).rejects.toMatchObject({ code: 'permission-missing', exit: 'refused' })
 })

@@ -1,14 +1,14 @@
 // The real prompts, with input from a stream.
 import { PassThrough } from 'node:stream'
 import { describe, expect, it } from 'vitest'
-import { styleFor } from '../../../../src/cli/output/text.ts'
-import { prompter } from '../../../../src/cli/run/prompter.ts'
+import { loadTextStyle } from '../../../../src/cli/output/text.ts'
+import { createPrompter } from '../../../../src/cli/run/approval.ts'
 import { listenForSignals } from '../../../../src/cli/signals.ts'
 import type { Terminal } from '../../../../src/cli/terminal.ts'
 import type { Gate } from '../../../../src/engine/events.ts'
 import type { Effect } from '../../../../src/engine/step.ts'
 
-const style = await styleFor({ colour: false, unicode: true })
+const style = await loadTextStyle({ colour: false, unicode: true })
 const yes: Gate = { effect: 'restart', ask: 'yes', challenge: 'y', text: ['start kafka2 (restart, on prod)'], flags: ['--allow restart'] }
 const type: Gate = { effect: 'stop', ask: 'type', challenge: 'kafka2', text: ['stop kafka2 (stop, on prod)'], flags: ['--allow stop', '--confirm prod'] }
 const [ENTER, CTRL_C, CTRL_D] = ['\r', '\u0003', '\u0004']
@@ -33,7 +33,7 @@ const atTerminal = (answers: readonly string[], allow: readonly Effect[] = []) =
   const said: string[] = []
   const terminal = { columns: 80, err: (...lines: readonly string[]) => said.push(...lines) } as unknown as Terminal
   const interruption = listenForSignals(host, (text) => said.push(text))
-  return { ...prompter({ terminal, style, interruption, stepAside: () => {}, host, allow }), interruption, said, shown: () => shown }
+  return { ...createPrompter({ terminal, style, interruption, clearProgress: () => {}, host, allow }), interruption, said, shown: () => shown }
 }
 
 describe('y/N', () => {
@@ -69,7 +69,7 @@ describe('the questions of a plan', () => {
 
   it('are listed first, and one answer can count for all of a kind', async () => {
     const { approver, interruption, said } = atTerminal([`a${ENTER}`, ENTER])
-    approver.foresee?.([yes, second])
+    approver.previewGates?.([yes, second])
     expect(said.join('\n')).toMatch(/2 changes:[\s\S]*1\. start kafka2[\s\S]*2\. start kafka3/)
     expect(await approver.ask(yes, interruption.signal)).toMatchObject({ approved: true, answer: 'a' })
     expect(await approver.ask(second, interruption.signal)).toMatchObject({ approved: true })
@@ -79,7 +79,7 @@ describe('the questions of a plan', () => {
 
   it('have no answer for all where the plan has only one', async () => {
     const { approver, interruption } = atTerminal([`a${ENTER}`, ENTER])
-    approver.foresee?.([yes])
+    approver.previewGates?.([yes])
     expect((await approver.ask(yes, interruption.signal)).approved).toBe(false)
   })
 

@@ -1,14 +1,14 @@
 // A resumed run has the options that it began with, although its journal has no secrets.
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
-import { resumedOptions, scenarioOptions } from '../../../../src/cli/run/scenario-options.ts'
-import { type ClusterSettings, DEFAULT_STABILITY, NO_REGISTRY } from '../../../../src/config/load.ts'
-import { encode } from '../../../../src/engine/codec.ts'
+import { buildResumedOptions, buildScenarioOptions } from '../../../../src/cli/run/scenario.ts'
+import { type ClusterSettings, DEFAULT_REGISTRY_SETTINGS, DEFAULT_STABILITY_WAIT_MS } from '../../../../src/config/load.ts'
 import { Journal } from '../../../../src/engine/journal.ts'
+import { encodeJournalValue } from '../../../../src/engine/journal-values.ts'
 import { createRedactor } from '../../../../src/engine/redact.ts'
-import { foldOf } from '../../../../src/engine/runner.ts'
-import type { RebuildOptions } from '../../../../src/scenarios/options.ts'
-import { OPTIONS } from '../../../simulated/restores.ts'
+import { loadRunState } from '../../../../src/engine/runner.ts'
+import type { RebuildOptions } from '../../../../src/scenarios/scenario.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../../simulated/restore-setup.ts'
 
 const REBUILD = {
   deployment: ['/srv/kafka/compose.yaml'],
@@ -26,17 +26,17 @@ const settings = (rebuild: ClusterSettings['rebuild']): ClusterSettings => ({
   sasl: null,
   zookeeper: [],
   connect: null,
-  schemaRegistry: NO_REGISTRY,
+  schemaRegistry: DEFAULT_REGISTRY_SETTINGS,
   thresholds: {},
-  stabilityInterval: DEFAULT_STABILITY,
+  stabilityInterval: DEFAULT_STABILITY_WAIT_MS,
   ...(rebuild === undefined ? {} : { rebuild }),
   notes: null,
 })
 
 /** The options as read from a journal that hides the password `kafka`. */
 const journalled = async () => {
-  const rebuild: RebuildOptions = { ...REBUILD, backup: { ...OPTIONS, store: 's3://kafka-backups/prod' }, goneNodes: ['kafka2'] }
-  const options = await scenarioOptions(settings(REBUILD), {}, { rebuild })
+  const rebuild: RebuildOptions = { ...REBUILD, backup: { ...DEFAULT_RESTORE_OPTIONS, store: 's3://kafka-backups/prod' }, goneNodes: ['kafka2'] }
+  const options = await buildScenarioOptions(settings(REBUILD), {}, { rebuild })
   const { store, clock } = createSimulation({ seed: 1, mode: 'kraft' })
   const folder = store.create('run-1')
   const journal = new Journal(folder, { clock, redact: createRedactor(['kafka']), events: () => {}, check: () => {} })
@@ -49,7 +49,7 @@ const journalled = async () => {
     cluster: 'prod',
     platform: 'simulated',
     identity: 'prod',
-    options: encode(options),
+    options: encodeJournalValue(options),
     mode: 'scripted',
     actor: { user: 'ada', host: 'laptop', pid: 1 },
     rtoTargetSeconds: 1,
@@ -59,18 +59,18 @@ const journalled = async () => {
     fence: 1,
     planDigest: '',
   })
-  return { options, kept: foldOf(folder).options, text: folder.read().lines.join() }
+  return { options, kept: loadRunState(folder).options, text: folder.read().lines.join() }
 }
 
 it('reads URLs with a token from the configuration, and names from the journal', async () => {
   const { options, kept, text } = await journalled()
   expect(text).not.toContain('abc123')
   const today = { ...REBUILD, deployment: ['/elsewhere'], applications: REBUILD.applications.toReversed() }
-  expect(await resumedOptions(kept, settings(today), { rebuilds: true })).toEqual(options)
+  expect(await buildResumedOptions(kept, settings(today), { rebuilds: true })).toEqual(options)
 })
 
 it('names a URL that is missing in the configuration, and does not use the redacted one', async () => {
   const { kept } = await journalled()
-  const gone = resumedOptions(kept, settings({ ...REBUILD, event: null }), { rebuilds: true })
+  const gone = buildResumedOptions(kept, settings({ ...REBUILD, event: null }), { rebuilds: true })
   await expect(gone).rejects.toMatchObject({ code: 'url-lacking', message: expect.stringContaining('http://shop/events?token=') })
 })

@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
-import { chooseCluster, type LabDirectory, labsHome } from '../../../../src/cli/wiring/choose-cluster.ts'
-import { openNoPlatform, seenByKafka, withoutRecovery } from '../../../../src/cli/wiring/no-platform.ts'
-import { openSimulation } from '../../../../src/cli/wiring/open-world.ts'
-import { EXAMPLE } from '../../../../src/config/example.ts'
-import { ALL_ASPECTS } from '../../../../src/model/survey.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { observer } from '../../../../src/survey/observe.ts'
+import { chooseNamedCluster, getLabsFolder, type LabLookup } from '../../../../src/cli/wiring/cluster-names.ts'
+import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
+import { openNoPlatform, withKafkaNodeList, withManualRecovery } from '../../../../src/cli/wiring/no-platform.ts'
+import { EXAMPLE_CONFIG } from '../../../../src/config/templates.ts'
+import { STANDARD_ASPECTS } from '../../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -18,7 +18,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(folder, { recursive: true }))
 
-const labs = (...names: readonly string[]): LabDirectory => ({
+const labs = (...names: readonly string[]): LabLookup => ({
   list: () => names,
   find: () => ({ settings: { kind: 'process', state: '/lab.json' }, bootstrap: [], zookeeper: [] }),
 })
@@ -27,7 +27,7 @@ const choose = (text: string | null, { has = labs(), cluster = undefined as stri
   if (text !== null) writeFileSync(config, text)
   const globals = { config: text === null ? undefined : config, cluster }
   const invocation = { args: [], options: {}, globals, env: { XDG_CONFIG_HOME: folder }, terminal: { learn: () => {} } } as unknown as Invocation
-  return chooseCluster(invocation, has)
+  return chooseNamedCluster(invocation, has)
 }
 const one = (name: string) => `  ${name}: { platform: { docker: { project: kafka } } }\n`
 
@@ -46,7 +46,7 @@ describe('without --cluster, kdr', () => {
   })
 
   it('says that an unchanged example has no cluster yet', () => {
-    expect(() => choose(EXAMPLE)).toThrow(
+    expect(() => choose(EXAMPLE_CONFIG)).toThrow(
       expect.objectContaining({ message: expect.stringContaining('kdr.yaml has no cluster yet'), hint: expect.stringContaining('remove the #') }),
     )
   })
@@ -57,8 +57,8 @@ describe('without --cluster, kdr', () => {
 })
 
 it('KDR_LABS keeps the folder of the labs when the state folder moves', () => {
-  expect(labsHome({ XDG_STATE_HOME: '/new', KDR_LABS: '/old/kdr/labs' })).toBe('/old/kdr/labs')
-  expect(labsHome({ XDG_STATE_HOME: '/new' })).toBe('/new/kdr/labs')
+  expect(getLabsFolder({ XDG_STATE_HOME: '/new', KDR_LABS: '/old/kdr/labs' })).toBe('/old/kdr/labs')
+  expect(getLabsFolder({ XDG_STATE_HOME: '/new' })).toBe('/new/kdr/labs')
 })
 
 describe('a cluster without a platform', () => {
@@ -74,15 +74,15 @@ describe('a cluster without a platform', () => {
   })
 
   it('shows a broker as unreachable, and suggests no recovery, which kdr would refuse', async () => {
-    const { world, faults } = await openSimulation({ seed: 1, mode: 'kraft', cluster: 'far' })
+    const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'far' })
     const signal = AbortSignal.timeout(10_000)
     await faults.inject('kill-broker', { broker: 3 }, signal)
     const { ports, endpoints } = world
     await ports.clock.sleep(30_000, signal)
-    const platform = seenByKafka({ ...openNoPlatform('far', endpoints), dial: ports.platform.dial }, ports.kafka)
+    const platform = withKafkaNodeList({ ...openNoPlatform('far', endpoints), dial: ports.platform.dial }, ports.kafka)
     expect(await platform.identity(signal)).toMatchObject({ cluster: 'far', identity: expect.stringMatching(/^kafka cluster \S+$/) })
-    const observe = observer({ ...ports, platform }, { endpoints, zookeeper: [], deadline: 8000 })
-    const told = withoutRecovery(diagnose(await observe(ALL_ASPECTS, null, signal)), ['--bootstrap', 'far:9092'])
+    const observe = createSurveyTaker({ ...ports, platform }, { endpoints, zookeeper: [], deadline: 8000 })
+    const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)), ['--bootstrap', 'far:9092'])
     expect(told).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],

@@ -3,23 +3,22 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
-import type { LabDirectory } from '../../../../src/cli/wiring/choose-cluster.ts'
-import { onClusterOf } from '../../../../src/cli/wiring/cluster-flags.ts'
-import { findCluster } from '../../../../src/cli/wiring/find-cluster.ts'
-import { closedAddress } from '../../../helpers/closed.ts'
-import { kubeconfigOf, type Surroundings, surroundings } from '../../../helpers/surroundings.ts'
+import { type LabLookup, withClusterOfRun } from '../../../../src/cli/wiring/cluster-names.ts'
+import { selectCluster } from '../../../../src/cli/wiring/select-cluster.ts'
+import { findClosedAddress } from '../../../helpers/closed-address.ts'
+import { createFakeMachine, type FakeMachine, renderKubeconfig } from '../../../helpers/fake-machine.ts'
 
-let around: Surroundings
+let around: FakeMachine
 let told: string[]
 beforeEach(() => {
-  around = surroundings()
+  around = createFakeMachine()
   told = []
 })
 afterEach(() => around.close())
 
 const BROKER = ['KAFKA_BROKER_ID=1', 'KAFKA_ZOOKEEPER_CONNECT=zk:2181']
 const KAFKA = { app: 'kafka' }
-const labs = (...names: readonly string[]): LabDirectory => ({
+const labs = (...names: readonly string[]): LabLookup => ({
   list: () => names,
   find: (name) => ({
     settings: name === 'boxes' ? { kind: 'docker', project: 'kdr-boxes', host: null, context: null, files: [] } : { kind: 'process', state: '/lab.json' },
@@ -34,7 +33,7 @@ const find = (
 ) => {
   const terminal = { learn: () => {}, err: (line: string) => told.push(line), quiet: false }
   const interruption = { signal: new AbortController().signal }
-  return findCluster({ args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation, has, half)
+  return selectCluster({ args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation, has, half)
 }
 
 describe('one Kafka', () => {
@@ -49,7 +48,7 @@ describe('one Kafka', () => {
       settings: { platform: { kind: 'kubernetes', context: 'production', namespace: 'events' } },
     })
     expect(told).toEqual([expect.stringContaining('production/events, the only Kafka that it found')])
-    expect(around.asked.every(({ path }) => /\/(pods|statefulsets)$/.test(path))).toBe(true)
+    expect(around.requests.every(({ path }) => /\/(pods|statefulsets)$/.test(path))).toBe(true)
   })
 
   it('in the Docker engine: containers without Kafka do not count', async () => {
@@ -79,7 +78,7 @@ it('lists several with the flags that name them, a lab in Docker once', async ()
     ['streams', BROKER],
     ['kdr-boxes', BROKER],
   ])
-  const refused = await find({}, { has: labs('boxes') }).catch((thrown: unknown) => thrown)
+  const refused = await find({}, { has: labs('boxes') }).catch((error: unknown) => error)
   expect(refused).toMatchObject({ code: 'no-cluster', exit: 'usage' })
   const { lines } = refused as { readonly lines: readonly string[] }
   expect(lines.slice(1).map((line) => line.trim().split(/ {2,}/))).toEqual([
@@ -102,7 +101,7 @@ describe('no Kafka', () => {
   })
 
   it('says that the API server refuses connections, or does not answer', async () => {
-    writeFileSync(join(around.home, 'kubeconfig'), kubeconfigOf('production', `http://${await closedAddress()}`))
+    writeFileSync(join(around.home, 'kubeconfig'), renderKubeconfig('production', `http://${await findClosedAddress()}`))
     await expect(find()).rejects.toThrow(/context production: the API server http:\S+ does not answer \(ECONNREFUSED\)/)
     await around.kubernetes([], { silent: true })
     await expect(find()).rejects.toThrow(/context production: no answer within 1 s/)
@@ -127,7 +126,7 @@ describe('flags', () => {
   ])('%j are refused before kdr asks anything', async (options, says) => {
     await around.kubernetes([['kafka', KAFKA]])
     await expect(find(options)).rejects.toMatchObject({ exit: 'usage', message: expect.stringContaining(says) })
-    expect(around.asked).toEqual([])
+    expect(around.requests).toEqual([])
   })
 
   it('--cluster excludes the others', () => expect(find({ namespace: 'kafka' }, { cluster: 'prod' })).rejects.toThrow('--namespace and --cluster'))
@@ -139,7 +138,7 @@ describe('flags', () => {
       settings: { bootstrap: ['kafka-1:9093'], platform: { kind: 'kubernetes' } },
       flags: ['--context', 'production', '--namespace', 'kafka', '--bootstrap', 'kafka-1:9093'],
     })
-    expect(around.asked).toEqual([])
+    expect(around.requests).toEqual([])
   })
 
   it('--context alone finds the namespace, and names the Kafka of others', async () => {
@@ -221,7 +220,7 @@ describe('--command-config', () => {
 
 describe('a resumed run', () => {
   const resumed = (options: Readonly<Record<string, string>>, words: readonly string[] | undefined) => {
-    const { options: all, globals } = onClusterOf({ options, globals: {} } as unknown as Invocation, { cluster: 'production/events', words })
+    const { options: all, globals } = withClusterOfRun({ options, globals: {} } as unknown as Invocation, { cluster: 'production/events', words })
     return { ...all, ...globals }
   }
   it('finds its cluster by the flags in its journal', () => {

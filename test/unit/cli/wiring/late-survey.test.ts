@@ -1,15 +1,15 @@
 // On a busy machine, a survey may end late. kdr still uses it: only the missing parts are unknown.
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
-import { surveyOnce, type World } from '../../../../src/cli/wiring/open-world.ts'
-import { observer } from '../../../../src/survey/observe.ts'
+import { surveyAllAspects, type World } from '../../../../src/cli/wiring/world.ts'
+import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 
 it('kdr uses a late survey', async () => {
   const { ports, clock, endpoints } = createSimulation({ seed: 1, mode: 'kraft' })
   const late: World['observe'] = async (aspects, base, signal) => {
     await clock.sleep(60_000)
-    return observer(ports, { endpoints, zookeeper: [], deadline: 8000 })(aspects, base, signal)
+    return createSurveyTaker(ports, { endpoints, zookeeper: [], deadline: 8000 })(aspects, base, signal)
   }
   const world = { observe: late, ports: { clock }, within: 8000 }
-  expect(await surveyOnce(world, new AbortController().signal)).toMatchObject({ members: { known: true } })
+  expect(await surveyAllAspects(world, new AbortController().signal)).toMatchObject({ members: { known: true } })
 })

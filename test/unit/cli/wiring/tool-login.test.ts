@@ -1,6 +1,6 @@
 // The printed commands of Kafka's tools log in at the same listeners as kdr, and only there.
 import { expect, it } from 'vitest'
-import { withLogin } from '../../../../src/cli/wiring/tool-login.ts'
+import { withCommandConfig } from '../../../../src/cli/wiring/compose-world.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 
 const commands = { kafka: (tool: string, args: readonly string[]) => [tool, '--bootstrap-server', 'kafka1:9093', ...args].join(' ') } as PlatformCommands
@@ -10,7 +10,7 @@ it.each([
   ['a login', { sasl, tls: null, bootstrap: [] }, 'kafka-acls', '--command-config client.properties'],
   ['a tool with another option', { sasl, tls: null, bootstrap: ['kafka9:9093'] }, 'kafka-leader-election', '--admin.config client.properties'],
 ])('names the file with the login: %s', (_, secured, tool, wanted) => {
-  expect(withLogin(commands, secured).kafka(tool, ['--list'])).toBe(`${tool} --bootstrap-server kafka1:9093 ${wanted} --list`)
+  expect(withCommandConfig(commands, secured).kafka(tool, ['--list'])).toBe(`${tool} --bootstrap-server kafka1:9093 ${wanted} --list`)
 })
 
 it.each([
@@ -18,5 +18,5 @@ it.each([
   ["the brokers' own listener", { sasl, tls: null, bootstrap: ['kafka1:9094'] }, 'kafka-acls'],
   ['a tool that asks no broker', { sasl, tls: null, bootstrap: [] }, 'zookeeper-shell'],
 ])('does not change the command: %s', (_, secured, tool) => {
-  expect(withLogin(commands, secured).kafka(tool, [])).toBe(commands.kafka(tool, []))
+  expect(withCommandConfig(commands, secured).kafka(tool, [])).toBe(commands.kafka(tool, []))
 })

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type ClientConfig, readClientConfig } from '../../../../src/config/client/client-config.ts'
+import { type ClientProperties, readClientProperties } from '../../../../src/config/client-properties.ts'
 import { KdrError } from '../../../../src/errors.ts'
 
 let folder = ''
@@ -19,20 +19,20 @@ afterAll(() => rmSync(folder, { recursive: true }))
 
 const textOf = (name: string): string => readFileSync(join(folder, name), 'utf8')
 const learned: string[] = []
-const read = (...lines: readonly string[]): ClientConfig => {
+const read = (...lines: readonly string[]): ClientProperties => {
   writeFileSync(join(folder, 'client.properties'), lines.join('\n'))
   learned.length = 0
-  return readClientConfig('client.properties', { cwd: folder, learn: (secrets) => void learned.push(...secrets) })
+  return readClientProperties('client.properties', { cwd: folder, registerSecrets: (secrets) => void learned.push(...secrets) })
 }
 
 /** The message and the hint, which must not have the secret. */
 const refusal = (...lines: readonly string[]): string => {
   try {
     read(...lines)
-  } catch (thrown) {
-    if (!(thrown instanceof KdrError)) throw thrown
-    const said = `${thrown.message} ${thrown.hint}`
-    expect(thrown.exit).toBe('usage')
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    const said = `${error.message} ${error.hint}`
+    expect(error.exit).toBe('usage')
     expect(said).not.toContain('pa55word')
     return said
   }
@@ -71,7 +71,7 @@ describe('the login', () => {
 })
 
 describe('PEM', () => {
-  const own = (config: ClientConfig) => {
+  const own = (config: ClientProperties) => {
     expect(new X509Certificate(config.tls?.cert ?? '').subject).toBe('CN=kdr')
     expect(createPrivateKey(config.tls?.key ?? '').asymmetricKeyType).toBe('rsa')
   }

@@ -1,9 +1,8 @@
 // Properties files as java.util.Properties reads them. The expected values are Java's own.
 import { describe, expect, it } from 'vitest'
-import { parseJaas } from '../../../../src/config/client/jaas.ts'
-import { parseProperties, propertiesText } from '../../../../src/config/client/properties.ts'
+import { decodeJavaProperties, parseJaas, parseJavaProperties } from '../../../../src/config/client-properties.ts'
 
-const read = (text: string) => Object.fromEntries(parseProperties(text))
+const read = (text: string) => Object.fromEntries(parseJavaProperties(text))
 
 describe('a properties file', () => {
   it.each([
@@ -34,10 +33,10 @@ describe('a properties file', () => {
   it('with a damaged escape is refused, as in Java', () => expect(() => read('path=C:\\users')).toThrow(RangeError))
 
   it('may be UTF-8, with or without a mark, or ISO-8859-1', () => {
-    expect(propertiesText(Buffer.from('\ufeffa=é'))).toBe('a=é')
-    expect(propertiesText(Buffer.from('a=é'))).toBe('a=é')
-    expect(propertiesText(Buffer.from('a=é', 'latin1'))).toBe('a=é')
-    expect(propertiesText(Buffer.from('\ufeffa=é', 'utf16le'))).toBe('a=é')
+    expect(decodeJavaProperties(Buffer.from('\ufeffa=é'))).toBe('a=é')
+    expect(decodeJavaProperties(Buffer.from('a=é'))).toBe('a=é')
+    expect(decodeJavaProperties(Buffer.from('a=é', 'latin1'))).toBe('a=é')
+    expect(decodeJavaProperties(Buffer.from('\ufeffa=é', 'utf16le'))).toBe('a=é')
   })
 })
 

@@ -1,12 +1,11 @@
 // What counts as a loss, and what only looks like one.
 import { describe, expect, it } from 'vitest'
-import { assess } from '../../../../src/judgement/assess/assess.ts'
-import { combine, doubtsAbout, type PastRecovery } from '../../../../src/judgement/assess/baselines.ts'
-import type { Against, Restored } from '../../../../src/judgement/assess/types.ts'
+import { assessLoss, listBaselineDoubts, mergeAssessments, type PastRecovery } from '../../../../src/judgement/loss/assess.ts'
+import type { AssessBaseline, RestoredPartitionReport } from '../../../../src/judgement/loss/partition.ts'
 import { known } from '../../../../src/model/known.ts'
 import type { SavedGroup, SavedSurvey } from '../../../../src/model/saved-survey.ts'
 import type { KafkaReader } from '../../../../src/ports/kafka.ts'
-import { readTraces, type Trace } from '../../../../src/survey/traces.ts'
+import { type DivergencePoint, readDivergencePoints } from '../../../../src/survey/saved-survey.ts'
 
 const THEN = Date.UTC(2026, 10, 23, 3)
 const NOW = THEN + 3_600_000
@@ -54,14 +53,14 @@ const survey = (takenAt: number, logs: Readonly<Record<string, Log>>, more: Part
 }
 
 interface Given {
-  readonly kind?: Against['kind']
+  readonly kind?: AssessBaseline['kind']
   readonly before?: Partial<SavedSurvey>
   readonly after?: Partial<SavedSurvey>
-  readonly trace?: Partial<Trace>
-  readonly restored?: Partial<Restored>
+  readonly trace?: Partial<DivergencePoint>
+  readonly restored?: Partial<RestoredPartitionReport>
 }
 
-const RESTORED: Restored = {
+const RESTORED: RestoredPartitionReport = {
   topic: 'orders',
   partition: 0,
   topicId: 'new-id',
@@ -76,7 +75,7 @@ const RESTORED: Restored = {
 }
 
 const judged = (then: Log, now: Log | null, { kind = 'survey', before, after, trace, restored }: Given = {}) => {
-  const { partitions, ...rest } = assess({
+  const { partitions, ...rest } = assessLoss({
     against: { kind, name: 'a', survey: survey(THEN, { orders: then }, before) },
     now: survey(NOW, now === null ? {} : { orders: now }, after),
     traces: new Map(trace === undefined ? [] : [['orders-0', { end: null, until: null, why: null, ...trace }]]),
@@ -128,7 +127,7 @@ describe('values that could not be read never mean that nothing was lost', () =>
 
   it('topics that an incomplete survey or backup did not see', () => {
     expect(judged({}, {}, { before: { complete: false } })).toMatchObject({ state: 'intact', lost: 0, records: { lost: null, sure: false } })
-    const { partitions, records } = assess({
+    const { partitions, records } = assessLoss({
       against: { kind: 'backup', name: 'a', survey: survey(THEN, { audit: {} }, { complete: false }) },
       now: survey(NOW, { audit: { end: 90n, epoch: 5 }, orders: {} }),
       traces: new Map([['audit-0', { end: 90n, until: null, why: null }]]),
@@ -142,7 +141,7 @@ describe('values that could not be read never mean that nothing was lost', () =>
   })
 
   it('a known loss counts beside an unknown one', () => {
-    const { records } = assess({
+    const { records } = assessLoss({
       against: { kind: 'survey', name: 'a', survey: survey(THEN, { orders: {}, people: {} }) },
       now: survey(NOW, { orders: { end: null } }),
       traces: new Map(),
@@ -204,7 +203,7 @@ describe('a cluster that may be a mirror is never compared by offsets', () => {
 
   it('also under the same name, if it has topics of MirrorMaker', () => {
     const now = survey(NOW, { 'a.orders': {}, 'a.checkpoints.internal': {} }, { clusterId: 'c2' })
-    const { verdict } = assess({ against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) }, now, traces: new Map(), restored: [] })
+    const { verdict } = assessLoss({ against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) }, now, traces: new Map(), restored: [] })
     expect(verdict).toBe('unknown')
   })
 
@@ -230,7 +229,7 @@ describe('nothing lost', () => {
   })
 
   it('is not said of a survey without topics', () => {
-    const found = assess({
+    const found = assessLoss({
       against: { kind: 'survey', name: 'a', survey: survey(THEN, {}) },
       now: survey(NOW, { orders: {} }),
       traces: new Map(),
@@ -251,14 +250,14 @@ it.each([
 ])('finds the end of the earlier log if its leader epoch %s', async (_, epoch, answered, end) => {
   const endOfEpoch: KafkaReader['endOfEpoch'] = async (asked) => asked.map((at) => ({ ...at, epoch, endOffset: known(answered, 'leader') }))
   const now = survey(NOW, { orders: { end: 500n, epoch: 5 } })
-  const traces = await readTraces({ endOfEpoch } as KafkaReader, survey(THEN, { orders: {} }), now, new AbortController().signal)
+  const traces = await readDivergencePoints({ endOfEpoch } as KafkaReader, survey(THEN, { orders: {} }), now, new AbortController().signal)
   expect(traces.get('orders-0')?.end).toBe(end)
 })
 
 describe('several baselines', () => {
   const now = survey(NOW, { orders: { end: 500n, epoch: 9 } })
   const against = (name: string, takenAt: number, end: bigint, kept: bigint) =>
-    assess({
+    assessLoss({
       against: { kind: 'survey', name, survey: survey(takenAt, { orders: { end } }) },
       now,
       traces: new Map([['orders-0', { end: kept, until: null, why: null }]]),
@@ -267,13 +266,13 @@ describe('several baselines', () => {
   const old = against('old', THEN, 100n, 100n)
 
   it('show a loss that only the newer one can see', () => {
-    expect(combine(old, [against('new', THEN + 60_000, 203n, 200n)], [])).toMatchObject({ against: { name: 'new' }, records: { lost: 3, sure: true } })
+    expect(mergeAssessments(old, [against('new', THEN + 60_000, 203n, 200n)], [])).toMatchObject({ against: { name: 'new' }, records: { lost: 3, sure: true } })
   })
 
   it('add up losses at different offsets, and count the same one once', () => {
     const first = against('old', THEN, 100n, 90n)
-    expect(combine(first, [against('new', THEN + 60_000, 203n, 200n)], []).records).toEqual({ lost: 13, sure: false })
-    expect(combine(first, [against('new', THEN + 60_000, 120n, 90n)], []).records.lost).toBe(30)
+    expect(mergeAssessments(first, [against('new', THEN + 60_000, 203n, 200n)], []).records).toEqual({ lost: 13, sure: false })
+    expect(mergeAssessments(first, [against('new', THEN + 60_000, 120n, 90n)], []).records.lost).toBe(30)
   })
 
   const run = (name: string, minute: number, more: Partial<PastRecovery> = {}): PastRecovery => ({
@@ -290,15 +289,15 @@ describe('several baselines', () => {
     ['the run has restored a newer backup', [run('r', 5, { ...losing, backedUpAt: THEN + 1000 })], 'older than the backup'],
     ['the run has counted a loss', [run('r', 1, { lost: 4 })], 'the loss of 4 records'],
   ])('a baseline without a loss, if %s', (_, runs, doubt) => {
-    const doubts = runs.slice(-1).flatMap((last) => doubtsAbout(old, last, runs))
+    const doubts = runs.slice(-1).flatMap((last) => listBaselineDoubts(old, last, runs))
     expect(doubts).toEqual(doubt === null ? [] : [expect.stringContaining(doubt)])
-    expect(combine(old, [], doubts).verdict).toBe(doubt === null ? 'nothing lost' : 'unknown')
+    expect(mergeAssessments(old, [], doubts).verdict).toBe(doubt === null ? 'nothing lost' : 'unknown')
   })
 })
 
 it('leaves out what Kafka and kdr keep for themselves', () => {
   const then = survey(THEN, { __consumer_offsets: {}, __transaction_state: {}, __kdr_canary_1: {}, orders: {} })
-  const { partitions } = assess({ against: { kind: 'survey', name: 'a', survey: then }, now: survey(NOW, {}), traces: new Map(), restored: [] })
+  const { partitions } = assessLoss({ against: { kind: 'survey', name: 'a', survey: then }, now: survey(NOW, {}), traces: new Map(), restored: [] })
   expect(partitions.map(({ topic }) => topic)).toEqual(['orders'])
 })
 

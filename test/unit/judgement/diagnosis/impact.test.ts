@@ -1,27 +1,38 @@
 // The impact on clients: each partition counts once, by its worst problem, and is unknown if it could not be read.
-
 import { describe, expect, it } from 'vitest'
-import { impactOf as impactBeside } from '../../../../src/judgement/diagnosis/impact.ts'
+import { computeClientImpact } from '../../../../src/judgement/diagnosis/diagnose.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { blind, changeBroker, changeMember, changeRows, dead, healthy, killed, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import {
+  asKnown,
+  changeBroker,
+  changeNode,
+  changeRows,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+  withKilledBroker,
+} from '../../../helpers/survey.ts'
 
-const impactOf = (survey: Survey) => impactBeside(survey, diagnose(survey))
+const impactOf = (survey: Survey) => computeClientImpact(survey, diagnoseCluster(survey))
 
 const mixed = (survey: Survey): Survey => ({
   ...survey,
-  partitions: table(
-    [topic('payments'), topic('single', { minIsr: seen(1) }), topic('logs', { minIsr: seen(1) })],
-    [row('payments', 0, [1, 2, 3]), row('payments', 1, [2, 3, 1]), row('single', 0, [3]), row('logs', 0, [1, 2])],
+  partitions: makeTable(
+    [makeTopic('payments'), makeTopic('single', { minIsr: asKnown(1) }), makeTopic('logs', { minIsr: asKnown(1) })],
+    [makeRow('payments', 0, [1, 2, 3]), makeRow('payments', 1, [2, 3, 1]), makeRow('single', 0, [3]), makeRow('logs', 0, [1, 2])],
   ),
 })
 
 describe('the impact', () => {
   it('is nothing on a healthy cluster', () =>
-    expect(impactOf(healthy())).toMatchObject({ level: 'no impact', leaderless: 0, refusingWrites: 0, underReplicated: 0, topics: [] }))
+    expect(impactOf(makeHealthySurvey())).toMatchObject({ level: 'no impact', leaderless: 0, refusingWrites: 0, underReplicated: 0, topics: [] }))
 
   it('counts partitions that refuse writes or have no leader, and names the topics, the worst first', () => {
-    const two = killed(killed(mixed(healthy()), 2), 3)
+    const two = withKilledBroker(withKilledBroker(mixed(makeHealthySurvey()), 2), 3)
     expect(impactOf(two)).toEqual({
       level: 'affected',
       text: 'of 4 partitions, 2 have no leader that clients reach, 1 refuses writes with acks=all, 1 lacks replicas; topics: payments, single, logs',
@@ -33,37 +44,49 @@ describe('the impact', () => {
   })
 
   it('counts what is led by a broker that no client finds', () => {
-    expect(impactOf(changeBroker(mixed(healthy()), 3, { advertised: seen(false) }))).toMatchObject({ leaderless: 1, topics: ['single'] })
+    expect(impactOf(changeBroker(mixed(makeHealthySurvey()), 3, { advertised: asKnown(false) }))).toMatchObject({ leaderless: 1, topics: ['single'] })
   })
 
   it('says so where no broker is up', () => {
-    expect(impactOf([1, 2, 3].reduce(dead, healthy()))).toMatchObject({ text: 'no broker is up: clients cannot reach any partition', leaderless: null })
+    expect(impactOf([1, 2, 3].reduce(withDeadBroker, makeHealthySurvey()))).toMatchObject({
+      text: 'no broker is up: clients cannot reach any partition',
+      leaderless: null,
+    })
   })
 
   it('is none while the quorum lacks only a spare node', () => {
-    expect(impactOf(changeMember(healthy('kraft'), 'ctl2', { state: seen('stopped') })).text).toBe('none: all 9 partitions have a leader and every replica')
+    expect(impactOf(changeNode(makeHealthySurvey('kraft'), 'ctl2', { state: asKnown('stopped') })).text).toBe(
+      'none: all 9 partitions have a leader and every replica',
+    )
   })
 
   it('is not none without a partition', () => {
-    const empty = { ...healthy(), partitions: table([], []) }
+    const empty = { ...makeHealthySurvey(), partitions: makeTable([], []) }
     expect(impactOf(empty)).toMatchObject({ level: 'not checked', text: 'not checked: the cluster has no partitions' })
-    const starting = [1, 2, 3].reduce((now, id) => changeBroker(now, id, { reachable: blind }), empty)
+    const starting = [1, 2, 3].reduce((now, id) => changeBroker(now, id, { reachable: UNKNOWN_VALUE }), empty)
     expect(impactOf(starting)).toMatchObject({ level: 'unknown', text: 'not known: kdr found no partition' })
   })
 
   it('is not known for the partitions of a leader that does not answer, though Metadata looks well', () => {
-    expect(impactOf(changeBroker(healthy(), 3, { reachable: blind }))).toMatchObject({ level: 'unknown', text: 'of 9 partitions, 3 have an unknown state' })
+    expect(impactOf(changeBroker(makeHealthySurvey(), 3, { reachable: UNKNOWN_VALUE }))).toMatchObject({
+      level: 'unknown',
+      text: 'of 9 partitions, 3 have an unknown state',
+    })
   })
 
   it('is not none while a transaction hangs', () => {
-    const hanging = { ...healthy(), transactions: seen([{ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null }]) }
+    const hanging = { ...makeHealthySurvey(), transactions: asKnown([{ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null }]) }
     expect(impactOf(hanging)).toMatchObject({ level: 'unknown', text: expect.stringMatching(/^not known/) })
   })
 
   it('is unknown if it could not be read', () => {
-    expect(impactOf({ ...healthy(), partitions: blind })).toMatchObject({ text: expect.stringContaining('not known'), leaderless: null, topics: [] })
-    const short = changeRows(mixed(healthy()), (one) => ({ ...one, isr: one.isr.slice(0, 1) }))
-    const unread = { ...short, partitions: table([topic('payments', { minIsr: blind })], [row('payments', 0, [1, 2, 3], { isr: [1, 2] })]) }
+    expect(impactOf({ ...makeHealthySurvey(), partitions: UNKNOWN_VALUE })).toMatchObject({
+      text: expect.stringContaining('not known'),
+      leaderless: null,
+      topics: [],
+    })
+    const short = changeRows(mixed(makeHealthySurvey()), (one) => ({ ...one, isr: one.isr.slice(0, 1) }))
+    const unread = { ...short, partitions: makeTable([makeTopic('payments', { minIsr: UNKNOWN_VALUE })], [makeRow('payments', 0, [1, 2, 3], { isr: [1, 2] })]) }
     expect(impactOf(unread).text).toMatch(/1 has an unknown state/)
   })
 })

@@ -1,36 +1,36 @@
 // Volume claims that an old scale-down of the quorum left behind: no member of it, as long as it is whole without them.
 import { describe, expect, it } from 'vitest'
-import { leftBehind } from '../../../../src/judgement/diagnosis/left-behind.ts'
-import { quorumOf } from '../../../../src/judgement/quorum/quorum.ts'
+import { listScaledAwayVoters } from '../../../../src/judgement/quorum/identity.ts'
+import { getQuorumStatus } from '../../../../src/judgement/quorum/status.ts'
 import { unknown } from '../../../../src/model/known.ts'
-import type { Member } from '../../../../src/model/member.ts'
+import type { ClusterNode } from '../../../../src/model/node.ts'
+import { countConfiguredVotes } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { configuredVotes } from '../../../../src/model/votes.ts'
 import type { QuorumState } from '../../../../src/ports/kafka.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { quorumView } from '../../../../src/survey/kraft.ts'
-import { BY, blind, changeMember, changeQuorum, changeZooKeeper, healthy, member, seen } from '../../../helpers/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { buildKraftView } from '../../../../src/survey/kraft.ts'
+import { asKnown, changeNode, changeQuorum, changeZooKeeper, makeHealthySurvey, makeNode, TEST_SOURCE, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
-const GONE: Partial<Member> = { state: seen('stopped'), uid: seen(null), startedAt: seen(null), id: unknown('it does not run', BY) }
-const claim = (name: string, role: 'zookeeper' | 'controller'): Member =>
-  member(name, [role], 0, { ...GONE, waiting: seen({ reason: 'ScaledDown', message: 'StatefulSet has 3 replicas' }) })
+const GONE: Partial<ClusterNode> = { state: asKnown('stopped'), uid: asKnown(null), startedAt: asKnown(null), id: unknown('it does not run', TEST_SOURCE) }
+const claim = (name: string, role: 'zookeeper' | 'controller'): ClusterNode =>
+  makeNode(name, [role], 0, { ...GONE, waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has 3 replicas' }) })
 
 /** Two more than run, of a set that once had five. */
 const shrunk = (kind: 'zookeeper' | 'kraft', votes = 3): Survey => {
   const role = kind === 'zookeeper' ? 'zookeeper' : 'controller'
   const claims = [claim('old-3', role), claim('old-4', role)]
-  const now = healthy(kind)
-  const survey = { ...now, members: now.members.known ? seen([...now.members.value, ...claims]) : now.members }
+  const now = makeHealthySurvey(kind)
+  const survey = { ...now, members: now.members.known ? asKnown([...now.members.value, ...claims]) : now.members }
   if (kind === 'kraft') return survey
   const servers = now.coordination.known && now.coordination.value.kind === 'zookeeper' ? now.coordination.value.servers : []
-  const silent = claims.map(({ name }) => ({ member: name, id: blind, mode: seen('not-serving' as const), syncedFollowers: blind }))
-  return changeZooKeeper(survey, { servers: [...servers, ...silent], majority: seen(Math.floor(votes / 2) + 1), votes: seen(votes) })
+  const silent = claims.map(({ name }) => ({ member: name, id: UNKNOWN_VALUE, mode: asKnown('not-serving' as const), syncedFollowers: UNKNOWN_VALUE }))
+  return changeZooKeeper(survey, { servers: [...servers, ...silent], majority: asKnown(Math.floor(votes / 2) + 1), votes: asKnown(votes) })
 }
 
 describe.each(['zookeeper', 'kraft'] as const)('claims without a pod beside a whole quorum of a %s cluster', (kind) => {
   it('are none of its nodes: the cluster is healthy', () => {
-    expect(diagnose(shrunk(kind))).toMatchObject({ verdict: 'healthy' })
-    const quorum = quorumOf(shrunk(kind))
+    expect(diagnoseCluster(shrunk(kind))).toMatchObject({ verdict: 'healthy' })
+    const quorum = getQuorumStatus(shrunk(kind))
     expect(quorum.known && quorum.value.members).toHaveLength(3)
   })
 
@@ -38,27 +38,29 @@ describe.each(['zookeeper', 'kraft'] as const)('claims without a pod beside a wh
     const five =
       kind === 'zookeeper'
         ? shrunk(kind, 5)
-        : changeQuorum(shrunk(kind), { voters: seen([101, 102, 103, 104, 105].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: 1, lastCaughtUpAgo: 1 }))) })
-    expect([...leftBehind(five)]).toEqual([])
-    const untold = kind === 'zookeeper' ? changeZooKeeper(shrunk(kind), { votes: blind }) : changeQuorum(shrunk(kind), { voters: blind })
-    expect([...leftBehind(untold)]).toEqual([])
-    expect(diagnose(five).verdict).not.toBe('healthy')
+        : changeQuorum(shrunk(kind), {
+            voters: asKnown([101, 102, 103, 104, 105].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: 1, lastCaughtUpAgo: 1 }))),
+          })
+    expect([...listScaledAwayVoters(five)]).toEqual([])
+    const untold = kind === 'zookeeper' ? changeZooKeeper(shrunk(kind), { votes: UNKNOWN_VALUE }) : changeQuorum(shrunk(kind), { voters: UNKNOWN_VALUE })
+    expect([...listScaledAwayVoters(untold)]).toEqual([])
+    expect(diagnoseCluster(five).verdict).not.toBe('healthy')
   })
 })
 
 describe('a quorum of three controllers, beside two such claims', () => {
-  const stopped = (...names: readonly string[]): Survey => names.reduce((now, name) => changeMember(now, name, { ...GONE, id: seen(1) }), shrunk('kraft'))
+  const stopped = (...names: readonly string[]): Survey => names.reduce((now, name) => changeNode(now, name, { ...GONE, id: asKnown(1) }), shrunk('kraft'))
   const voter = (id: number) => ({ id, logEndOffset: 9n, lastFetchAgo: 20, lastCaughtUpAgo: 20 })
   const state: QuorumState = { leaderId: 101, leaderEpoch: 7, highWatermark: 9n, voters: [101, 102, 103].map(voter), observers: [] }
 
   it('is held without one of them, and lost without two', () => {
-    expect(quorumView(seen(state), stopped('ctl3').members).quorum).toMatchObject({ known: true, value: true })
-    expect(quorumView(seen(state), stopped('ctl2', 'ctl3').members).quorum).toMatchObject({ known: true, value: false })
+    expect(buildKraftView(asKnown(state), stopped('ctl3').members).quorum).toMatchObject({ known: true, value: true })
+    expect(buildKraftView(asKnown(state), stopped('ctl2', 'ctl3').members).quorum).toMatchObject({ known: true, value: false })
   })
 })
 
 describe('a quorum that is lost, with claims of an old scale-down', () => {
-  const workload = seen({
+  const workload = asKnown({
     kind: 'StatefulSet',
     name: 'ctl',
     version: '1',
@@ -67,34 +69,34 @@ describe('a quorum that is lost, with claims of an old scale-down', () => {
     ordered: false,
     deletesClaims: { whenScaled: false, whenDeleted: false },
   })
-  const files = (voters: string) => ({ configured: seen({ 'controller.quorum.voters': voters }) })
+  const files = (voters: string) => ({ configured: asKnown({ 'controller.quorum.voters': voters }) })
   const THREE = '101@ctl1:9093,102@ctl2:9093,103@ctl3:9093'
   /** `replicas` of the three still have a pod; no controller says who votes. */
   const lost = (voters: string, replicas = 3): Survey => {
-    const now = changeQuorum(shrunk('kraft'), { quorum: seen(false), voters: blind })
-    const away = { ...GONE, waiting: seen({ reason: 'ScaledDown', message: 'StatefulSet has fewer' }) }
+    const now = changeQuorum(shrunk('kraft'), { quorum: asKnown(false), voters: UNKNOWN_VALUE })
+    const away = { ...GONE, waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has fewer' }) }
     const names = ['ctl1', 'ctl2', 'ctl3', 'old-3', 'old-4']
-    return names.reduce((survey, name, at) => changeMember(survey, name, { ...files(voters), workload, ...(at >= replicas ? away : {}) }), now)
+    return names.reduce((survey, name, at) => changeNode(survey, name, { ...files(voters), workload, ...(at >= replicas ? away : {}) }), now)
   }
 
   it('has no more votes than its nodes are configured with', () => {
-    expect([...leftBehind(lost(THREE))]).toEqual(['old-3', 'old-4'])
-    expect(quorumOf(lost(THREE))).toMatchObject({ value: { majority: 2, members: { length: 3 } } })
+    expect([...listScaledAwayVoters(lost(THREE))]).toEqual(['old-3', 'old-4'])
+    expect(getQuorumStatus(lost(THREE))).toMatchObject({ value: { majority: 2, members: { length: 3 } } })
   })
 
   it('has those with the lowest ordinals where its StatefulSet is scaled to 0', () => {
-    expect([...leftBehind(lost(THREE, 0))]).toEqual(['old-3', 'old-4'])
+    expect([...listScaledAwayVoters(lost(THREE, 0))]).toEqual(['old-3', 'old-4'])
   })
 
   it('has all of them where its nodes are configured with all, or do not agree', () => {
-    expect([...leftBehind(lost(`${THREE},104@old-3:9093,105@old-4:9093`))]).toEqual([])
-    expect([...leftBehind(changeMember(lost(THREE), 'ctl2', files('102@ctl2:9093')))]).toEqual([])
+    expect([...listScaledAwayVoters(lost(`${THREE},104@old-3:9093,105@old-4:9093`))]).toEqual([])
+    expect([...listScaledAwayVoters(changeNode(lost(THREE), 'ctl2', files('102@ctl2:9093')))]).toEqual([])
   })
 })
 
 describe('the configuration of a ZooKeeper says how many have a vote', () => {
   const votes = (servers: string) =>
-    configuredVotes(seen([1, 2].map((id) => member(`zk${id}`, ['zookeeper'], id, { configured: seen({ servers }) }))), 'zookeeper')
+    countConfiguredVotes(asKnown([1, 2].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { configured: asKnown({ servers }) }))), 'zookeeper')
   it.each([
     ['Confluent', 'zk-0.zk:2888:3888;zk-1.zk:2888:3888;zk-2.zk:2888:3888', 3],
     ['Bitnami', 'zk-0.zk.kafka.svc.cluster.local:2888:3888::1 zk-1.zk.kafka.svc.cluster.local:2888:3888::2', 2],

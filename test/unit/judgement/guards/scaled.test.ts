@@ -1,16 +1,22 @@
 // Brokers whose StatefulSet was scaled to 0: what kdr can tell without their disks, and which nodes start together.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { reviveGuards } from '../../../../src/judgement/guards/guards.ts'
-import { claimsStay, nobodyElses } from '../../../../src/judgement/guards/platform-guards.ts'
+import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../../../src/judgement/guards/platform.ts'
+import { outageStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { unknown } from '../../../../src/model/known.ts'
-import { isUnlooked, type Member, type Workload } from '../../../../src/model/member.ts'
-import { companyOf, heldUpBy, rangeWith } from '../../../../src/model/stateful-sets.ts'
+import {
+  type ClusterNode,
+  extendOrdinalRange,
+  hasUninspectedDisks,
+  listBlockingPods,
+  listNodesStartedWith,
+  type NodeWorkload,
+} from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { BY, blind, dead, healthy, member, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { asKnown, makeHealthySurvey, makeNode, makeRow, makeTable, makeTopic, TEST_SOURCE, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
 
-const SET: Workload = {
+const SET: NodeWorkload = {
   kind: 'StatefulSet',
   name: 'kafka',
   version: '7',
@@ -19,71 +25,73 @@ const SET: Workload = {
   ordered: true,
   deletesClaims: { whenScaled: false, whenDeleted: false },
 }
-const unlooked = unknown('it does not run', BY)
+const unlooked = unknown('it does not run', TEST_SOURCE)
 const bound = (name: string) => ({ claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Delete', node: null })
 
-const pod = (ordinal: number, change: Partial<Member> = {}): Member => {
+const pod = (ordinal: number, change: Partial<ClusterNode> = {}): ClusterNode => {
   const name = `kafka-${ordinal}`
-  const own = member(name, ['broker'], ordinal + 1)
+  const own = makeNode(name, ['broker'], ordinal + 1)
   return {
     ...own,
     id: unlooked,
-    state: seen('stopped'),
-    uid: seen(null),
-    startedAt: seen(null),
-    waiting: seen({ reason: 'ScaledDown', message: 'StatefulSet kafka has 0 replicas' }),
-    workload: seen(SET),
+    state: asKnown('stopped'),
+    uid: asKnown(null),
+    startedAt: asKnown(null),
+    waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet kafka has 0 replicas' }),
+    workload: asKnown(SET),
     volumes: own.volumes.map((volume) => ({ ...volume, state: unlooked, clusterId: unlooked, backing: bound(name) })),
     ...change,
   }
 }
 
 /** Every broker is down and no longer registered, and their nodes are not known. */
-const scaled = (kind: 'zookeeper' | 'kraft', pods: readonly Member[] = [pod(0), pod(1), pod(2)]): Survey => {
-  const down = [1, 2, 3].reduce(dead, healthy(kind))
+const scaled = (kind: 'zookeeper' | 'kraft', pods: readonly ClusterNode[] = [pod(0), pod(1), pod(2)]): Survey => {
+  const down = [1, 2, 3].reduce(withDeadBroker, makeHealthySurvey(kind))
   const rest = down.members.known ? down.members.value.filter(({ roles }) => !roles.includes('broker')) : []
-  const brokers = down.brokers.known ? down.brokers.value.map((each) => ({ ...each, member: unknown('no member carries its id', BY) })) : []
+  const brokers = down.brokers.known ? down.brokers.value.map((each) => ({ ...each, member: unknown('no member carries its id', TEST_SOURCE) })) : []
   return {
     ...down,
-    clusterId: unknown('no broker answers', BY),
-    members: seen([...rest, ...pods]),
-    brokers: seen(kind === 'kraft' ? [] : brokers),
-    partitions: kind === 'kraft' ? blind : down.partitions,
+    clusterId: unknown('no broker answers', TEST_SOURCE),
+    members: asKnown([...rest, ...pods]),
+    brokers: asKnown(kind === 'kraft' ? [] : brokers),
+    partitions: kind === 'kraft' ? UNKNOWN_VALUE : down.partitions,
   }
 }
 
 describe('the diagnosis of a cluster that was scaled to nothing', () => {
   it.each(['zookeeper', 'kraft'] as const)('is a lost majority of a %s cluster, not a complete loss: the claims are there', (kind) => {
-    expect(diagnose(scaled(kind))).toMatchObject({ verdict: 'multi-broker', next: ['recover', 'multi-broker', '--cluster', 'lab'] })
+    expect(diagnoseCluster(scaled(kind))).toMatchObject({ verdict: 'multi-broker', next: ['recover', 'multi-broker', '--cluster', 'lab'] })
   })
 
   it.each(['zookeeper', 'kraft'] as const)('is a complete loss of a %s cluster where every claim was looked at, and is empty', (kind) => {
-    const empty = [0, 1, 2].map((at) => pod(at, { volumes: pod(at).volumes.map((volume) => ({ ...volume, state: seen('blank'), clusterId: seen(null) })) }))
-    expect(diagnose(scaled(kind, empty)).verdict).not.toBe('healthy')
-    if (kind === 'zookeeper') expect(diagnose(scaled(kind, empty)).verdict).toBe('complete-loss')
+    const empty = [0, 1, 2].map((at) =>
+      pod(at, { volumes: pod(at).volumes.map((volume) => ({ ...volume, state: asKnown('blank'), clusterId: asKnown(null) })) }),
+    )
+    expect(diagnoseCluster(scaled(kind, empty)).verdict).not.toBe('healthy')
+    if (kind === 'zookeeper') expect(diagnoseCluster(scaled(kind, empty)).verdict).toBe('complete-loss')
   })
 
   it('is a lost majority while only the last of them is on record: nothing says yet how many there are', () => {
     const all = scaled('zookeeper')
-    const last = { ...all, brokers: seen((all.brokers.known ? all.brokers.value : []).filter(({ id }) => id === 3)) }
-    expect(diagnose({ ...last, partitions: blind })).toMatchObject({ verdict: 'multi-broker' })
+    const last = { ...all, brokers: asKnown((all.brokers.known ? all.brokers.value : []).filter(({ id }) => id === 3)) }
+    expect(diagnoseCluster({ ...last, partitions: UNKNOWN_VALUE })).toMatchObject({ verdict: 'multi-broker' })
     // Replica lists name no other broker: an old scale-down left the other volume claims behind.
-    const alone = table([topic('orders')], [row('orders', 0, [3], { leader: -1, isr: [3] })])
-    expect(diagnose({ ...last, partitions: alone })).toMatchObject({ verdict: 'single-broker', brokers: [3] })
+    const alone = makeTable([makeTopic('orders')], [makeRow('orders', 0, [3], { leader: -1, isr: [3] })])
+    expect(diagnoseCluster({ ...last, partitions: alone })).toMatchObject({ verdict: 'single-broker', brokers: [3] })
   })
 
   it('is unknown where the claims are not known to be there', () => {
     const lost = [0, 1, 2].map((at) => pod(at, { volumes: pod(at).volumes.map((volume) => ({ ...volume, backing: { ...bound('x'), phase: 'Unknown' } })) }))
-    expect(diagnose(scaled('zookeeper', lost)).verdict).toBe('unknown')
-    expect(lost.some(isUnlooked)).toBe(false)
+    expect(diagnoseCluster(scaled('zookeeper', lost)).verdict).toBe('unknown')
+    expect(lost.some(hasUninspectedDisks)).toBe(false)
   })
 })
 
 describe('what a start brings along', () => {
   it('is nothing for brokers that are all scaled away, and every lower ordinal for a quorum', () => {
-    expect(rangeWith(SET, { name: 'kafka-2', roles: ['broker'] })).toEqual({ first: 2, replicas: 1 })
-    expect(rangeWith(SET, { name: 'zookeeper-2', roles: ['zookeeper'] })).toEqual({ first: 0, replicas: 3 })
-    expect(rangeWith({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({ first: 0, replicas: 3 })
+    expect(extendOrdinalRange(SET, { name: 'kafka-2', roles: ['broker'] })).toEqual({ first: 2, replicas: 1 })
+    expect(extendOrdinalRange(SET, { name: 'zookeeper-2', roles: ['zookeeper'] })).toEqual({ first: 0, replicas: 3 })
+    expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({ first: 0, replicas: 3 })
   })
 
   it('is every pod that exists afterwards and did not before', () => {
@@ -91,10 +99,10 @@ describe('what a start brings along', () => {
     fc.assert(
       fc.property(ordinals, fc.integer({ min: 0, max: 5 }), ordinals, (first, replicas, wanted) => {
         const set = { ...SET, first, replicas }
-        const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: seen(set), revives: 'never' }))
+        const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), revives: 'never' }))
         const made = (range: { first: number; replicas: number }, at: number) => at >= range.first && at < range.first + range.replicas
-        const after = rangeWith(set, { name: `kafka-${wanted}`, roles: ['broker'] })
-        const company = companyOf(pod(wanted, { workload: seen(set), revives: 'never' }), all).map(({ name }) => name)
+        const after = extendOrdinalRange(set, { name: `kafka-${wanted}`, roles: ['broker'] })
+        const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), revives: 'never' }), all).map(({ name }) => name)
         expect(made(after, wanted)).toBe(true)
         for (let at = 0; at < 10; at += 1) {
           if (made(set, at)) expect(made(after, at)).toBe(true)
@@ -104,58 +112,58 @@ describe('what a start brings along', () => {
     )
   })
 
-  const known = (at: number, change: Partial<Member> = {}) =>
+  const known = (at: number, change: Partial<ClusterNode> = {}) =>
     pod(at, {
-      id: seen(at + 1),
-      volumes: pod(at).volumes.map((volume) => ({ ...volume, state: seen('intact') })),
-      workload: seen({ ...SET, first: 2, replicas: 1 }),
+      id: asKnown(at + 1),
+      volumes: pod(at).volumes.map((volume) => ({ ...volume, state: asKnown('intact') })),
+      workload: asKnown({ ...SET, first: 2, replicas: 1 }),
       ...change,
     })
-  const two = (between: Member, unclean: boolean | null): Survey => {
-    const base = scaled('zookeeper', [known(0), between, known(2, { state: seen('running'), uid: seen('u'), waiting: seen(null), revives: 'always' })])
-    const matched = base.brokers.known ? base.brokers.value.map((each) => ({ ...each, member: seen(`kafka-${each.id - 1}`) })) : []
-    const orders = topic('orders', { uncleanElection: unclean === null ? blind : seen(unclean) })
-    return { ...base, brokers: seen(matched), partitions: table([orders], [row('orders', 0, [1, 2, 3], { leader: -1, isr: [1] })]) }
+  const two = (between: ClusterNode, unclean: boolean | null): Survey => {
+    const base = scaled('zookeeper', [known(0), between, known(2, { state: asKnown('running'), uid: asKnown('u'), waiting: asKnown(null), revives: 'always' })])
+    const matched = base.brokers.known ? base.brokers.value.map((each) => ({ ...each, member: asKnown(`kafka-${each.id - 1}`) })) : []
+    const orders = makeTopic('orders', { uncleanElection: unclean === null ? UNKNOWN_VALUE : asKnown(unclean) })
+    return { ...base, brokers: asKnown(matched), partitions: makeTable([orders], [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [1] })]) }
   }
-  const refusals = (survey: Survey) => reviveGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
+  const refusals = (survey: Survey) => outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
 
   it('is refused if G2 refuses a broker that would start too', () => {
     expect(refusals(two(known(1), false))).toEqual([])
     expect(refusals(two(known(1), null))).toMatchObject([
       { guard: 'UNCLEAN', blind: true, because: expect.stringMatching(/kafka-0 can start only together with kafka-1: .*lacks records/) },
     ])
-    expect(refusals(two(pod(1, { workload: seen({ ...SET, first: 2, replicas: 1 }), roles: ['broker'] }), false))).toMatchObject([])
+    expect(refusals(two(pod(1, { workload: asKnown({ ...SET, first: 2, replicas: 1 }), roles: ['broker'] }), false))).toMatchObject([])
   })
 })
 
 describe('the order of a set', () => {
   it('blocks every pod after one that is not ready', () => {
     const all = [pod(0), pod(1), pod(2)]
-    expect(heldUpBy(pod(2), all).map(({ name }) => name)).toEqual(['kafka-0', 'kafka-1'])
-    expect(heldUpBy(pod(0), all)).toEqual([])
-    expect(heldUpBy(pod(2, { workload: seen({ ...SET, ordered: false }) }), all)).toEqual([])
+    expect(listBlockingPods(pod(2), all).map(({ name }) => name)).toEqual(['kafka-0', 'kafka-1'])
+    expect(listBlockingPods(pod(0), all)).toEqual([])
+    expect(listBlockingPods(pod(2, { workload: asKnown({ ...SET, ordered: false }) }), all)).toEqual([])
   })
 })
 
 describe('a StatefulSet that kdr will recreate', () => {
   const at = { members: ['kafka-2'] }
-  const survey = (change: Partial<Member>) => scaled('zookeeper', [pod(0), pod(1), pod(2, change)])
+  const survey = (change: Partial<ClusterNode>) => scaled('zookeeper', [pod(0), pod(1), pod(2, change)])
 
   it('is not managed by another tool', () => {
     const argo = { name: 'Argo CD', minds: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
-    expect(nobodyElses().check(survey({}), at)).toBeNull()
-    expect(nobodyElses().check(survey({ owner: seen(argo) }), at)).toMatchObject({ guard: 'OWNER' })
-    expect(nobodyElses().check(survey({ owner: blind }), at)).toMatchObject({ blind: true })
+    expect(unmanagedStatefulSetGuard().check(survey({}), at)).toBeNull()
+    expect(unmanagedStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({ guard: 'OWNER' })
+    expect(unmanagedStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({ blind: true })
   })
 
   it('keeps its claims', () => {
     const deleting = { ...SET, deletesClaims: { whenScaled: true, whenDeleted: false } }
-    expect(claimsStay().check(survey({}), at)).toBeNull()
-    expect(claimsStay().check(survey({ workload: seen(deleting) }), at)).toMatchObject({
+    expect(claimRetentionGuard().check(survey({}), at)).toBeNull()
+    expect(claimRetentionGuard().check(survey({ workload: asKnown(deleting) }), at)).toMatchObject({
       guard: 'CLAIMS',
       force: null,
       instead: expect.stringContaining('Retain'),
     })
-    expect(claimsStay().check(survey({ workload: blind }), at)).toMatchObject({ blind: true, force: null })
+    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({ blind: true, force: null })
   })
 })

@@ -1,8 +1,8 @@
 // What runs have achieved: only recoveries count, and what is not known is no zero.
 import { expect, it } from 'vitest'
-import { achievedIn, type PastRun } from '../../../../src/judgement/health/achieved.ts'
+import { computeAchievedObjectives, type RunMeasurements } from '../../../../src/judgement/run-statistics.ts'
 
-const run = (rtoSeconds: number | null, more: Partial<PastRun> = {}): PastRun => ({
+const run = (rtoSeconds: number | null, more: Partial<RunMeasurements> = {}): RunMeasurements => ({
   scenario: 'single-broker',
   drill: false,
   recovered: true,
@@ -22,7 +22,7 @@ it('has the last, the median and the worst of those that recovered', () => {
     run(5, { drill: true }),
     run(1, { scenario: 'zookeeper' }),
   ]
-  expect(achievedIn(runs, 'single-broker', false)).toEqual({
+  expect(computeAchievedObjectives(runs, 'single-broker', false)).toEqual({
     runs: 5,
     recovered: 4,
     rtoSeconds: { last: 50, median: 60, worst: 70 },
@@ -32,7 +32,7 @@ it('has the last, the median and the worst of those that recovered', () => {
 })
 
 it('has no figures where nothing is known', () => {
-  expect(achievedIn([run(null, { rpoRecords: null })], 'single-broker', false)).toEqual({
+  expect(computeAchievedObjectives([run(null, { rpoRecords: null })], 'single-broker', false)).toEqual({
     runs: 1,
     recovered: 1,
     rtoSeconds: null,

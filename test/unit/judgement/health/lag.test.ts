@@ -1,7 +1,7 @@
 // Consumer lag from several samples: a number of records alone says nothing.
 import { describe, expect, it } from 'vitest'
-import { checkLag, type LagSample, lagsIn } from '../../../../src/judgement/health/lag.ts'
-import type { GroupProgress } from '../../../../src/model/groups.ts'
+import { checkConsumerLag, computeGroupLags, type LagSample } from '../../../../src/judgement/performance.ts'
+import type { GroupProgress } from '../../../../src/model/contents.ts'
 
 type Point = readonly [committed: number, end: number | null]
 
@@ -13,7 +13,7 @@ const sampled = (points: readonly Point[], state = 'Stable'): readonly LagSample
     return { at: at * 10_000, groups: [group] }
   })
 
-const resultOf = (samples: readonly LagSample[], id: string) => checkLag(samples).find((check) => check.id === id)
+const resultOf = (samples: readonly LagSample[], id: string) => checkConsumerLag(samples).find((check) => check.id === id)
 
 describe('lag', () => {
   it.each([
@@ -100,7 +100,7 @@ describe('lag', () => {
     },
   ] as const)('$is: $trend, $result', ({ points, trend, result }) => {
     const samples = sampled(points)
-    expect(lagsIn(samples)[0]?.trend).toBe(trend)
+    expect(computeGroupLags(samples)[0]?.trend).toBe(trend)
     expect(resultOf(samples, 'lag')?.result).toBe(result)
   })
 
@@ -110,7 +110,7 @@ describe('lag', () => {
       [100, 1000],
       [200, 1000],
     ])
-    expect(lagsIn(samples)[0]).toMatchObject({ behind: 800, caughtUpIn: 80_000 })
+    expect(computeGroupLags(samples)[0]).toMatchObject({ behind: 800, caughtUpIn: 80_000 })
     expect(resultOf(samples, 'lag')?.detail).toBe('billing is 800 records behind, caught up in about 1 min 20 s')
   })
 
@@ -133,10 +133,10 @@ describe('lag', () => {
   })
 
   it('is unknown without samples', () => {
-    expect(checkLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual(['UNKNOWN', 'UNKNOWN', 'UNKNOWN'])
+    expect(checkConsumerLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual(['UNKNOWN', 'UNKNOWN', 'UNKNOWN'])
   })
 })
 
 it('checks nothing in a cluster without consumer groups', () => {
-  expect(checkLag([{ at: 0, groups: [] }]).map(({ result }) => result)).toEqual(['NOT_CHECKED', 'NOT_CHECKED', 'NOT_CHECKED'])
+  expect(checkConsumerLag([{ at: 0, groups: [] }]).map(({ result }) => result)).toEqual(['NOT_CHECKED', 'NOT_CHECKED', 'NOT_CHECKED'])
 })

@@ -1,10 +1,10 @@
 // "Back to normal": what Prometheus measures now, against the same hour of last week.
 import { expect, it } from 'vitest'
-import { checkTrends, type Trend } from '../../../../src/judgement/health/performance.ts'
+import { checkMetricTrends, type MetricTrend } from '../../../../src/judgement/performance.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 
-const judged = (metric: Trend['metric'], now: number | null, lastWeek: number | null) => {
-  const [check] = checkTrends(known([{ metric, now, lastWeek }], 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
+const judged = (metric: MetricTrend['metric'], now: number | null, lastWeek: number | null) => {
+  const [check] = checkMetricTrends(known([{ metric, now, lastWeek }], 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
   return check?.result
 }
 
@@ -25,6 +25,6 @@ it.each([
 })
 
 it('is unknown if Prometheus does not answer', () => {
-  const checks = checkTrends(unknown('it does not answer', 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
+  const checks = checkMetricTrends(unknown('it does not answer', 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
   expect(checks).toEqual([expect.objectContaining({ id: 'last-week', result: 'UNKNOWN', detail: 'not known: it does not answer' })])
 })

@@ -1,13 +1,12 @@
 // What a full disk is, and which replicas may leave one that is nearly full.
 import { describe, expect, it } from 'vitest'
-import { roomOf } from '../../../../src/judgement/failures/room.ts'
-import { moveLargest } from '../../../../src/judgement/plans/move-largest.ts'
+import { getDiskSpaceStatus } from '../../../../src/judgement/brokers/classify-failure.ts'
+import { planMovesOffFullDisk } from '../../../../src/judgement/plans/reassignment.ts'
 import { type Known, known, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { withMember } from '../../../../src/survey/project.ts'
-import { withBrokerOut } from '../../../../src/survey/project-partitions.ts'
-import { healthy, onTheMove, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { projectBrokerDown, projectNode } from '../../../../src/survey/projection.ts'
+import { asKnown, makeHealthySurvey, makeReassignments, makeRow, makeTable, makeTopic } from '../../../helpers/survey.ts'
 
 const GB = 1e9
 const path = (id: number) => `/var/lib/kafka/kafka${id}`
@@ -15,23 +14,23 @@ const path = (id: number) => `/var/lib/kafka/kafka${id}`
 /** `free` of 100 GB. */
 const withFree = (now: Survey, id: number, free: Known<number>): Survey => {
   const member = now.members.known ? now.members.value.find(({ name }) => name === `kafka${id}`) : undefined
-  return withMember(now, `kafka${id}`, { volumes: (member?.volumes ?? []).map((volume) => ({ ...volume, usableBytes: free })) })
+  return projectNode(now, `kafka${id}`, { volumes: (member?.volumes ?? []).map((volume) => ({ ...volume, usableBytes: free })) })
 }
 
 const RACKS = ['a', 'b', 'c', 'c', 'a']
-const topics = [topic('large'), topic('small'), topic('alone', { minIsr: seen(1) })]
+const topics = [makeTopic('large'), makeTopic('small'), makeTopic('alone', { minIsr: asKnown(1) })]
 /** Broker 3 of five has 5 GB left; `large` and `small` are in sync on two others. */
 const tight = (): Survey => {
-  const now = withFree(healthy('kraft', 5), 3, known(5 * GB, 'test'))
-  const brokers = now.brokers.known ? seen(now.brokers.value.map((broker, at) => ({ ...broker, rack: RACKS[at] ?? null }))) : now.brokers
-  return { ...now, brokers, partitions: table(topics, [row('large', 0, [1, 2, 3]), row('small', 0, [1, 2, 3]), row('alone', 0, [3])]) }
+  const now = withFree(makeHealthySurvey('kraft', 5), 3, known(5 * GB, 'test'))
+  const brokers = now.brokers.known ? asKnown(now.brokers.value.map((broker, at) => ({ ...broker, rack: RACKS[at] ?? null }))) : now.brokers
+  return { ...now, brokers, partitions: makeTable(topics, [makeRow('large', 0, [1, 2, 3]), makeRow('small', 0, [1, 2, 3]), makeRow('alone', 0, [3])]) }
 }
 const SIZES = [
   { path: path(3), topic: 'small', partition: 0, bytes: GB },
   { path: path(3), topic: 'alone', partition: 0, bytes: 50 * GB },
   { path: path(3), topic: 'large', partition: 0, bytes: 18 * GB },
 ]
-const moved = (now: Survey, sizes = SIZES) => moveLargest(now, 3, sizes, 0.8).map(({ topic: name, after }) => `${name} ${after.join()}`)
+const moved = (now: Survey, sizes = SIZES) => planMovesOffFullDisk(now, 3, sizes, 0.8).map(({ topic: name, after }) => `${name} ${after.join()}`)
 
 describe('replicas that leave a disk that is nearly full', () => {
   it('are the largest that others have in sync, and no more than it takes', () => {
@@ -39,7 +38,7 @@ describe('replicas that leave a disk that is nearly full', () => {
   })
 
   it('never are the last copy, nor fall below min.insync.replicas', () => {
-    const short = { ...tight(), partitions: table(topics, [row('large', 0, [1, 2, 3], { isr: [1, 3] }), row('alone', 0, [3])]) }
+    const short = { ...tight(), partitions: makeTable(topics, [makeRow('large', 0, [1, 2, 3], { isr: [1, 3] }), makeRow('alone', 0, [3])]) }
     expect(moved(short)).toEqual([])
   })
 
@@ -57,7 +56,7 @@ describe('replicas that leave a disk that is nearly full', () => {
   })
 
   it('are none that somebody moves already', () => {
-    expect(moved({ ...tight(), reassigning: onTheMove('large-0') })).toEqual(['small 1,2,4'])
+    expect(moved({ ...tight(), reassigning: makeReassignments('large-0') })).toEqual(['small 1,2,4'])
   })
 })
 
@@ -65,19 +64,24 @@ describe('a broker that died of a full disk', () => {
   const LINE = { kind: 'disk-full' as const, line: 'java.io.IOException: No space left on device' }
   const dead = (free: Known<number>): Survey =>
     withFree(
-      withMember(withBrokerOut(healthy(), 2), 'kafka2', { state: seen('stopped'), uid: seen(null), startedAt: seen(null), signals: seen([LINE]) }),
+      projectNode(projectBrokerDown(makeHealthySurvey(), 2), 'kafka2', {
+        state: asKnown('stopped'),
+        uid: asKnown(null),
+        startedAt: asKnown(null),
+        signals: asKnown([LINE]),
+      }),
       2,
       free,
     )
-  const next = (now: Survey) => diagnose(now).next.slice(0, 2).join(' ')
+  const next = (now: Survey) => diagnoseCluster(now).next.slice(0, 2).join(' ')
 
   it.each([
     ['still full', known(0, 'test'), 'none', 'recover disk-full'],
     ['how full it is now was not seen', unknown<number>('its pod crashes', 'test'), 'unseen', 'recover disk-full'],
     ['there is room again', known(60 * GB, 'test'), 'enough', 'recover single-broker'],
   ] as const)('%s', (_, free, room, command) => {
-    expect(roomOf(dead(free), 2).room).toBe(room)
+    expect(getDiskSpaceStatus(dead(free), 2).room).toBe(room)
     expect(next(dead(free))).toBe(command)
-    expect(diagnose(dead(free)).verdict).toBe('single-broker')
+    expect(diagnoseCluster(dead(free)).verdict).toBe('single-broker')
   })
 })

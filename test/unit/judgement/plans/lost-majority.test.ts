@@ -1,38 +1,49 @@
 // Start order, unclean candidates and reassignments: what they promise, by table and by property.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { hangingTransactions } from '../../../../src/judgement/health/transactions.ts'
-import { reassignmentPlan } from '../../../../src/judgement/plans/reassignment.ts'
-import { startOrder } from '../../../../src/judgement/plans/start-order.ts'
-import { judgeLeaderless, type Leaderless, ranked } from '../../../../src/judgement/plans/unclean.ts'
+import { listHangingTransactions } from '../../../../src/judgement/diagnosis/table.ts'
+import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
+import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
+import { assessLeaderless, type LeaderlessVerdict, rankCandidates } from '../../../../src/judgement/plans/unclean-election.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
-import type { LogEnds, Survey } from '../../../../src/model/survey.ts'
-import { blind, changeBroker, changeVolume, dead, dimmed, healthy, row, seen, table, topic } from '../../../helpers/survey.ts'
+import type { LogEndOffsets, Survey } from '../../../../src/model/survey.ts'
+import {
+  asKnown,
+  changeBroker,
+  changeVolume,
+  listUnknownVariants,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const withRows = (survey: Survey, rows: readonly PartitionRow[], minIsr = 2): Survey => ({
   ...survey,
-  partitions: table(
-    [...new Set(rows.map(({ topic: name }) => name))].map((name) => topic(name, { minIsr: seen(minIsr) })),
+  partitions: makeTable(
+    [...new Set(rows.map(({ topic: name }) => name))].map((name) => makeTopic(name, { minIsr: asKnown(minIsr) })),
     rows,
   ),
 })
 const leaderless = (partition: number, replicas: readonly number[], isr: readonly number[]): PartitionRow =>
-  row('orders', partition, replicas, { leader: -1, isr })
-const twoDead = (): Survey => dead(dead(healthy(), 2), 3)
+  makeRow('orders', partition, replicas, { leader: -1, isr })
+const twoDead = (): Survey => withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3)
 
 describe('start order', () => {
   it('begins with the broker for which the most partitions wait, and names them', () => {
     const survey = withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2]), leaderless(2, [3, 1], [3])])
-    const { order, held } = startOrder(survey, [2, 3], 'held')
+    const { order, held } = planStartOrder(survey, [2, 3], 'held')
     expect(order.map(({ broker }) => broker)).toEqual([3, 2])
     expect(order[0]?.because).toContain('it is the only broker in the last known ISR of orders-0, orders-2')
     expect(held).toEqual([])
   })
 
   it('never begins with a disk that lost its data, and holds back what would be elected empty', () => {
-    const survey = changeVolume(withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2])]), 'kafka3', { state: seen('blank') })
-    expect(startOrder(survey, [2, 3], 'held').order.map(({ broker }) => broker)).toEqual([2])
-    expect(startOrder(survey, [2, 3], 'too')).toMatchObject({ order: [{ broker: 2 }], held: [{ broker: 3, because: expect.stringContaining('G2') }] })
+    const survey = changeVolume(withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2])]), 'kafka3', { state: asKnown('blank') })
+    expect(planStartOrder(survey, [2, 3], 'held').order.map(({ broker }) => broker)).toEqual([2])
+    expect(planStartOrder(survey, [2, 3], 'too')).toMatchObject({ order: [{ broker: 2 }], held: [{ broker: 3, because: expect.stringContaining('G2') }] })
   })
 
   const ids = fc.uniqueArray(fc.constantFrom(1, 2, 3), { minLength: 1 })
@@ -43,7 +54,7 @@ describe('start order', () => {
           twoDead(),
           records.map((isr, partition) => leaderless(partition, [1, 2, 3], isr)),
         )
-        const { order } = startOrder(survey, [2, 3], 'held')
+        const { order } = planStartOrder(survey, [2, 3], 'held')
         const live = new Set([1, ...order.map(({ broker }) => broker)])
         expect(order.map(({ broker }) => broker).sort()).toEqual([2, 3])
         for (const isr of records) expect(isr.some((id) => live.has(id))).toBe(true)
@@ -52,12 +63,12 @@ describe('start order', () => {
   })
 })
 
-const ends = (...local: LogEnds['local']): LogEnds => ({ highWatermark: null, leaderEpoch: 0, local })
-const lost = (logs: LogEnds, rows = [leaderless(0, [1, 2, 3], [3])], minIsr = 2): Survey => ({
-  ...withRows(changeVolume(dead(healthy(), 3), 'kafka3', { state: seen('blank') }), rows, minIsr),
-  logs: seen(new Map([['orders-0', logs]])),
+const ends = (...local: LogEndOffsets['local']): LogEndOffsets => ({ highWatermark: null, leaderEpoch: 0, local })
+const lost = (logs: LogEndOffsets, rows = [leaderless(0, [1, 2, 3], [3])], minIsr = 2): Survey => ({
+  ...withRows(changeVolume(withDeadBroker(makeHealthySurvey(), 3), 'kafka3', { state: asKnown('blank') }), rows, minIsr),
+  logs: asKnown(new Map([['orders-0', logs]])),
 })
-const judged = (survey: Survey, before?: LogEnds): Leaderless | undefined => judgeLeaderless(survey, () => before)[0]
+const judged = (survey: Survey, before?: LogEndOffsets): LeaderlessVerdict | undefined => assessLeaderless(survey, () => before)[0]
 const both = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 9, epoch: 4 })
 
 describe('a partition whose last known ISR cannot lead', () => {
@@ -79,7 +90,7 @@ describe('a partition whose last known ISR cannot lead', () => {
       ['orders-0', nothing],
       ['other-0', both],
     ])
-    expect(judged({ ...lost(nothing), logs: seen(elsewhere) })).toMatchObject({ election: { acknowledged: { atLeast: 0, atMost: 0 } } })
+    expect(judged({ ...lost(nothing), logs: asKnown(elsewhere) })).toMatchObject({ election: { acknowledged: { atLeast: 0, atMost: 0 } } })
   })
 
   it('goes to the replica with the most records: if the controller would take a worse one, the best is put first', () => {
@@ -106,29 +117,29 @@ describe('a partition whose last known ISR cannot lead', () => {
   })
 
   it('waits for a replica that is down, is on no record, and may have the most, unless it was given up', () => {
-    const absent = dead(lost(ends({ broker: 1, end: 9, epoch: 4 })), 2)
+    const absent = withDeadBroker(lost(ends({ broker: 1, end: 9, epoch: 4 })), 2)
     expect(judged(absent)).toMatchObject({ can: 'nobody', because: expect.stringContaining('broker 2') })
-    expect(judgeLeaderless(absent, () => undefined, [2])[0]).toMatchObject({ can: 'unclean', election: { acknowledged: { atMost: null } } })
+    expect(assessLeaderless(absent, () => undefined, [2])[0]).toMatchObject({ can: 'unclean', election: { acknowledged: { atMost: null } } })
   })
 
   it('waits for brokers of the last known ISR that did not provably lose their disks', () => {
-    for (const state of [seen('intact' as const), blind])
+    for (const state of [asKnown('intact' as const), UNKNOWN_VALUE])
       expect(judged(changeVolume(lost(both), 'kafka3', { state }))).toMatchObject({ can: 'wait', because: expect.stringContaining('broker 3') })
     const released = { claim: 'data-kafka3', phase: 'Released', volume: 'pv', reclaim: 'Retain', node: null }
-    expect(judged(changeVolume(lost(both), 'kafka3', { state: seen('gone'), backing: released }))).toMatchObject({ can: 'wait' })
+    expect(judged(changeVolume(lost(both), 'kafka3', { state: asKnown('gone'), backing: released }))).toMatchObject({ can: 'wait' })
   })
 
   it('is never permitted because of missing information', () => {
-    for (const { path, survey } of dimmed(lost(both))) {
+    for (const { path, survey } of listUnknownVariants(lost(both))) {
       const found = judged(survey)
       if (found?.can !== 'unclean') continue
       const { record, candidate } = found.election
       expect(record, path).toEqual([3])
       expect(candidate.end, path).toBe(9)
     }
-    expect(judged({ ...lost(both), logs: blind })).toMatchObject({ can: 'nobody' })
+    expect(judged({ ...lost(both), logs: UNKNOWN_VALUE })).toMatchObject({ can: 'nobody' })
     expect(judged(lost(ends({ broker: 1, end: 9, epoch: null }, { broker: 2, end: 9, epoch: 4 })))).toMatchObject({ can: 'nobody' })
-    expect(judged(lost(both, [row('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: null })]))).toMatchObject({ can: 'nobody' })
+    expect(judged(lost(both, [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: null })]))).toMatchObject({ can: 'nobody' })
   })
 
   it('ranks by epoch, then by length', () => {
@@ -139,7 +150,7 @@ describe('a partition whose last known ISR cannot lead', () => {
     })
     fc.assert(
       fc.property(fc.array(candidate, { minLength: 1 }), (all) => {
-        const [best] = ranked(all)
+        const [best] = rankCandidates(all)
         for (const { epoch, end } of all)
           expect((best?.epoch ?? -1) > (epoch ?? -1) || ((best?.epoch ?? -1) === (epoch ?? -1) && (best?.end ?? -1) >= end)).toBe(true)
       }),
@@ -148,7 +159,7 @@ describe('a partition whose last known ISR cannot lead', () => {
 })
 
 describe('reassignment', () => {
-  const five = (): Survey => dead(healthy('zookeeper', 5), 5)
+  const five = (): Survey => withDeadBroker(makeHealthySurvey('zookeeper', 5), 5)
 
   it('never goes below min ISR, never uses a lost broker or the same one twice, and leaves the rest unchanged', () => {
     const replicas = fc.uniqueArray(fc.constantFrom(1, 2, 3, 4, 5), { minLength: 1, maxLength: 4 })
@@ -156,9 +167,9 @@ describe('reassignment', () => {
       fc.property(fc.array(replicas, { minLength: 1, maxLength: 8 }), fc.integer({ min: 1, max: 3 }), (assigned, minIsr) => {
         const rows = assigned.map((each, partition) => {
           const isr = each.filter((id) => id !== 5)
-          return row('orders', partition, each, { isr, leader: isr[0] ?? -1 })
+          return makeRow('orders', partition, each, { isr, leader: isr[0] ?? -1 })
         })
-        const { moves, stuck, lost } = reassignmentPlan(withRows(five(), rows, minIsr), [5])
+        const { moves, stuck, lost } = planReassignment(withRows(five(), rows, minIsr), [5])
         for (const { after, before } of moves) {
           expect(after).not.toContain(5)
           expect(new Set(after).size).toBe(after.length)
@@ -174,7 +185,7 @@ describe('reassignment', () => {
 
   it('prefers a rack that the partition lacks', () => {
     const racked = [1, 2, 3, 4].reduce((survey, id) => changeBroker(survey, id, { rack: id < 4 ? 'a' : 'b' }), five())
-    const { moves } = reassignmentPlan(withRows(racked, [row('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])
+    const { moves } = planReassignment(withRows(racked, [makeRow('orders', 0, [1, 2, 5], { isr: [1, 2] })]), [5])
     expect(moves).toMatchObject([{ after: [1, 2, 4] }])
   })
 })
@@ -182,8 +193,8 @@ describe('reassignment', () => {
 describe('hanging transactions', () => {
   it('are those no coordinator has going', () => {
     const open = (state: string | null) => ({ partition: `orders-${state}`, producerId: 1n, openSince: 0n, state })
-    const survey = { ...healthy(), transactions: seen([open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]) }
-    expect(hangingTransactions(survey).map(({ partition }) => partition)).toEqual(['orders-null', 'orders-CompleteCommit'])
+    const survey = { ...makeHealthySurvey(), transactions: asKnown([open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]) }
+    expect(listHangingTransactions(survey).map(({ partition }) => partition)).toEqual(['orders-null', 'orders-CompleteCommit'])
   })
 })
 

@@ -1,10 +1,10 @@
 // The Role that grants missing permissions: only those, including the ones that kdr could not check.
 import { describe, expect, it } from 'vitest'
-import { missingOf, missingRole } from '../../../../src/judgement/plans/permissions.ts'
+import { listMissingPermissions, renderMissingRoles } from '../../../../src/judgement/kubernetes.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
-import type { Permission } from '../../../../src/ports/platform.ts'
+import type { PlatformPermission } from '../../../../src/ports/platform.ts'
 
-const permission = (verb: string, resource: string, allowed: boolean | null, namespace: string | null = 'kafka'): Permission => ({
+const permission = (verb: string, resource: string, allowed: boolean | null, namespace: string | null = 'kafka'): PlatformPermission => ({
   verb,
   resource,
   namespace,
@@ -13,7 +13,7 @@ const permission = (verb: string, resource: string, allowed: boolean | null, nam
 
 describe('the Role that is missing', () => {
   it('is none when nothing is', () => {
-    expect(missingRole([permission('get', 'pods', true)])).toBe('')
+    expect(renderMissingRoles([permission('get', 'pods', true)])).toBe('')
   })
 
   it('has what is refused and what is not known, verbs of a resource together', () => {
@@ -25,8 +25,8 @@ describe('the Role that is missing', () => {
       permission('update', 'statefulsets.apps/scale', false),
       permission('get', 'leases.coordination.k8s.io', false),
     ]
-    expect(missingOf(all)).toHaveLength(5)
-    expect(missingRole(all)).toBe(`apiVersion: rbac.authorization.k8s.io/v1
+    expect(listMissingPermissions(all)).toHaveLength(5)
+    expect(renderMissingRoles(all)).toBe(`apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: kdr-missing
@@ -48,7 +48,7 @@ rules:
   })
 
   it('is a ClusterRole for what belongs to the whole cluster', () => {
-    const text = missingRole([permission('list', 'nodes', false, null), permission('delete', 'pods', false)])
+    const text = renderMissingRoles([permission('list', 'nodes', false, null), permission('delete', 'pods', false)])
     expect(text.split('---\n').map((document) => /kind: (\w+)/.exec(document)?.[1])).toEqual(['Role', 'ClusterRole'])
     expect(text.split('---\n')[1]).not.toContain('namespace:')
   })

@@ -1,46 +1,46 @@
 // kdr names operators that would undo a restore, with how to pause them, and names none if there is none.
 import { describe, expect, it } from 'vitest'
-import { topicOperators } from '../../../../src/judgement/plans/topic-operators.ts'
-import type { Contents } from '../../../../src/model/contents.ts'
-import type { Owner } from '../../../../src/model/member.ts'
+import { listTopicOperatorWarnings } from '../../../../src/judgement/kubernetes.ts'
+import type { ClusterContents } from '../../../../src/model/contents.ts'
+import type { ManagingTool } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { blind, changeMember, healthy, seen } from '../../../helpers/survey.ts'
+import { asKnown, changeNode, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const STORE = '__strimzi_store_topic'
-const strimzi: Owner = {
+const strimzi: ManagingTool = {
   name: 'Strimzi',
   minds: 'restart',
   instead: 'x',
   pause: null,
   freeTopics: 'kubectl -n kafka annotate kafkatopics --all strimzi.io/managed="false"',
 }
-const argo: Owner = { name: 'Argo CD', minds: 'spec', instead: 'x', pause: null }
+const argo: ManagingTool = { name: 'Argo CD', minds: 'spec', instead: 'x', pause: null }
 
-const onKubernetes = (owner: Owner | null): Survey => {
-  const survey = healthy()
+const onKubernetes = (owner: ManagingTool | null): Survey => {
+  const survey = makeHealthySurvey()
   const all = survey.members.known ? survey.members.value : []
-  return all.reduce<Survey>((now, { name }) => changeMember(now, name, { owner: seen(owner) }), {
+  return all.reduce<Survey>((now, { name }) => changeNode(now, name, { owner: asKnown(owner) }), {
     ...survey,
     target: { ...survey.target, platform: 'kubernetes' as const },
   })
 }
 
 const holding = (survey: Survey, ...topics: readonly string[]): Survey => {
-  const held = { partitions: [], replicationFactor: 1, overrides: seen(new Map<string, string>()) }
-  const contents: Contents = { brokers: 3, topics: new Map(topics.map((name) => [name, held])), complete: seen(true), defaults: blind }
-  return { ...survey, contents: seen(contents) }
+  const held = { partitions: [], replicationFactor: 1, overrides: asKnown(new Map<string, string>()) }
+  const contents: ClusterContents = { brokers: 3, topics: new Map(topics.map((name) => [name, held])), complete: asKnown(true), defaults: UNKNOWN_VALUE }
+  return { ...survey, contents: asKnown(contents) }
 }
 
 describe('operators that mind topics', () => {
   it('are not named if there is no sign of them', () => {
-    expect(topicOperators(holding(healthy(), 'orders'), ['orders'])).toEqual([])
-    expect(topicOperators(onKubernetes(null), ['orders'])).toEqual([])
+    expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders'), ['orders'])).toEqual([])
+    expect(listTopicOperatorWarnings(onKubernetes(null), ['orders'])).toEqual([])
     // It puts back what it declared, which are no topics.
-    expect(topicOperators(onKubernetes(argo), ['orders'])).toEqual([])
+    expect(listTopicOperatorWarnings(onKubernetes(argo), ['orders'])).toEqual([])
   })
 
   it('are named once if they run the brokers, with the command that stops them from managing topics', () => {
-    const notes = topicOperators(onKubernetes(strimzi), [])
+    const notes = listTopicOperatorWarnings(onKubernetes(strimzi), [])
     expect(notes).toEqual([
       expect.stringMatching(/^Strimzi runs these brokers\. .*First: kubectl -n kafka annotate kafkatopics --all strimzi.io\/managed="false"; /),
     ])
@@ -49,17 +49,19 @@ describe('operators that mind topics', () => {
   it('are unknown if kdr cannot see which tool runs the brokers', () => {
     const survey = onKubernetes(null)
     const broker = survey.members.known ? survey.members.value.find(({ roles }) => roles.includes('broker'))?.name : undefined
-    expect(topicOperators({ ...survey, members: blind }, [])).toEqual([
+    expect(listTopicOperatorWarnings({ ...survey, members: UNKNOWN_VALUE }, [])).toEqual([
       expect.stringMatching(/kdr cannot tell whether an operator manages the topics: the port timed out; .*kubectl get kafkatopics/),
     ])
-    expect(topicOperators(changeMember(survey, broker ?? '', { owner: blind }), [])).toEqual([expect.stringContaining('cannot tell whether')])
-    expect(topicOperators({ ...healthy(), members: blind }, [])).toEqual([])
+    expect(listTopicOperatorWarnings(changeNode(survey, broker ?? '', { owner: UNKNOWN_VALUE }), [])).toEqual([expect.stringContaining('cannot tell whether')])
+    expect(listTopicOperatorWarnings({ ...makeHealthySurvey(), members: UNKNOWN_VALUE }, [])).toEqual([])
   })
 
   it('are told of by what they keep in topics, here or where the backup was made', () => {
-    expect(topicOperators(holding(healthy(), 'orders', STORE), [STORE])).toEqual([
+    expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders', STORE), [STORE])).toEqual([
       expect.stringMatching(/^this cluster has __strimzi_store_topic: .*deletes topics .*stop Strimzi's Topic Operator/),
     ])
-    expect(topicOperators(holding(healthy(), 'orders'), ['orders', STORE])).toEqual([expect.stringMatching(/^the backup's cluster had __strimzi_store_topic/)])
+    expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders'), ['orders', STORE])).toEqual([
+      expect.stringMatching(/^the backup's cluster had __strimzi_store_topic/),
+    ])
   })
 })

@@ -1,13 +1,13 @@
 // A voter of which its leader has heard nothing: unknown a moment after an election, at risk once there was time for a fetch.
 import { expect, it } from 'vitest'
-import { memberStopGuards } from '../../../../src/judgement/guards/quorum-guards.ts'
+import { quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnose } from '../../../../src/scenarios/diagnose.ts'
-import { changeQuorum, healthy, seen } from '../../../helpers/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { asKnown, changeQuorum, makeHealthySurvey } from '../../../helpers/survey.ts'
 
 const voting = (never: boolean): Survey =>
-  changeQuorum(healthy('kraft'), {
-    voters: seen(
+  changeQuorum(makeHealthySurvey('kraft'), {
+    voters: asKnown(
       [101, 102, 103].map((id) => {
         const ago = id === 103 ? null : 0
         return { id, logEndOffset: 1n, lastFetchAgo: ago, lastCaughtUpAgo: ago, ...(id === 103 && never ? { neverFetched: true as const } : {}) }
@@ -15,17 +15,17 @@ const voting = (never: boolean): Survey =>
     ),
   })
 
-const mayStop = (now: Survey): boolean => memberStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
+const mayStop = (now: Survey): boolean => quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
 
 it('is repaired by the recovery of the quorum once it is known not to take part', () => {
-  expect(diagnose(voting(true))).toMatchObject({ verdict: 'at-risk', next: ['recover', 'zookeeper', '--cluster', 'lab'] })
+  expect(diagnoseCluster(voting(true))).toMatchObject({ verdict: 'at-risk', next: ['recover', 'zookeeper', '--cluster', 'lab'] })
 })
 
 it('is unknown until then, never healthy', () => {
-  expect(diagnose(voting(false))).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('elected a moment ago') })
+  expect(diagnoseCluster(voting(false))).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('elected a moment ago') })
 })
 
 it('keeps every other controller from being stopped, either way', () => {
-  expect(mayStop(healthy('kraft'))).toBe(true)
+  expect(mayStop(makeHealthySurvey('kraft'))).toBe(true)
   expect([mayStop(voting(true)), mayStop(voting(false))]).toEqual([false, false])
 })

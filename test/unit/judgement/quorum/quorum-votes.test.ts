@@ -1,14 +1,14 @@
 // A vote of a dynamic quorum (KIP-853) moves from a lost disk to the one in its place: only when the others hold the quorum without it.
 import { describe, expect, it } from 'vitest'
-import { isAct } from '../../../../src/engine/step.ts'
-import { judgeQuorum } from '../../../../src/judgement/quorum/quorum-case.ts'
-import type { Voter } from '../../../../src/model/kraft.ts'
+import { isWriteStep } from '../../../../src/engine/step.ts'
+import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
+import type { QuorumVoter } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
-import { moveVote } from '../../../../src/steps/quorum/votes.ts'
-import { blind, changeQuorum, healthy, seen } from '../../../helpers/survey.ts'
+import { transferVote } from '../../../../src/steps/quorum/votes.ts'
+import { asKnown, changeQuorum, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
-const voter = (id: number, lastFetchAgo: number | null, directoryId: string): Voter => ({
+const voter = (id: number, lastFetchAgo: number | null, directoryId: string): QuorumVoter => ({
   id,
   logEndOffset: 9n,
   lastFetchAgo,
@@ -20,50 +20,50 @@ const voter = (id: number, lastFetchAgo: number | null, directoryId: string): Vo
 
 /** Controller 102 came back on a new disk, and follows without a vote. */
 const renewed = (third: number | null = 10): Survey =>
-  changeQuorum(healthy('kraft'), {
-    voters: seen([voter(101, 0, 'disk-101'), voter(102, null, 'old-102'), voter(103, third, 'disk-103')]),
+  changeQuorum(makeHealthySurvey('kraft'), {
+    voters: asKnown([voter(101, 0, 'disk-101'), voter(102, null, 'old-102'), voter(103, third, 'disk-103')]),
     observers: [voter(1, 20, 'disk-1'), voter(102, 20, 'new-102')],
   })
 
 const TARGET = { member: 'ctl2', id: 102, gone: 'old-102', fresh: 'new-102', listeners: [] }
-const step = moveVote(TARGET)
+const step = transferVote(TARGET)
 const refusals = (now: Survey): readonly string[] =>
-  isAct(step)
-    ? step.guards.flatMap((guard) => (guard.check(now, TARGET) === null ? [] : [`${guard.name} ${guard.check(now, TARGET)?.blind ?? ''}`.trim()]))
+  isWriteStep(step)
+    ? step.guards.flatMap((guard) => (guard.check(now, TARGET) === null ? [] : [`${guard.name} ${guard.check(now, TARGET)?.lacksData ?? ''}`.trim()]))
     : []
 
 describe('the vote of a lost disk', () => {
   it('is found, although its controller runs and follows', () => {
-    expect(judgeQuorum(renewed())).toMatchObject({ target: { case: 'held', broken: [{ voteless: true }] } })
+    expect(classifyQuorumFailure(renewed())).toMatchObject({ target: { case: 'held', broken: [{ voteless: true }] } })
   })
 
   it('is moved while the others take part, and not while one is silent or nothing was seen', () => {
     expect(refusals(renewed())).toEqual([])
     expect(refusals(renewed(60_000))).toEqual(['G5'])
-    expect(refusals({ ...renewed(), coordination: blind })).toEqual(['G5 true'])
+    expect(refusals({ ...renewed(), coordination: UNKNOWN_VALUE })).toEqual(['G5 true'])
   })
 
   it('is given to the new disk after a run that had only taken it from the old one', async () => {
-    const neither = changeQuorum(healthy('kraft'), {
-      voters: seen([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]),
+    const neither = changeQuorum(makeHealthySurvey('kraft'), {
+      voters: asKnown([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]),
       observers: [voter(1, 20, 'disk-1'), voter(102, 20, 'new-102')],
     })
     const asked: string[] = []
     const kafka = { removeVoter: async () => void asked.push('remove'), addVoter: async () => void asked.push('add') }
     const world = (now: Survey) => ({ survey: async () => now, clock: { monotonic: () => 0 }, change: { kafka } }) as unknown as ReadWorld & WriteWorld
     expect(await step.resolve(world(neither))).toEqual({ target: TARGET })
-    expect(await step.resolve(world(healthy('kraft')))).toHaveProperty('nothing')
+    expect(await step.resolve(world(makeHealthySurvey('kraft')))).toHaveProperty('nothing')
     const never = new AbortController().signal
-    if (isAct(step)) for (const now of [neither, renewed()]) await step.act(world(now), TARGET, never)
+    if (isWriteStep(step)) for (const now of [neither, renewed()]) await step.act(world(now), TARGET, never)
     expect(asked).toEqual(['add', 'remove', 'add'])
   })
 
   it('has moved once the new disk has it, and says what to do while neither has', () => {
-    const state = (voters: readonly Voter[]) => step.done(changeQuorum(healthy('kraft'), { voters: seen(voters) }), TARGET).state
+    const state = (voters: readonly QuorumVoter[]) => step.done(changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown(voters) }), TARGET).state
     expect(state([voter(101, 0, 'disk-101'), voter(102, 5, 'new-102'), voter(103, 1, 'disk-103')])).toBe('done')
-    const neither = changeQuorum(healthy('kraft'), { voters: seen([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]) })
-    expect(step.done(neither, TARGET).hopeless).toContain('add-controller')
+    const neither = changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]) })
+    expect(step.done(neither, TARGET).fatalReason).toContain('add-controller')
     expect(state([voter(101, 0, 'disk-101'), voter(102, null, 'old-102'), voter(103, 1, 'disk-103')])).toBe('not-started')
-    expect(step.done({ ...healthy('kraft'), coordination: blind }, TARGET).state).toBe('unknown')
+    expect(step.done({ ...makeHealthySurvey('kraft'), coordination: UNKNOWN_VALUE }, TARGET).state).toBe('unknown')
   })
 })

@@ -2,31 +2,39 @@
 // that could not be read never count as good news.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { memberStartGuards, memberStopGuards, startsWith } from '../../../../src/judgement/guards/quorum-guards.ts'
-import { quorumChecks, quorumOf, stands } from '../../../../src/judgement/quorum/quorum.ts'
-import { judgeQuorum } from '../../../../src/judgement/quorum/quorum-case.ts'
-import { identityProblem } from '../../../../src/judgement/quorum/quorum-identity.ts'
-import { behind, epochsOf } from '../../../../src/judgement/quorum/quorum-record.ts'
+import { listCoStartedPods, quorumStartGuards, quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
+import { findClusterMismatch } from '../../../../src/judgement/quorum/identity.ts'
+import { getHighestLeaderEpochs, listStaleEpochs } from '../../../../src/judgement/quorum/stale-metadata.ts'
+import { checkQuorumHealth, classifyQuorumFailure, getQuorumStatus, isQuorumNodeBack } from '../../../../src/judgement/quorum/status.ts'
 import { type Known, unknown } from '../../../../src/model/known.ts'
-import type { Member, MemberState, Volume } from '../../../../src/model/member.ts'
-import { memberOf, type Survey } from '../../../../src/model/survey.ts'
-import { BY, changeMember, changeQuorum, changeVolume, changeZooKeeper, dimmed, healthy, seen } from '../../../helpers/survey.ts'
+import type { ClusterNode, NodeState, NodeVolume } from '../../../../src/model/node.ts'
+import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  changeQuorum,
+  changeVolume,
+  changeZooKeeper,
+  listUnknownVariants,
+  makeHealthySurvey,
+  TEST_SOURCE,
+} from '../../../helpers/survey.ts'
 
 const NAMES = ['zk1', 'zk2', 'zk3'] as const
 
 interface One {
   readonly disk: 'intact' | 'blank' | 'unknown'
-  readonly state: MemberState
+  readonly state: NodeState
 }
 
 /** An ensemble without a quorum, member by member. */
 const lostWith = (ones: readonly One[]): Survey => {
-  const servers = ones.map((_, at) => ({ member: `zk${at + 1}`, id: seen(at + 1), mode: seen('not-serving' as const), syncedFollowers: seen(null) }))
-  const base = changeZooKeeper(healthy(), { quorum: seen(false), servers, clusterId: unknown('no quorum', BY) })
+  const servers = ones.map((_, at) => ({ member: `zk${at + 1}`, id: asKnown(at + 1), mode: asKnown('not-serving' as const), syncedFollowers: asKnown(null) }))
+  const base = changeZooKeeper(makeHealthySurvey(), { quorum: asKnown(false), servers, clusterId: unknown('no quorum', TEST_SOURCE) })
   return ones.reduce((survey, { disk, state }, at) => {
     const name = `zk${at + 1}`
-    const withDisk = changeVolume(survey, name, { state: disk === 'unknown' ? unknown('not read', BY) : seen(disk), clusterId: seen(null) })
-    return changeMember(withDisk, name, { state: seen(state), uid: seen(state === 'stopped' ? null : 'uid') })
+    const withDisk = changeVolume(survey, name, { state: disk === 'unknown' ? unknown('not read', TEST_SOURCE) : asKnown(disk), clusterId: asKnown(null) })
+    return changeNode(withDisk, name, { state: asKnown(state), uid: asKnown(state === 'stopped' ? null : 'uid') })
   }, base)
 }
 
@@ -35,8 +43,8 @@ const one = fc.record({
   state: fc.constantFrom('running' as const, 'stopped' as const, 'pending' as const),
 })
 const target = (member: string) => ({ member, clusterId: null })
-const mayStart = (now: Survey, member: string) => memberStartGuards().every((guard) => guard.check(now, target(member)) === null)
-const mayStop = (now: Survey, member: string) => memberStopGuards().every((guard) => guard.check(now, target(member)) === null)
+const mayStart = (now: Survey, member: string) => quorumStartGuards().every((guard) => guard.check(now, target(member)) === null)
+const mayStop = (now: Survey, member: string) => quorumStopGuards().every((guard) => guard.check(now, target(member)) === null)
 
 describe('starting a member', () => {
   it('never creates a majority without data, for any set of running nodes', () => {
@@ -75,11 +83,11 @@ describe('starting a member', () => {
   })
 
   it('is refused for now if the disk of a running node could not be read, and for good if no disk can be read', () => {
-    const refusal = (now: Survey, name: string) => memberStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
+    const refusal = (now: Survey, name: string) => quorumStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
     const [running, stopped] = (['running', 'stopped'] as const).map((state) => ({ disk: 'unknown' as const, state }))
     if (running === undefined || stopped === undefined) throw new Error('there are two')
-    expect(refusal(lostWith([running, stopped, stopped]), 'zk2')).toMatchObject({ guard: 'G2', blind: true })
-    expect(refusal(lostWith([{ disk: 'blank', state: 'running' }, stopped, stopped]), 'zk2')?.blind).toBeUndefined()
+    expect(refusal(lostWith([running, stopped, stopped]), 'zk2')).toMatchObject({ guard: 'G2', lacksData: true })
+    expect(refusal(lostWith([{ disk: 'blank', state: 'running' }, stopped, stopped]), 'zk2')?.lacksData).toBeUndefined()
   })
 
   it('of a set that was scaled down counts those that are started with it', () => {
@@ -97,61 +105,64 @@ describe('starting a member', () => {
       { disk: 'blank', state: 'stopped' },
       { disk: 'intact', state: 'stopped' },
     ])
-    const rename = (member: Member, at: number): Member => ({
+    const rename = (member: ClusterNode, at: number): ClusterNode => ({
       ...member,
       name: `zookeeper-${at}`,
-      workload: seen(workload),
-      waiting: seen({ reason: 'ScaledDown', message: '' }),
+      workload: asKnown(workload),
+      waiting: asKnown({ reason: 'ScaledDown', message: '' }),
     })
     const members = base.members.known ? base.members.value : []
-    const now: Survey = { ...base, members: seen(members.map((member, at) => (at < 3 ? rename(member, at) : member))) }
-    expect(startsWith(now, 'zookeeper-2')).toEqual(['zookeeper-0', 'zookeeper-1'])
-    expect(memberStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))?.guard)).toContain('G2')
+    const now: Survey = { ...base, members: asKnown(members.map((member, at) => (at < 3 ? rename(member, at) : member))) }
+    expect(listCoStartedPods(now, 'zookeeper-2')).toEqual(['zookeeper-0', 'zookeeper-1'])
+    expect(quorumStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))?.guard)).toContain('G2')
   })
 
   it('with data is not started under an ensemble that was founded on empty disks', () => {
-    const of = (clusterId: string | null) => changeMember(changeZooKeeper(healthy(), { clusterId: seen(clusterId) }), 'zk1', { state: seen('stopped') })
-    const refused = (now: Survey) => memberStartGuards().flatMap((guard) => guard.check(now, target('zk1')) ?? [])
+    const of = (clusterId: string | null) =>
+      changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(clusterId) }), 'zk1', { state: asKnown('stopped') })
+    const refused = (now: Survey) => quorumStartGuards().flatMap((guard) => guard.check(now, target('zk1')) ?? [])
     expect(refused(of(null))).toContainEqual(
       expect.objectContaining({ guard: 'G2', protects: ['zk1'], because: expect.stringContaining('have no cluster data') }),
     )
-    expect(refused(healthy()).filter(({ guard }) => guard === 'G2')).toEqual([])
+    expect(refused(makeHealthySurvey()).filter(({ guard }) => guard === 'G2')).toEqual([])
   })
 
   it('is refused while kdr cannot tell which cluster the running ensemble has', () => {
-    const held = changeMember(changeZooKeeper(healthy(), { clusterId: unknown('the session was lost', BY) }), 'zk1', { state: seen('stopped') })
-    const refused = memberStartGuards().flatMap((guard) => guard.check(held, target('zk1')) ?? [])
-    expect(refused).toMatchObject([{ guard: 'CLUSTER', blind: true, force: null }])
+    const held = changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: unknown('the session was lost', TEST_SOURCE) }), 'zk1', {
+      state: asKnown('stopped'),
+    })
+    const refused = quorumStartGuards().flatMap((guard) => guard.check(held, target('zk1')) ?? [])
+    expect(refused).toMatchObject([{ guard: 'CLUSTER', lacksData: true, force: null }])
   })
 
   it('is refused in a cluster that has become another one', () => {
-    const other = changeZooKeeper(healthy(), { clusterId: seen('other') })
-    expect(identityProblem(other, null)).toContain('cluster.id other')
-    expect(identityProblem(changeZooKeeper(healthy(), { clusterId: seen(null) }), null)).toContain('no cluster.id')
+    const other = changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown('other') })
+    expect(findClusterMismatch(other, null)).toContain('cluster.id other')
+    expect(findClusterMismatch(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(null) }), null)).toContain('no cluster.id')
     expect(mayStart(other, 'zk1')).toBe(false)
-    expect(judgeQuorum(other)).toMatchObject({ blocked: expect.stringContaining('cluster.id') })
-    expect(identityProblem(healthy(), null)).toBeNull()
-    expect(identityProblem(healthy(), 'another')).not.toBeNull()
+    expect(classifyQuorumFailure(other)).toMatchObject({ blocked: expect.stringContaining('cluster.id') })
+    expect(findClusterMismatch(makeHealthySurvey(), null)).toBeNull()
+    expect(findClusterMismatch(makeHealthySurvey(), 'another')).not.toBeNull()
   })
 })
 
 describe('stopping a member', () => {
   const without = (survey: Survey, name: string): Survey =>
-    changeZooKeeper(changeMember(survey, name, { state: seen('stopped'), uid: seen(null) }), {
+    changeZooKeeper(changeNode(survey, name, { state: asKnown('stopped'), uid: asKnown(null) }), {
       servers: NAMES.map((each, at) => ({
         member: each,
-        id: seen(at),
-        mode: seen(each === name ? 'not-serving' : each === 'zk3' ? 'leader' : 'follower'),
-        syncedFollowers: seen(each === 'zk3' ? 1 : null),
+        id: asKnown(at),
+        mode: asKnown(each === name ? 'not-serving' : each === 'zk3' ? 'leader' : 'follower'),
+        syncedFollowers: asKnown(each === 'zk3' ? 1 : null),
       })),
     })
 
   it('is never a second one', () => {
-    expect(mayStop(healthy(), 'zk1')).toBe(true)
-    expect(mayStop(without(healthy(), 'zk2'), 'zk1')).toBe(false)
-    expect(mayStop(healthy('kraft'), 'ctl1')).toBe(true)
-    const silent = changeQuorum(healthy('kraft'), {
-      voters: seen([101, 102, 103].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 103 ? 60_000 : 0, lastCaughtUpAgo: 0 }))),
+    expect(mayStop(makeHealthySurvey(), 'zk1')).toBe(true)
+    expect(mayStop(without(makeHealthySurvey(), 'zk2'), 'zk1')).toBe(false)
+    expect(mayStop(makeHealthySurvey('kraft'), 'ctl1')).toBe(true)
+    const silent = changeQuorum(makeHealthySurvey('kraft'), {
+      voters: asKnown([101, 102, 103].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 103 ? 60_000 : 0, lastCaughtUpAgo: 0 }))),
     })
     expect(mayStop(silent, 'ctl2')).toBe(false)
   })
@@ -162,7 +173,7 @@ describe('the record that came back', () => {
     const epochs = fc.dictionary(fc.constantFrom('orders-0', 'orders-1', 'a-b-2'), fc.nat(5))
     fc.assert(
       fc.property(epochs, epochs, (before, after) => {
-        const old = behind(before, new Map(Object.entries(after)))
+        const old = listStaleEpochs(before, new Map(Object.entries(after)))
         for (const [name, epoch] of Object.entries(before)) expect(old.includes(name)).toBe(!(name in after) || (after[name] ?? 0) < epoch)
         expect(old.every((name) => name in before)).toBe(true)
       }),
@@ -174,8 +185,8 @@ describe('the record that came back', () => {
       { broker: 1, end: 5, epoch: 4 },
       { broker: 2, end: 5, epoch: null },
     ]
-    expect(epochsOf(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 3, local }]]))).toEqual({ 'orders-0': 4 })
-    expect(epochsOf(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 7, local }]]))).toEqual({ 'orders-0': 7 })
+    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 3, local }]]))).toEqual({ 'orders-0': 4 })
+    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 7, local }]]))).toEqual({ 'orders-0': 7 })
   })
 })
 
@@ -190,7 +201,7 @@ describe('judging the quorum', () => {
     ['4a', ['unknown', 'unknown', 'unknown']],
     ['4c', ['blank', 'blank', 'blank']],
   ] as const)('is %s where the disks are %s', (which, disks) => {
-    const judged = judgeQuorum(lostWith(disks.map(stopped)))
+    const judged = classifyQuorumFailure(lostWith(disks.map(stopped)))
     expect(judged).toMatchObject({ target: { case: which } })
     const order = 'target' in judged ? judged.target.broken.map(({ disk }) => disk) : []
     expect(order).toEqual([...order].sort((a, b) => ['intact', 'unknown', 'blank'].indexOf(a) - ['intact', 'unknown', 'blank'].indexOf(b)))
@@ -199,68 +210,68 @@ describe('judging the quorum', () => {
   it('names how far each disk reaches, and repairs the one that reaches furthest first', () => {
     const lost = lostWith([stopped('intact'), stopped('intact'), stopped('intact')])
     const reaching = (['zk1', 'zk2'] as const).reduce((now, name, at) => changeVolume(now, name, { zxid: at === 0 ? 0x10n : 0x100000002n }), lost)
-    const judged = judgeQuorum(reaching)
+    const judged = classifyQuorumFailure(reaching)
     expect(judged).toMatchObject({ target: { because: expect.stringContaining('at least zk1 to zxid 0x10, zk2 to zxid 0x100000002') } })
     expect('target' in judged && judged.target.broken.map(({ name }) => name)).toEqual(['zk2', 'zk1', 'zk3'])
   })
 
   it('of controllers hands over where a majority is empty', () => {
-    const lost = changeQuorum(healthy('kraft'), { quorum: seen(false) })
-    const empty = ['ctl2', 'ctl3'].reduce((survey, name) => changeVolume(survey, name, { state: seen('blank'), clusterId: seen(null) }), lost)
-    expect(judgeQuorum(lost)).toMatchObject({ target: { case: 'kraft' } })
-    expect(judgeQuorum(empty)).toMatchObject({ target: { case: 'kraft-lost' } })
+    const lost = changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false) })
+    const empty = ['ctl2', 'ctl3'].reduce((survey, name) => changeVolume(survey, name, { state: asKnown('blank'), clusterId: asKnown(null) }), lost)
+    expect(classifyQuorumFailure(lost)).toMatchObject({ target: { case: 'kraft' } })
+    expect(classifyQuorumFailure(empty)).toMatchObject({ target: { case: 'kraft-lost' } })
   })
 
   it('finds nothing to recover in a whole one, and says nothing where it could not see', () => {
-    expect(judgeQuorum(healthy())).toMatchObject({ blocked: expect.stringContaining('nothing to recover') })
+    expect(classifyQuorumFailure(makeHealthySurvey())).toMatchObject({ blocked: expect.stringContaining('nothing to recover') })
     for (const kind of ['zookeeper', 'kraft'] as const) {
-      for (const { path, survey } of dimmed(healthy(kind))) {
-        expect('target' in judgeQuorum(survey) && !survey.members.known, path).toBe(false)
-        const [check] = quorumChecks(survey)
+      for (const { path, survey } of listUnknownVariants(makeHealthySurvey(kind))) {
+        expect('target' in classifyQuorumFailure(survey) && !survey.members.known, path).toBe(false)
+        const [check] = checkQuorumHealth(survey)
         expect(check?.result, path).not.toBe('FAIL')
       }
     }
   })
 
   it('passes only if every node serves in sync, by srvr alone', () => {
-    expect(quorumChecks(healthy())).toMatchObject([{ result: 'PASS' }])
+    expect(checkQuorumHealth(makeHealthySurvey())).toMatchObject([{ result: 'PASS' }])
     const told = (epochs: readonly bigint[], leader: 'leader' | null = 'leader') =>
-      changeZooKeeper(healthy(), {
+      changeZooKeeper(makeHealthySurvey(), {
         servers: NAMES.map((member, at) => {
-          const mode = at < 2 ? seen('follower' as const) : leader === null ? unknown('no answer', BY) : seen(leader)
-          return { member, id: seen(at), mode, syncedFollowers: unknown('not in the whitelist', BY), zxid: seen((epochs[at] ?? 0n) << 32n) }
+          const mode = at < 2 ? asKnown('follower' as const) : leader === null ? unknown('no answer', TEST_SOURCE) : asKnown(leader)
+          return { member, id: asKnown(at), mode, syncedFollowers: unknown('not in the whitelist', TEST_SOURCE), zxid: asKnown((epochs[at] ?? 0n) << 32n) }
         }),
       })
-    expect(quorumChecks(told([5n, 5n, 5n]))).toMatchObject([{ result: 'PASS' }])
-    expect(quorumChecks(told([5n, 5n, 5n], null))).toMatchObject([{ result: 'UNKNOWN' }])
+    expect(checkQuorumHealth(told([5n, 5n, 5n]))).toMatchObject([{ result: 'PASS' }])
+    expect(checkQuorumHealth(told([5n, 5n, 5n], null))).toMatchObject([{ result: 'UNKNOWN' }])
     const behind = told([4n, 5n, 5n])
-    expect(quorumChecks(behind)).toMatchObject([{ result: 'UNKNOWN' }])
-    const quorum = quorumOf(behind)
-    expect(quorum.known && stands(quorum.value, 'zk1')).toBe(false)
+    expect(checkQuorumHealth(behind)).toMatchObject([{ result: 'UNKNOWN' }])
+    const quorum = getQuorumStatus(behind)
+    expect(quorum.known && isQuorumNodeBack(quorum.value, 'zk1')).toBe(false)
   })
 })
 
 describe('the disks of controllers', () => {
-  const lost = (state: Known<'intact' | 'blank' | 'gone'>, more: readonly Partial<Volume>[] = []): Survey =>
+  const lost = (state: Known<'intact' | 'blank' | 'gone'>, more: readonly Partial<NodeVolume>[] = []): Survey =>
     ['ctl1', 'ctl2', 'ctl3'].reduce(
       (survey, name) => {
-        const [own] = memberOf(survey, name)?.volumes ?? []
+        const [own] = findNodeByName(survey, name)?.volumes ?? []
         if (own === undefined) throw new Error(name)
         const volumes = [{ ...own, state }, ...more.map((change, at) => ({ ...own, name: `data${at + 2}`, ...change }))]
-        return changeMember(survey, name, { state: seen('stopped'), uid: seen(null), volumes })
+        return changeNode(survey, name, { state: asKnown('stopped'), uid: asKnown(null), volumes })
       },
-      changeQuorum(healthy('kraft'), { quorum: seen(false) }),
+      changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false) }),
     )
 
   it('that could not be read are counted separately from lost ones', () => {
-    const judged = judgeQuorum(lost(unknown('nothing mounts them', BY)))
+    const judged = classifyQuorumFailure(lost(unknown('nothing mounts them', TEST_SOURCE)))
     expect(judged).toMatchObject({ target: { case: 'kraft', because: expect.stringContaining('the disk of ctl1, ctl2, ctl3 could not be read yet') } })
     expect(JSON.stringify(judged)).not.toContain('0 of 3')
-    expect(judgeQuorum(lost(seen('blank')))).toMatchObject({ target: { case: 'kraft-lost' } })
+    expect(classifyQuorumFailure(lost(asKnown('blank')))).toMatchObject({ target: { case: 'kraft-lost' } })
   })
 
   it('are judged together: a formatted directory beside the one with the log is no loss', () => {
-    expect(judgeQuorum(lost(seen('intact'), [{ state: seen('blank') }]))).toMatchObject({
+    expect(classifyQuorumFailure(lost(asKnown('intact'), [{ state: asKnown('blank') }]))).toMatchObject({
       target: { case: 'kraft', because: expect.stringContaining('3 of 3') },
     })
   })

@@ -2,8 +2,8 @@
 // start order that would do so, and not at all if the disks have changed since.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Disks, judgeRestore, type KafkaRecord, recordOf } from '../../../../src/judgement/quorum/snapshot-fits.ts'
-import type { ReplicaOnDisk } from '../../../../src/model/replicas.ts'
+import { parseZooKeeperMetadata, planSnapshotRestore, type ReplicasByBroker, type ZooKeeperMetadata } from '../../../../src/judgement/quorum/stale-metadata.ts'
+import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 
 const replica = (partition: number, change: Partial<ReplicaOnDisk> = {}): ReplicaOnDisk => ({
   topic: 'orders',
@@ -19,13 +19,13 @@ const replica = (partition: number, change: Partial<ReplicaOnDisk> = {}): Replic
   producerId: null,
   ...change,
 })
-const record = (isrs: readonly (readonly number[])[], change: Partial<KafkaRecord> = {}): KafkaRecord => ({
+const record = (isrs: readonly (readonly number[])[], change: Partial<ZooKeeperMetadata> = {}): ZooKeeperMetadata => ({
   clusterId: 'c',
   topics: new Map([['orders', { id: 'id', partitions: new Map(isrs.map((isr, at) => [at, { replicas: [1, 2, 3], isr, leaderEpoch: 3 }])) }]]),
   producerIds: 999n,
   ...change,
 })
-const disks = (...ends: readonly (readonly number[])[]): Disks => {
+const disks = (...ends: readonly (readonly number[])[]): ReplicasByBroker => {
   const committed = (ends[0] ?? []).map((_, at) => [...ends.map((of) => of[at] ?? 0)].sort((a, b) => b - a)[0] ?? 0)
   return new Map(
     ends.map((of, at) => [at + 1, of.map((end, partition) => replica(partition, { end, highWatermark: Math.min(end, committed[partition] ?? 0) }))]),
@@ -34,7 +34,7 @@ const disks = (...ends: readonly (readonly number[])[]): Disks => {
 
 describe('a record put back', () => {
   it('as new as the disks may be, in any order', () => {
-    expect(judgeRestore(record([[1, 2, 3]]), disks([10], [10], [10]))).toMatchObject({
+    expect(planSnapshotRestore(record([[1, 2, 3]]), disks([10], [10], [10]))).toMatchObject({
       problems: [],
       order: [1, 2, 3],
       late: [],
@@ -42,13 +42,13 @@ describe('a record put back', () => {
   })
 
   it('starts brokers that lack records last', () => {
-    expect(judgeRestore(record([[1, 2, 3]]), disks([4], [10], [10]))).toMatchObject({ problems: [], order: [2, 3, 1], late: [1] })
+    expect(planSnapshotRestore(record([[1, 2, 3]]), disks([4], [10], [10]))).toMatchObject({ problems: [], order: [2, 3, 1], late: [1] })
   })
 
   it('may not if no replica that it would elect has every committed record, or if each one lacks some', () => {
-    expect(judgeRestore(record([[1]]), disks([4], [10], [10])).problems).toEqual([expect.stringContaining('no replica that the snapshot would elect')])
+    expect(planSnapshotRestore(record([[1]]), disks([4], [10], [10])).problems).toEqual([expect.stringContaining('no replica that the snapshot would elect')])
     expect(
-      judgeRestore(
+      planSnapshotRestore(
         record([
           [1, 2],
           [1, 2],
@@ -64,14 +64,14 @@ describe('a record put back', () => {
       [1, 3],
       [1, 3],
     ])
-    expect(judgeRestore(missing2, disks([10, 10], [10, 10], [10, 10]))).toMatchObject({ order: [1, 3, 2] })
-    expect(judgeRestore(missing2, disks([10, 10], [10, 10], [10, 10]), beside)).toMatchObject({ problems: [], order: [1, 2, 3] })
+    expect(planSnapshotRestore(missing2, disks([10, 10], [10, 10], [10, 10]))).toMatchObject({ order: [1, 3, 2] })
+    expect(planSnapshotRestore(missing2, disks([10, 10], [10, 10], [10, 10]), beside)).toMatchObject({ problems: [], order: [1, 2, 3] })
     const last2 = record([
       [1, 2],
       [2, 3],
     ])
-    expect(judgeRestore(last2, disks([10, 0], [4, 3], [0, 10]))).toMatchObject({ problems: [], order: [1, 3, 2], late: [2] })
-    expect(judgeRestore(last2, disks([10, 0], [4, 3], [0, 10]), beside).problems).toEqual([expect.stringContaining('unbroken range of ordinals')])
+    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]))).toMatchObject({ problems: [], order: [1, 3, 2], late: [2] })
+    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]), beside).problems).toEqual([expect.stringContaining('unbroken range of ordinals')])
   })
 
   it.each([
@@ -81,11 +81,11 @@ describe('a record put back', () => {
     ['has handed out fewer producer ids', {}, { producerId: 1000n }, 'producer id 1000'],
   ])('may not where it %s', (_, change, own, why) => {
     const now = new Map([[1, [replica(0, own)]]])
-    expect(judgeRestore(record([[1]], change), now).problems).toEqual([expect.stringContaining(why)])
+    expect(planSnapshotRestore(record([[1]], change), now).problems).toEqual([expect.stringContaining(why)])
   })
 
   it('says what it brings back that no disk has', () => {
-    expect(judgeRestore(record([[1]]), new Map([[1, []]]))).toMatchObject({ problems: [], revived: ['orders'] })
+    expect(planSnapshotRestore(record([[1]]), new Map([[1, []]]))).toMatchObject({ problems: [], revived: ['orders'] })
   })
 
   it('starts no broker that could be elected without committed records, for any contents of the disks', () => {
@@ -93,7 +93,7 @@ describe('a record put back', () => {
     const isrs = fc.array(fc.subarray([1, 2, 3], { minLength: 1 }), { minLength: 3, maxLength: 3 })
     fc.assert(
       fc.property(ends, isrs, (of, isr) => {
-        const { problems, order } = judgeRestore(record(isr), disks(...of))
+        const { problems, order } = planSnapshotRestore(record(isr), disks(...of))
         if (problems.length > 0) return
         expect([...order].sort()).toEqual([1, 2, 3])
         for (const [partition, own] of isr.entries()) {
@@ -108,7 +108,7 @@ describe('a record put back', () => {
 describe('what znodes say of Kafka', () => {
   it('is the topics, who may be elected, and the producer ids handed out', () => {
     const json = (value: unknown) => Buffer.from(JSON.stringify(value))
-    const found = recordOf(
+    const found = parseZooKeeperMetadata(
       new Map([
         ['/cluster/id', json({ version: '1', id: 'abc' })],
         ['/brokers/topics/orders', json({ partitions: { 0: [1, 2] }, topic_id: 'x', version: 3 })],

@@ -1,78 +1,103 @@
 // The loss figure of a recovery: a number only with a replica that served throughout, or with log ends from before and after.
 import { describe, expect, it } from 'vitest'
-import { compareExposed, runningInSync } from '../../../../src/judgement/replicas/compare.ts'
-import { type Baseline, type EpochEnd, epochKey, measureLoss, recordEnds, recordInSync } from '../../../../src/judgement/replicas/loss.ts'
+import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
+import {
+  buildIsrBaseline,
+  buildPartitionBaseline,
+  type LeaderEpochEnd,
+  measureRecordLoss,
+  type RecordLossBaseline,
+  toEpochKey,
+} from '../../../../src/judgement/loss/measure.ts'
+import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import { valueOr } from '../../../../src/model/known.ts'
 import type { PartitionRow, TopicInfo } from '../../../../src/model/partitions.ts'
-import type { ReplicaOnDisk } from '../../../../src/model/replicas.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { factsOf, log, removed } from '../../../helpers/replicas.ts'
-import { blind, changeMember, dead, dimmed, healthy, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
+import {
+  asKnown,
+  changeNode,
+  listUnknownVariants,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const withOrders = (now: Survey, change: Partial<PartitionRow> = {}, info: Partial<TopicInfo> = {}): Survey => ({
   ...now,
-  partitions: table([topic('orders', info)], [row('orders', 0, [1, 2, 3], change)]),
+  partitions: makeTable([makeTopic('orders', info)], [makeRow('orders', 0, [1, 2, 3], change)]),
 })
 
-const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | null)[] = []): Baseline => ({
+const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | null)[] = []): RecordLossBaseline => ({
   processes: valueOr(before.members, []).flatMap(({ name, uid }) => (uid.known && uid.value !== null ? [{ member: name, uid: uid.value }] : [])),
-  inSync: before.partitions.known ? recordInSync(before.partitions.value, runningInSync(before, [])) : null,
-  ends: Object.fromEntries(compareExposed(before, factsOf(disks), []).map((compared) => [compared.name, recordEnds(compared)])),
+  inSync: before.partitions.known ? buildIsrBaseline(before.partitions.value, buildRunningIsrLookup(before, [])) : null,
+  ends: Object.fromEntries(compareOfflinePartitions(before, makeReplicaFacts(disks), []).map((compared) => [compared.name, buildPartitionBaseline(compared)])),
 })
 
 /** `answer`: where the leader says that epoch 4 ends. */
-const lossOf = (baseline: Baseline, now: Survey, answer?: EpochEnd) =>
-  measureLoss(now, {
+const lossOf = (baseline: RecordLossBaseline, now: Survey, answer?: LeaderEpochEnd) =>
+  measureRecordLoss(now, {
     baselines: [baseline],
-    after: new Map(answer === undefined ? [] : [[epochKey('orders-0', 4), answer]]),
+    after: new Map(answer === undefined ? [] : [[toEpochKey('orders-0', 4), answer]]),
     uncleanSeen: [],
     isOwnTopic: (name) => name === 'canary',
   })
 
-const AFTER = withOrders(healthy())
+const AFTER = withOrders(makeHealthySurvey())
 const unknownFor = (words: string) => ({ known: false, why: expect.stringContaining(words) })
 
 describe('a partition whose replica in sync served throughout', () => {
-  const before = baselineOf(withOrders(dead(healthy(), 2), { isr: [1] }))
+  const before = baselineOf(withOrders(withDeadBroker(makeHealthySurvey(), 2), { isr: [1] }))
 
   it('has lost nothing, and the figure says what it rests on', () => {
     expect(lossOf(before, AFTER)).toEqual({ known: true, value: 0, by: '1 partition: 1 served throughout, 0 compared with the disks' })
-    expect(lossOf(before, withOrders(healthy(), {}, { uncleanElection: seen(true) }))).toMatchObject({ value: 0 })
-    expect(lossOf(before, withOrders(healthy(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject({ value: 0 })
+    expect(lossOf(before, withOrders(makeHealthySurvey(), {}, { uncleanElection: asKnown(true) }))).toMatchObject({ value: 0 })
+    expect(lossOf(before, withOrders(makeHealthySurvey(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject({ value: 0 })
   })
 
-  const doubtful: readonly (readonly [string, Baseline, Survey, string])[] = [
-    ['the partitions could not be read before', baselineOf({ ...healthy(), partitions: blind }), AFTER, 'before'],
-    ['the partitions cannot be read now', before, { ...AFTER, partitions: blind }, 'could not be read'],
-    ['its broker has restarted', before, changeMember(AFTER, 'kafka1', { uid: seen('another') }), 'served throughout'],
-    ['its broker has left the ISR', before, withOrders(healthy(), { isr: [2, 3], leader: 2 }), 'served throughout'],
-    ['it has lost its leader', before, withOrders(healthy(), { isr: [1], leader: -1 }), 'served throughout'],
-    ['its topic is gone', before, { ...AFTER, partitions: table([], []) }, 'no longer exists'],
-    ['its topic was recreated', before, withOrders(healthy(), {}, { id: 'new' }), 'recreated'],
+  const doubtful: readonly (readonly [string, RecordLossBaseline, Survey, string])[] = [
+    ['the partitions could not be read before', baselineOf({ ...makeHealthySurvey(), partitions: UNKNOWN_VALUE }), AFTER, 'before'],
+    ['the partitions cannot be read now', before, { ...AFTER, partitions: UNKNOWN_VALUE }, 'could not be read'],
+    ['its broker has restarted', before, changeNode(AFTER, 'kafka1', { uid: asKnown('another') }), 'served throughout'],
+    ['its broker has left the ISR', before, withOrders(makeHealthySurvey(), { isr: [2, 3], leader: 2 }), 'served throughout'],
+    ['it has lost its leader', before, withOrders(makeHealthySurvey(), { isr: [1], leader: -1 }), 'served throughout'],
+    ['its topic is gone', before, { ...AFTER, partitions: makeTable([], []) }, 'no longer exists'],
+    ['its topic was recreated', before, withOrders(makeHealthySurvey(), {}, { id: 'new' }), 'recreated'],
     [
       'unclean election was on, and another broker leads',
-      baselineOf(withOrders(dead(healthy(), 2), { isr: [1] }, { uncleanElection: seen(true) })),
-      withOrders(healthy(), { leader: 2 }),
+      baselineOf(withOrders(withDeadBroker(makeHealthySurvey(), 2), { isr: [1] }, { uncleanElection: asKnown(true) })),
+      withOrders(makeHealthySurvey(), { leader: 2 }),
       'unclean',
     ],
-    ['unclean election is on, and another broker leads', before, withOrders(healthy(), { leader: 2 }, { uncleanElection: seen(true) }), 'unclean'],
-    ['unclean election cannot be read, and another broker leads', before, withOrders(healthy(), { leader: 2 }, { uncleanElection: blind }), 'unclean'],
+    ['unclean election is on, and another broker leads', before, withOrders(makeHealthySurvey(), { leader: 2 }, { uncleanElection: asKnown(true) }), 'unclean'],
+    [
+      'unclean election cannot be read, and another broker leads',
+      before,
+      withOrders(makeHealthySurvey(), { leader: 2 }, { uncleanElection: UNKNOWN_VALUE }),
+      'unclean',
+    ],
   ]
   it.each(doubtful)('has an unknown loss if %s, and never a known one by seeing less', (_, then, now, words) => {
     expect(lossOf(then, now)).toMatchObject(unknownFor(words))
-    for (const dim of dimmed(now)) expect(lossOf(then, dim.survey).known, dim.path).toBe(false)
+    for (const dim of listUnknownVariants(now)) expect(lossOf(then, dim.survey).known, dim.path).toBe(false)
   })
 
   it("does not count kdr's own topics", () => {
-    const withCanary = { ...AFTER, partitions: table([topic('canary'), topic('orders')], [row('canary', 0, [1]), row('orders', 0, [1, 2, 3])]) }
+    const withCanary = {
+      ...AFTER,
+      partitions: makeTable([makeTopic('canary'), makeTopic('orders')], [makeRow('canary', 0, [1]), makeRow('orders', 0, [1, 2, 3])]),
+    }
     expect(lossOf(baselineOf(withCanary), AFTER)).toMatchObject({ known: true, value: 0 })
   })
 })
 
 describe('a partition without a running replica in sync', () => {
-  const down = (isr: readonly number[]) => withOrders([1, 2, 3].reduce(dead, healthy()), { leader: -1, isr })
-  const whole = log(1000, { highWatermark: 1000 })
-  const before = baselineOf(down([1]), [whole, whole, log(900)])
+  const down = (isr: readonly number[]) => withOrders([1, 2, 3].reduce(withDeadBroker, makeHealthySurvey()), { leader: -1, isr })
+  const whole = makeReplicaLog(1000, { highWatermark: 1000 })
+  const before = baselineOf(down([1]), [whole, whole, makeReplicaLog(900)])
 
   it('has lost what its last epoch ends earlier, however far the log has grown since', () => {
     expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toEqual({ known: true, value: 0, by: '1 partition: 0 served throughout, 1 compared with the disks' })
@@ -81,12 +106,12 @@ describe('a partition without a running replica in sync', () => {
   })
 
   it('has lost the whole epoch if the leader has other records of an earlier one there', () => {
-    const late = log(1000, { highWatermark: 1000, epochStart: 990 })
+    const late = makeReplicaLog(1000, { highWatermark: 1000, epochStart: 990 })
     expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({ known: true, value: 10 })
   })
 
   it('has lost nothing if its last epoch had no records, and Kafka has replaced it', () => {
-    const idle = log(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
+    const idle = makeReplicaLog(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
     expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({ known: true, value: 0 })
   })
 
@@ -97,19 +122,19 @@ describe('a partition without a running replica in sync', () => {
   })
 
   it('has an unknown loss if records were cut that may have been acknowledged', () => {
-    const uneven = baselineOf(down([1, 2, 3]), [log(1003, { highWatermark: 1000 }), whole, whole])
+    const uneven = baselineOf(down([1, 2, 3]), [makeReplicaLog(1003, { highWatermark: 1000 }), whole, whole])
     expect(lossOf(uneven, AFTER, { epoch: 4, end: 1003 })).toMatchObject({ known: true, value: 0 })
     expect(lossOf(uneven, AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('its last 3 records'))
   })
 
   it('counts what only the checkpoint of a removed folder still shows', () => {
-    expect(lossOf(baselineOf(down([1]), [removed(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 200 })
+    expect(lossOf(baselineOf(down([1]), [makeRemovedReplica(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 200 })
   })
 
   it('trusts the other copies of a removed folder only as far as min.insync.replicas does', () => {
-    const emptied = baselineOf(down([1]), [removed(1000), whole, whole])
+    const emptied = baselineOf(down([1]), [makeRemovedReplica(1000), whole, whole])
     expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 0 })
-    expect(lossOf(emptied, withOrders(healthy(), {}, { minIsr: seen(1) }), { epoch: 4, end: 1000 })).toMatchObject(
+    expect(lossOf(emptied, withOrders(makeHealthySurvey(), {}, { minIsr: asKnown(1) }), { epoch: 4, end: 1000 })).toMatchObject(
       unknownFor('only on a replica that lost them'),
     )
   })

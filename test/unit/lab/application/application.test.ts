@@ -3,9 +3,7 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import { type AddressInfo, createServer as createSocketServer } from 'node:net'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { serve } from '../../../../src/lab/application/server.ts'
-import { readSettings } from '../../../../src/lab/application/settings.ts'
-import { openTraffic, type Traffic } from '../../../../src/lab/application/traffic.ts'
+import { createLabAppServer, type LabAppTraffic, parseLabAppSettings, startLabAppTraffic } from '../../../../deploy/lab-programs/application/application.ts'
 
 const portOf = (server: { address(): unknown }): number => (server.address() as AddressInfo).port
 
@@ -13,7 +11,7 @@ describe('without Kafka', () => {
   /** A broker that closes every connection. */
   const dead = createSocketServer((socket) => socket.destroy())
   let server: Server = createServer()
-  let traffic: Traffic
+  let traffic: LabAppTraffic
   const said: string[] = []
   const at = (path: string) => `http://127.0.0.1:${portOf(server)}${path}`
 
@@ -21,8 +19,8 @@ describe('without Kafka', () => {
     dead.listen(0, '127.0.0.1')
     await once(dead, 'listening')
     const settings = { listen: { host: '127.0.0.1', port: 0 }, bootstrap: [`127.0.0.1:${portOf(dead)}`], topic: 't', group: 'app1', replicationFactor: 1 }
-    traffic = openTraffic(settings, (line) => said.push(line))
-    server = serve(traffic).listen(0, '127.0.0.1')
+    traffic = startLabAppTraffic(settings, (line) => said.push(line))
+    server = createLabAppServer(traffic).listen(0, '127.0.0.1')
     await once(server, 'listening')
   })
   afterEach(async () => {
@@ -49,8 +47,8 @@ describe('without Kafka', () => {
 })
 
 it('names the missing setting', () => {
-  expect(() => readSettings('listeners=http://127.0.0.1:1\n')).toThrow(
+  expect(() => parseLabAppSettings('listeners=http://127.0.0.1:1\n')).toThrow(
     expect.objectContaining({ code: 'application-settings', message: 'bootstrap.servers is not set' }),
   )
-  expect(() => readSettings('listeners=https://here\n')).toThrow('listeners must be one http://host:port')
+  expect(() => parseLabAppSettings('listeners=https://here\n')).toThrow('listeners must be one http://host:port')
 })

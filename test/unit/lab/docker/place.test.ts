@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { resolveEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
-import { placeAt } from '../../../../src/lab/docker/lab-file.ts'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import { toDockerLabLocation } from '../../../../src/lab/docker/lab-file.ts'
 
 let home = ''
 beforeEach(() => {
@@ -22,23 +22,23 @@ const context = (name: string, host: string, tls: boolean): void => {
 }
 const current = (name: string) => writeFileSync(join(home, '.docker', 'config.json'), JSON.stringify({ currentContext: name }))
 const NOTHING = { host: null, context: null }
-const found = (env: Readonly<Record<string, string>> = {}) => resolveEndpoint(NOTHING, { HOME: home, ...env })
+const found = (env: Readonly<Record<string, string>> = {}) => resolveDockerEndpoint(NOTHING, { HOME: home, ...env })
 
 it('stores the context if that has the certificates', () => {
   context('far', 'tcp://far.example:2376', true)
   current('far')
   for (const env of [{}, { DOCKER_CONTEXT: 'far' }]) {
     const endpoint = found(env)
-    const place = placeAt('kdr-lab', endpoint)
+    const place = toDockerLabLocation('kdr-lab', endpoint)
     expect(place).toEqual({ project: 'kdr-lab', host: null, context: 'far' })
-    expect(resolveEndpoint(place, { HOME: home, DOCKER_HOST: 'tcp://elsewhere.example' })).toMatchObject({ host: endpoint.host, certs: endpoint.certs })
+    expect(resolveDockerEndpoint(place, { HOME: home, DOCKER_HOST: 'tcp://elsewhere.example' })).toMatchObject({ host: endpoint.host, certs: endpoint.certs })
   }
 })
 
 it('stores the address of an engine without certificates, or with those of the environment', () => {
   context('near', 'unix:///run/near.sock', false)
   current('near')
-  expect(placeAt('p', found())).toEqual({ project: 'p', host: 'unix:///run/near.sock', context: null })
+  expect(toDockerLabLocation('p', found())).toEqual({ project: 'p', host: 'unix:///run/near.sock', context: null })
   const tls = { DOCKER_HOST: 'tcp://far.example:2376', DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: '/certs' }
-  expect(placeAt('p', found(tls))).toEqual({ project: 'p', host: 'tcp://far.example:2376', context: null })
+  expect(toDockerLabLocation('p', found(tls))).toEqual({ project: 'p', host: 'tcp://far.example:2376', context: null })
 })

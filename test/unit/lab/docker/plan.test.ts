@@ -3,19 +3,19 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { isDockerLab, projectOf, readDockerLab, writeDockerLab } from '../../../../src/lab/docker/lab-file.ts'
-import { dockerPortOffsets, planDocker } from '../../../../src/lab/docker/plan.ts'
-import { openFaults } from '../../../../src/lab/faults.ts'
-import { labStatus } from '../../../../src/lab/labs.ts'
-import { canMount } from '../../../../src/lab/own-disk.ts'
-import { RELEASES } from '../../../../src/lab/versions.ts'
+import { canMountTmpfs } from '../../../../src/lab/disk-faults.ts'
+import { isDockerLab, readDockerLab, toLabProjectName, writeDockerLab } from '../../../../src/lab/docker/lab-file.ts'
+import { listDockerPortOffsets, planDockerLab } from '../../../../src/lab/docker/plan.ts'
+import { openLabFaults } from '../../../../src/lab/faults.ts'
+import { readLabStatus } from '../../../../src/lab/labs.ts'
+import { KAFKA_RELEASES } from '../../../../src/lab/versions.ts'
 import type { LabService, LabVersion } from '../../../../src/model/lab.ts'
-import { FAULTS_OF } from '../../../../src/ports/faults.ts'
+import { FAULTS_BY_PLATFORM } from '../../../../src/ports/faults.ts'
 
 const plan = (kafka: LabVersion, name = 'old', services: readonly LabService[] = []) =>
-  planDocker({
+  planDockerLab({
     name,
-    release: RELEASES[kafka],
+    release: KAFKA_RELEASES[kafka],
     clusterId: 'AAAAAAAAAAAAAAAAAAAAAA',
     images: { KDR_KAFKA_IMAGE: 'kafka:1' },
     base: 19_000,
@@ -49,7 +49,7 @@ const inFolder = (test: (file: string, home: string) => Promise<void> | void) =>
 describe('a plan', () => {
   it.each<LabVersion>(['3.5', '3.9', '4'])('of Kafka %s publishes exactly its claimed ports, on loopback only', (kafka) => {
     const { variables, bootstrap, zookeeper } = plan(kafka)
-    const claimed = dockerPortOffsets(RELEASES[kafka], []).map((offset) => 19_000 + offset)
+    const claimed = listDockerPortOffsets(KAFKA_RELEASES[kafka], []).map((offset) => 19_000 + offset)
     const published = [...bootstrap, ...zookeeper].map((address) => Number(address.split(':')[1]))
     expect(published.sort()).toEqual([...claimed].sort())
     expect(variables['KAFKA_BIND']).toBe('127.0.0.1')
@@ -65,7 +65,7 @@ describe('a plan', () => {
     expect(plan('4').registries).toEqual([])
     const { registries, services: started, override, variables } = plan('4', 'old', ['schema-registry'])
     expect(started).toEqual(['schema-registry', 'schema-registry-2'])
-    const claimed = dockerPortOffsets(RELEASES['4'], ['schema-registry']).map((offset) => 19_000 + offset)
+    const claimed = listDockerPortOffsets(KAFKA_RELEASES['4'], ['schema-registry']).map((offset) => 19_000 + offset)
     for (const address of registries) expect(claimed).toContain(Number(address.split(':')[1]))
     expect(new Set(registries).size).toBe(2)
     expect(registries[0]).toBe(`127.0.0.1:${variables['SCHEMA_REGISTRY_PORT']}`)
@@ -77,7 +77,7 @@ describe('a plan', () => {
     expect(plan('4').application).toBeNull()
     const { application, services: started, override } = plan('4', 'old', ['application'])
     expect(started).toEqual(['app1'])
-    expect(dockerPortOffsets(RELEASES['4'], ['application']).map((offset) => `127.0.0.1:${19_000 + offset}`)).toContain(application)
+    expect(listDockerPortOffsets(KAFKA_RELEASES['4'], ['application']).map((offset) => `127.0.0.1:${19_000 + offset}`)).toContain(application)
     const { services } = override as { services: Record<string, { ports?: string[]; environment?: Record<string, unknown> }> }
     expect(services['app1']?.ports).toEqual([`${application}:8080`])
     expect(services['app1']?.environment?.['APPLICATION_BOOTSTRAP_SERVERS']).toBe('kafka-1:29092,kafka-2:29092,kafka-3:29092')
@@ -85,7 +85,7 @@ describe('a plan', () => {
 
   it('uses the container names of the runbook in the default lab, and a prefix in other labs', () => {
     expect([plan('4', 'lab').variables['KDR_PREFIX'], plan('4', 'old').variables['KDR_PREFIX']]).toEqual(['', 'old-'])
-    expect(projectOf('Old.3')).toBe('kdr-old-3')
+    expect(toLabProjectName('Old.3')).toBe('kdr-old-3')
   })
 })
 
@@ -115,7 +115,7 @@ describe('a state file', () => {
     inFolder(async (_, home) => {
       mkdirSync(path.join(home, 'old'))
       writeDockerLab(path.join(home, 'old', 'lab.json'), { ...LAB, host: `unix://${home}/nothing.sock` })
-      await expect(labStatus('old', home)).rejects.toMatchObject({ code: 'docker-unreachable' })
+      await expect(readLabStatus('old', home)).rejects.toMatchObject({ code: 'docker-unreachable' })
     }),
   )
 })
@@ -125,7 +125,7 @@ describe('faults', () => {
     'for containers are available in Docker, and refused by a lab of processes',
     inFolder(async (file) => {
       writeDockerLab(file, LAB)
-      expect([...openFaults(file).known].sort()).toEqual(FAULTS_OF.docker.filter((fault) => fault !== 'fill-disk' || canMount()).sort())
+      expect([...openLabFaults(file).supported].sort()).toEqual(FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs()).sort())
       const node = {
         name: 'kafka1',
         roles: ['broker'],
@@ -148,8 +148,8 @@ describe('faults', () => {
         nodes: [node],
       }
       writeFileSync(file, JSON.stringify(state))
-      const faults = openFaults(file)
-      expect(faults.known).not.toContain('pause-broker')
+      const faults = openLabFaults(file)
+      expect(faults.supported).not.toContain('pause-broker')
       await expect(faults.inject('pause-broker', {}, new AbortController().signal)).rejects.toMatchObject({ code: 'not-on-this-platform', exit: 'usage' })
     }),
   )

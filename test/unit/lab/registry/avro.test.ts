@@ -1,9 +1,9 @@
 // Schema compatibility with avsc, at every level, with and without references.
 import { describe, expect, it } from 'vitest'
-import { canonical, incompatibilities, parseAvro, type Resolve } from '../../../../src/lab/registry/avro.ts'
-import { LEVELS, type Level } from '../../../../src/lab/registry/records.ts'
+import { canonicalizeSchema, findIncompatibilities, parseAvro, type ResolveReference } from '../../../../deploy/lab-programs/registry/registry.ts'
+import { COMPATIBILITY_LEVELS, type LabCompatibilityLevel } from '../../../../deploy/lab-programs/registry/store.ts'
 
-const none: Resolve = () => null
+const none: ResolveReference = () => null
 const record = (...fields: readonly object[]) => ({ schema: JSON.stringify({ type: 'record', name: 'User', fields }), references: [] })
 const parse = (source: { schema: string }) => parseAvro({ ...source, references: [] }, none)
 
@@ -11,12 +11,12 @@ const id = { name: 'id', type: 'long' }
 const name = { name: 'name', type: 'string' }
 const mail = { name: 'mail', type: ['null', 'string'], default: null }
 
-const may = (level: Level, next: { schema: string }, ...earlier: readonly { schema: string }[]) =>
-  incompatibilities(level, parse(next), earlier.map(parse)).length === 0
+const may = (level: LabCompatibilityLevel, next: { schema: string }, ...earlier: readonly { schema: string }[]) =>
+  findIncompatibilities(level, parse(next), earlier.map(parse)).length === 0
 
 describe('levels', () => {
   // For each level: may a version add a field with a default, add one without, remove one without a default?
-  const EXPECTED: Readonly<Record<Level, readonly [boolean, boolean, boolean]>> = {
+  const EXPECTED: Readonly<Record<LabCompatibilityLevel, readonly [boolean, boolean, boolean]>> = {
     NONE: [true, true, true],
     BACKWARD: [true, false, true],
     BACKWARD_TRANSITIVE: [true, false, true],
@@ -25,7 +25,7 @@ describe('levels', () => {
     FULL: [true, false, false],
     FULL_TRANSITIVE: [true, false, false],
   }
-  it.each(LEVELS)('%s', (level) => {
+  it.each(COMPATIBILITY_LEVELS)('%s', (level) => {
     const changes = [may(level, record(id, mail), record(id)), may(level, record(id, name), record(id)), may(level, record(id), record(id, name))]
     expect(changes).toEqual(EXPECTED[level])
   })
@@ -50,14 +50,14 @@ describe('levels', () => {
 })
 
 describe('references', () => {
-  const sources: Readonly<Record<string, ReturnType<Resolve>>> = {
+  const sources: Readonly<Record<string, ReturnType<ResolveReference>>> = {
     'money 1': { schema: '{"type":"record","name":"Money","namespace":"shop","fields":[{"name":"cents","type":"long"}]}', references: [] },
     'line 1': {
       schema: '{"type":"record","name":"Line","namespace":"shop","fields":[{"name":"price","type":"shop.Money"}]}',
       references: [{ name: 'shop.Money', subject: 'money', version: 1 }],
     },
   }
-  const resolve: Resolve = ({ subject, version }) => sources[`${subject} ${version}`] ?? null
+  const resolve: ResolveReference = ({ subject, version }) => sources[`${subject} ${version}`] ?? null
   const money = { name: 'shop.Money', subject: 'money', version: 1 }
   const line = { name: 'shop.Line', subject: 'line', version: 1 }
   const order = (...fields: readonly object[]) => JSON.stringify({ type: 'record', name: 'Order', fields })
@@ -65,9 +65,9 @@ describe('references', () => {
   it('are resolved recursively, each once', () => {
     const schema = order({ name: 'total', type: 'shop.Money' }, { name: 'first', type: 'shop.Line' })
     const type = parseAvro({ schema, references: [line, money] }, resolve)
-    expect(incompatibilities('FULL', type, [type])).toEqual([])
+    expect(findIncompatibilities('FULL', type, [type])).toEqual([])
     const other = parse({ schema: order({ name: 'total', type: 'string' }) })
-    expect(incompatibilities('BACKWARD', other, [type])).not.toEqual([])
+    expect(findIncompatibilities('BACKWARD', other, [type])).not.toEqual([])
   })
 
   it('are refused if they do not exist, or are missing from the request', () => {
@@ -78,7 +78,7 @@ describe('references', () => {
 })
 
 it('removes only whitespace outside of strings', () => {
-  expect(canonical('{ "type" : "record",\n "name":"A b", "doc": "x \\" y", "default": 9223372036854775807 }')).toBe(
+  expect(canonicalizeSchema('{ "type" : "record",\n "name":"A b", "doc": "x \\" y", "default": 9223372036854775807 }')).toBe(
     '{"type":"record","name":"A b","doc":"x \\" y","default":9223372036854775807}',
   )
 })

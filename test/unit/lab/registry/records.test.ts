@@ -1,10 +1,10 @@
 // `_schemas` records in Confluent's format, written by hand, so that the test notices every change.
 import { describe, expect, it } from 'vitest'
-import { decodeEntry, type Entry, encodeEntry, type StoredSchema } from '../../../../src/lab/registry/records.ts'
+import { decodeStoreEntry, encodeStoreEntry, type StoredSchema, type StoreEntry } from '../../../../deploy/lab-programs/registry/store.ts'
 
 const user: StoredSchema = { subject: 'u', version: 2, id: 7, schemaType: 'AVRO', references: [], schema: '"int"', deleted: false }
 
-const SHAPES: readonly (readonly [what: string, entry: Entry, key: string, value: string | null])[] = [
+const SHAPES: readonly (readonly [what: string, entry: StoreEntry, key: string, value: string | null])[] = [
   [
     'a schema',
     { type: 'schema', subject: 'u', version: 2, value: user },
@@ -39,14 +39,14 @@ const SHAPES: readonly (readonly [what: string, entry: Entry, key: string, value
 
 describe('a record of _schemas', () => {
   it.each(SHAPES)('%s', (_, entry, key, value) => {
-    const record = encodeEntry(entry)
+    const record = encodeStoreEntry(entry)
     expect([record.key?.toString(), record.value?.toString() ?? null]).toEqual([key, value])
-    expect(decodeEntry(record)).toEqual(entry)
+    expect(decodeStoreEntry(record)).toEqual(entry)
   })
 
   it('is ignored if its key is unknown, or if it is not from a registry', () => {
     const of = (key: string | null, value: string | null = null) =>
-      decodeEntry({ key: key === null ? null : Buffer.from(key), value: value === null ? null : Buffer.from(value) })
+      decodeStoreEntry({ key: key === null ? null : Buffer.from(key), value: value === null ? null : Buffer.from(value) })
     expect(of('{"keytype":"CONTEXT","tenant":"t","context":".","magic":0}', '{}')).toBeNull()
     expect(of(null)).toBeNull()
     expect(of('{"keytype":')).toBeNull()
@@ -57,6 +57,6 @@ describe('a record of _schemas', () => {
   it('may have additional fields of other registry versions', () => {
     const key = Buffer.from('{"keytype":"SCHEMA","subject":"u","version":2,"magic":1}')
     const value = Buffer.from('{"subject":"u","version":2,"id":7,"guid":"x","md5":"AA==","schema":"\\"int\\"","ts":5,"deleted":false}')
-    expect(decodeEntry({ key, value })).toEqual({ type: 'schema', subject: 'u', version: 2, value: user })
+    expect(decodeStoreEntry({ key, value })).toEqual({ type: 'schema', subject: 'u', version: 2, value: user })
   })
 })

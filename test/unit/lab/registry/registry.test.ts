@@ -1,27 +1,26 @@
 // The rules of the registry, over records that are written and read as in Kafka, and the rules of its election.
 import { describe, expect, it } from 'vitest'
-import { assign, decodeAssignment, decodeIdentity, encodeAssignment, encodeIdentity } from '../../../../src/lab/registry/group.ts'
-import { Memory } from '../../../../src/lab/registry/memory.ts'
-import { AVRO, decodeEntry, encodeEntry } from '../../../../src/lab/registry/records.ts'
-import { Registry, type Submitted } from '../../../../src/lab/registry/registry.ts'
-import { readSettings } from '../../../../src/lab/registry/settings.ts'
+import { decodeAssignment, decodeIdentity, electLeader, encodeAssignment, encodeIdentity } from '../../../../deploy/lab-programs/registry/election.ts'
+import { LabRegistry, type SubmittedSchema } from '../../../../deploy/lab-programs/registry/registry.ts'
+import { parseLabRegistrySettings } from '../../../../deploy/lab-programs/registry/settings.ts'
+import { AVRO_TYPE, decodeStoreEntry, encodeStoreEntry, SchemaStore } from '../../../../deploy/lab-programs/registry/store.ts'
 import type { RecordInput } from '../../../../src/ports/kafka.ts'
 
 const fresh = (log: readonly RecordInput[] = []) => {
-  const memory = new Memory()
+  const memory = new SchemaStore()
   const topic: RecordInput[] = []
   const append = (record: RecordInput) => {
     topic.push(record)
-    const entry = decodeEntry(record)
+    const entry = decodeStoreEntry(record)
     if (entry !== null) memory.apply(entry)
   }
   log.forEach(append)
-  return { memory, topic, registry: new Registry(memory, async (entry) => append(encodeEntry(entry))) }
+  return { memory, topic, registry: new LabRegistry(memory, async (entry) => append(encodeStoreEntry(entry))) }
 }
 
-const avro = (schema: unknown, more: Partial<Submitted> = {}): Submitted => ({
+const avro = (schema: unknown, more: Partial<SubmittedSchema> = {}): SubmittedSchema => ({
   schema: JSON.stringify(schema),
-  schemaType: AVRO,
+  schemaType: AVRO_TYPE,
   references: [],
   id: null,
   version: null,
@@ -46,7 +45,7 @@ describe('ids and versions', () => {
     const { registry, memory } = fresh()
     await registry.register('a', avro('int'))
     expect(await registry.deleteSubject('a', false)).toEqual([1])
-    expect(memory.withId(1)).toHaveLength(1)
+    expect(memory.findById(1)).toHaveLength(1)
     expect(await registry.register('a', avro('int'))).toBe(1)
     expect(memory.versions('a', 'with').map(({ version, deleted }) => [version, deleted])).toEqual([[2, false]])
   })
@@ -159,7 +158,7 @@ describe('the election', () => {
 
   it("uses Confluent's format for its identity and the leader", () => {
     expect(encodeIdentity(identity(8081)).toString()).toBe('{"version":1,"host":"h","port":8081,"master_eligibility":true,"scheme":"http"}')
-    const assignment = assign([
+    const assignment = electLeader([
       { memberId: 'sr-1-b', identity: identity(1) },
       { memberId: 'sr-1-a', identity: identity(2) },
     ])
@@ -171,9 +170,9 @@ describe('the election', () => {
   })
 
   it('never chooses an ineligible instance, and reports duplicate addresses to all', () => {
-    expect(assign([{ memberId: 'a', identity: identity(1, false) }])).toEqual({ error: 0, master: null, identity: null })
+    expect(electLeader([{ memberId: 'a', identity: identity(1, false) }])).toEqual({ error: 0, master: null, identity: null })
     expect(
-      assign([
+      electLeader([
         { memberId: 'a', identity: identity(1) },
         { memberId: 'b', identity: identity(1) },
       ]).error,
@@ -183,12 +182,12 @@ describe('the election', () => {
 
 it('reads its settings by Confluent’s names', () => {
   const text = 'listeners=http://0.0.0.0:8081\nhost.name=sr\nkafkastore.bootstrap.servers=PLAINTEXT://a:1, b:2\nleader.eligibility=false\n'
-  expect(readSettings(text)).toMatchObject({
+  expect(parseLabRegistrySettings(text)).toMatchObject({
     listen: { host: '0.0.0.0', port: 8081 },
     identity: { host: 'sr', port: 8081, eligible: false },
     bootstrap: ['a:1', 'b:2'],
     topic: '_schemas',
     group: 'schema-registry',
   })
-  expect(() => readSettings('listeners=https://x:1\nhost.name=sr\n')).toThrow(/listeners/)
+  expect(() => parseLabRegistrySettings('listeners=https://x:1\nhost.name=sr\n')).toThrow(/listeners/)
 })

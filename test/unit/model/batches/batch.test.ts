@@ -1,22 +1,22 @@
 // Batches as they are stored: found whole, checked, made ready for another cluster, and filtered.
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { AT, checksumHolds, hasHoles, walkBatches } from '../../../../src/model/batches/batch.ts'
-import { patchForProduce } from '../../../../src/model/batches/patch.ts'
+import { BATCH_FIELD_OFFSET, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../../../src/model/batches/batch.ts'
+import { selectCommittedBatches } from '../../../../src/model/batches/read-committed.ts'
 import { decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
-import { committed } from '../../../../src/model/batches/visible.ts'
-import { type Change, record, records, resign, stored } from '../../../helpers/batches.ts'
+import { patchForProduce } from '../../../../src/model/batches/rewrite.ts'
+import { type BatchHeaderChange, makeStoredRecord, recordsArbitrary, toStoredBatch, updateBatchCrc } from '../../../helpers/batches.ts'
 
 const TRANSACTIONAL = 0x10
 const CONTROL = 0x20
 const DELETE_HORIZON = 0x40
 
-const batchOf = (values: readonly string[], offset = 0n, change: Change = {}): Buffer => {
+const batchOf = (values: readonly string[], offset = 0n, change: BatchHeaderChange = {}): Buffer => {
   const [encoded] = encodeBatches(
-    values.map((value, at) => record(BigInt(at), value)),
+    values.map((value, at) => makeStoredRecord(BigInt(at), value)),
     { codec: 0, maxBytes: 1 << 20 },
   )
-  return stored(encoded?.batch ?? Buffer.alloc(0), offset, change)
+  return toStoredBatch(encoded?.batch ?? Buffer.alloc(0), offset, change)
 }
 
 describe('walking', () => {
@@ -32,13 +32,13 @@ describe('walking', () => {
 
   test.each([-12, 0, 48])('refuses a length of %i', (length) => {
     const batch = batchOf(['a'])
-    batch.writeInt32BE(length, AT.length)
+    batch.writeInt32BE(length, BATCH_FIELD_OFFSET.length)
     expect(() => [...walkBatches(batch)]).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
   })
 
   test.each([0, 1])('refuses magic %i by name', (magic) => {
     const batch = batchOf(['a'])
-    batch.writeInt8(magic, AT.magic)
+    batch.writeInt8(magic, BATCH_FIELD_OFFSET.magic)
     expect(() => [...walkBatches(batch)]).toThrow(expect.objectContaining({ code: 'old-message-format' }))
   })
 
@@ -57,7 +57,7 @@ describe('walking', () => {
 
   test('tells a batch with holes', () => {
     const views = [...walkBatches(Buffer.concat([batchOf(['a', 'b']), batchOf(['a', 'b'], 2n, { lastOffsetDelta: 4 })]))]
-    expect(views.map(hasHoles)).toEqual([false, true])
+    expect(views.map(hasOffsetGaps)).toEqual([false, true])
   })
 })
 
@@ -65,12 +65,12 @@ test('a checksum holds over shared memory too, and not when any bit under it is 
   const batch = batchOf(['some', 'values'])
   const shared = Buffer.from(new SharedArrayBuffer(batch.length))
   batch.copy(shared)
-  expect(checksumHolds(shared)).toBe(true)
+  expect(hasValidBatchCrc(shared)).toBe(true)
   fc.assert(
-    fc.property(fc.integer({ min: AT.crc, max: batch.length - 1 }), fc.integer({ min: 0, max: 7 }), (at, bit) => {
+    fc.property(fc.integer({ min: BATCH_FIELD_OFFSET.crc, max: batch.length - 1 }), fc.integer({ min: 0, max: 7 }), (at, bit) => {
       const flipped = Buffer.from(batch)
       flipped[at] = (flipped[at] ?? 0) ^ (1 << bit)
-      expect(checksumHolds(flipped)).toBe(false)
+      expect(hasValidBatchCrc(flipped)).toBe(false)
     }),
   )
 })
@@ -81,18 +81,22 @@ describe('a patch', () => {
 
   test('leaves the checksum that a computation over the whole would give', () => {
     fc.assert(
-      fc.property(records(), producer, fc.integer({ min: 0, max: 2 ** 31 - 1 }), attributes, (list, who, sequence, bits) => {
+      fc.property(recordsArbitrary(), producer, fc.integer({ min: 0, max: 2 ** 31 - 1 }), attributes, (list, who, sequence, bits) => {
         const [encoded] = encodeBatches(list, { codec: 0, maxBytes: 1 << 20 })
-        const batch = stored(encoded?.batch ?? Buffer.alloc(0), 123n, { attributes: bits })
-        const payload = Buffer.from(batch.subarray(AT.records))
+        const batch = toStoredBatch(encoded?.batch ?? Buffer.alloc(0), 123n, { attributes: bits })
+        const payload = Buffer.from(batch.subarray(BATCH_FIELD_OFFSET.records))
         patchForProduce(batch, who, sequence)
         const patched = Buffer.from(batch)
-        expect(batch.equals(resign(patched))).toBe(true)
-        expect(batch.subarray(AT.records).equals(payload)).toBe(true)
-        expect(batch.readBigInt64BE(AT.producerId)).toBe(who.id)
-        expect(batch.readInt16BE(AT.producerEpoch)).toBe(who.epoch)
-        expect(batch.readInt32BE(AT.baseSequence)).toBe(sequence)
-        expect([batch.readBigInt64BE(0), batch.readInt32BE(AT.leaderEpoch), batch.readInt16BE(AT.attributes)]).toEqual([0n, -1, 0])
+        expect(batch.equals(updateBatchCrc(patched))).toBe(true)
+        expect(batch.subarray(BATCH_FIELD_OFFSET.records).equals(payload)).toBe(true)
+        expect(batch.readBigInt64BE(BATCH_FIELD_OFFSET.producerId)).toBe(who.id)
+        expect(batch.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch)).toBe(who.epoch)
+        expect(batch.readInt32BE(BATCH_FIELD_OFFSET.baseSequence)).toBe(sequence)
+        expect([batch.readBigInt64BE(0), batch.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch), batch.readInt16BE(BATCH_FIELD_OFFSET.attributes)]).toEqual([
+          0n,
+          -1,
+          0,
+        ])
       }),
     )
   })
@@ -100,26 +104,26 @@ describe('a patch', () => {
   test('holds for a batch of megabytes', () => {
     const batch = batchOf(['x'.repeat(3_000_001)])
     patchForProduce(batch, { id: 7n, epoch: 1 }, 5)
-    expect(checksumHolds(batch)).toBe(true)
+    expect(hasValidBatchCrc(batch)).toBe(true)
   })
 
   test('carries damage through: a batch that was wrong stays wrong', () => {
     const batch = batchOf(['abc'])
     batch[batch.length - 2] = (batch.at(-2) ?? 0) ^ 1
     patchForProduce(batch, { id: 7n, epoch: 1 }, 5)
-    expect(checksumHolds(batch)).toBe(false)
+    expect(hasValidBatchCrc(batch)).toBe(false)
   })
 })
 
 describe('what is committed', () => {
   const marker = (offset: bigint, producerId: bigint, commit: boolean) => {
     const key = Buffer.from([0, 0, 0, commit ? 1 : 0])
-    const [encoded] = encodeBatches([{ ...record(0n, '123456'), key }], { codec: 0, maxBytes: 1024 })
-    return stored(encoded?.batch ?? Buffer.alloc(0), offset, { attributes: CONTROL | TRANSACTIONAL, producerId })
+    const [encoded] = encodeBatches([{ ...makeStoredRecord(0n, '123456'), key }], { codec: 0, maxBytes: 1024 })
+    return toStoredBatch(encoded?.batch ?? Buffer.alloc(0), offset, { attributes: CONTROL | TRANSACTIONAL, producerId })
   }
   const inTransaction = (value: string, offset: bigint, producerId: bigint) => batchOf([value], offset, { attributes: TRANSACTIONAL, producerId })
   const seen = (bytes: Buffer, aborted: readonly { producerId: bigint; firstOffset: bigint }[], from = 0n) => {
-    const { batches, next } = committed(walkBatches(bytes), aborted, from)
+    const { batches, next } = selectCommittedBatches(walkBatches(bytes), aborted, from)
     return { offsets: batches.map((batch) => Number(batch.baseOffset)), next: Number(next) }
   }
 
@@ -142,9 +146,9 @@ describe('what is committed', () => {
   })
 
   test('leaves out what lies before and what is empty, and still moves past it', () => {
-    const empty = stored(batchOf(['x']), 4n)
-    empty.writeInt32BE(0, AT.count)
-    const bytes = Buffer.concat([batchOf(['a', 'b'], 0n), batchOf(['c', 'd'], 2n), resign(empty)])
+    const empty = toStoredBatch(batchOf(['x']), 4n)
+    empty.writeInt32BE(0, BATCH_FIELD_OFFSET.count)
+    const bytes = Buffer.concat([batchOf(['a', 'b'], 0n), batchOf(['c', 'd'], 2n), updateBatchCrc(empty)])
     expect(seen(bytes, [], 3n)).toEqual({ offsets: [2], next: 5 })
     expect(seen(Buffer.alloc(0), [], 3n)).toEqual({ offsets: [], next: 3 })
   })

@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { describe, expect, test } from 'vitest'
-import { canCompress, compress, decompress, plainIn } from '../../../../src/model/batches/codecs.ts'
+import { canCompressWith, compressRecords, decompressRecords, viewIfUncompressed } from '../../../../src/model/batches/compression.ts'
 
 const TEXT = Buffer.from('acknowledged '.repeat(40))
 /** TEXT by the zstd tool reading a pipe: a frame without content size, as Java's stream writes it. */
@@ -29,23 +29,23 @@ const xerial = (blocks: readonly Buffer[]): Buffer => {
 describe('compress', () => {
   const bytes = fc.uint8Array({ maxLength: 100_000 }).map((array) => Buffer.from(array))
 
-  test.each([0, 1, 2, 3, 4].filter(canCompress))('writes with codec %i what decompress reads', (codec) => {
+  test.each([0, 1, 2, 3, 4].filter(canCompressWith))('writes with codec %i what decompress reads', (codec) => {
     fc.assert(
       fc.property(bytes, (data) => {
-        expect(Buffer.compare(decompress(codec, compress(codec, data)), data)).toBe(0)
+        expect(Buffer.compare(decompressRecords(codec, compressRecords(codec, data)), data)).toBe(0)
       }),
     )
   })
 
   test('writes lz4 in independent blocks, which is all that Java reads', () => {
-    const [flags = 0] = compress(LZ4, TEXT).subarray(4)
+    const [flags = 0] = compressRecords(LZ4, TEXT).subarray(4)
     expect(flags >> 6).toBe(1)
     expect((flags >> 5) & 1).toBe(1)
   })
 
   test('says so where this Node cannot', () => {
-    if (canCompress(4)) return
-    expect(() => compress(4, TEXT)).toThrow(expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }))
+    if (canCompressWith(4)) return
+    expect(() => compressRecords(4, TEXT)).toThrow(expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }))
   })
 })
 
@@ -55,21 +55,24 @@ describe('plainIn', () => {
   test('gives the content of lz4 frames that are not compressed, and of no others', () => {
     fc.assert(
       fc.property(bytes, (data) => {
-        const plain = plainIn(LZ4, compress(LZ4, data))
+        const plain = viewIfUncompressed(LZ4, compressRecords(LZ4, data))
         if (plain !== null) expect(Buffer.compare(plain, data)).toBe(0)
       }),
     )
     const noise = randomBytes(1000)
-    expect(plainIn(LZ4, compress(LZ4, noise))).toEqual(noise)
-    expect([plainIn(LZ4, compress(LZ4, TEXT)), plainIn(LZ4, compress(LZ4, noise).subarray(0, -1)), plainIn(LZ4, TEXT), plainIn(GZIP, TEXT)]).toEqual(
-      Array(4).fill(null),
-    )
-    expect(plainIn(LZ4, compressFrameSync(noise, { blockChecksums: true }))).toBeNull()
+    expect(viewIfUncompressed(LZ4, compressRecords(LZ4, noise))).toEqual(noise)
+    expect([
+      viewIfUncompressed(LZ4, compressRecords(LZ4, TEXT)),
+      viewIfUncompressed(LZ4, compressRecords(LZ4, noise).subarray(0, -1)),
+      viewIfUncompressed(LZ4, TEXT),
+      viewIfUncompressed(GZIP, TEXT),
+    ]).toEqual(Array(4).fill(null))
+    expect(viewIfUncompressed(LZ4, compressFrameSync(noise, { blockChecksums: true }))).toBeNull()
   })
 
   test('never fails', () => {
-    const whole = compress(LZ4, randomBytes(100))
-    for (let length = 0; length < whole.length; length += 1) expect(plainIn(LZ4, whole.subarray(0, length))).toBeNull()
+    const whole = compressRecords(LZ4, randomBytes(100))
+    for (let length = 0; length < whole.length; length += 1) expect(viewIfUncompressed(LZ4, whole.subarray(0, length))).toBeNull()
   })
 })
 
@@ -85,22 +88,22 @@ describe('decompress', () => {
   ])('gives back what was compressed with %s', (_, codec, compress) => {
     fc.assert(
       fc.property(bytes, (data) => {
-        expect(Buffer.compare(decompress(codec, compress(data)), data)).toBe(0)
+        expect(Buffer.compare(decompressRecords(codec, compress(data)), data)).toBe(0)
       }),
     )
   })
 
   test('reads zstd, whichever decoder this Node has', () => {
-    expect(decompress(4, ZSTD).toString()).toBe(TEXT.toString())
+    expect(decompressRecords(4, ZSTD).toString()).toBe(TEXT.toString())
   })
 
   test.each([1, 2, 3, 4])('damaged data of codec %i is an error, not garbage', (codec) => {
-    expect(() => decompress(codec, Buffer.from('not compressed at all'))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(() => decompressRecords(codec, Buffer.from('not compressed at all'))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
   })
 
   test('a frame that is cut off is an error', () => {
     const whole = xerial([TEXT, TEXT])
-    expect(() => decompress(SNAPPY, whole.subarray(0, whole.length - 5))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
-    expect(() => decompress(4, ZSTD.subarray(0, ZSTD.length - 12))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(() => decompressRecords(SNAPPY, whole.subarray(0, whole.length - 5))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(() => decompressRecords(4, ZSTD.subarray(0, ZSTD.length - 12))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
   })
 })

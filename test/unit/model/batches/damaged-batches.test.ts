@@ -6,21 +6,21 @@ import { compressSync } from 'snappy'
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import { canCompress, decompress, LARGEST_BATCH } from '../../../../src/model/batches/codecs.ts'
-import { decodeRecords, encodeBatches, frameBatch } from '../../../../src/model/batches/records.ts'
-import { record } from '../../../helpers/batches.ts'
-import { standsDamage } from '../../../helpers/damaged.ts'
+import { canCompressWith, decompressRecords, MAX_UNCOMPRESSED_BYTES } from '../../../../src/model/batches/compression.ts'
+import { buildRecordBatch, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
+import { makeStoredRecord } from '../../../helpers/batches.ts'
+import { fuzzParser } from '../../../helpers/fuzz.ts'
 
-const own = (thrown: unknown): boolean => thrown instanceof KdrError && thrown.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
 
 /** TEXT of codecs.test.ts by the zstd tool. */
 const ZSTD = Buffer.from('KLUv/QRopQAAaGFja25vd2xlZGdlZCABAPigzi/M32QN', 'base64')
 
 describe('damaged batches are read or refused', () => {
-  it.each([0, 1, 2, 3, 4].filter(canCompress))('with codec %i', (codec) => {
-    const records = Array.from({ length: 20 }, (_, at) => record(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)))
+  it.each([0, 1, 2, 3, 4].filter(canCompressWith))('with codec %i', (codec) => {
+    const records = Array.from({ length: 20 }, (_, at) => makeStoredRecord(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)))
     const batches = Buffer.concat(encodeBatches(records, { codec, maxBytes: 900 }).map(({ batch }) => batch))
-    return standsDamage(
+    return fuzzParser(
       batches,
       (bytes) => {
         for (const batch of walkBatches(bytes)) decodeRecords(batch)
@@ -29,11 +29,11 @@ describe('damaged batches are read or refused', () => {
     )
   })
 
-  it('as zstd frames', () => standsDamage(ZSTD, (bytes) => decompress(4, bytes), own))
+  it('as zstd frames', () => fuzzParser(ZSTD, (bytes) => decompressRecords(4, bytes), own))
 })
 
 describe('what a few bytes claim costs nothing', () => {
-  const big = Buffer.alloc(LARGEST_BATCH + 1)
+  const big = Buffer.alloc(MAX_UNCOMPRESSED_BYTES + 1)
   const claiming = Buffer.from([0x80, 0x94, 0xeb, 0xdc, 0x03, 0, 0])
   it.each([
     ['gzip', 1, gzipSync(big)],
@@ -46,14 +46,14 @@ describe('what a few bytes claim costs nothing', () => {
     ['zstd with a window', 4, Buffer.from('28b52ffd00a0010000', 'hex')],
   ])('%s', (_, codec, data) => {
     const before = process.memoryUsage().arrayBuffers
-    expect(() => decompress(codec, data)).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
-    expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(LARGEST_BATCH + (16 << 20))
+    expect(() => decompressRecords(codec, data)).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(MAX_UNCOMPRESSED_BYTES + (16 << 20))
   })
 
   it('records of seven bytes', () => {
     const count = (1 << 20) + 1
     const payload = Buffer.alloc(count * 7, Buffer.from([0x0c, 0, 0, 0, 1, 1, 0]))
-    const [batch] = walkBatches(frameBatch({ codec: 0, count, firstTimestamp: 0, maxTimestamp: 0, payload }))
+    const [batch] = walkBatches(buildRecordBatch({ codec: 0, count, firstTimestamp: 0, maxTimestamp: 0, payload }))
     expect(() => decodeRecords(batch!)).toThrow('more than 1048576 records and headers')
   })
 })

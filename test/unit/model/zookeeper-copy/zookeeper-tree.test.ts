@@ -1,40 +1,64 @@
 // Reads the files of a ZooKeeper server. test/real/quorum.suite.ts reads those of a real one.
 import { deflateSync, gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { adler32 } from '../../../../src/model/adler.ts'
-import { readTree } from '../../../../src/model/zookeeper-copy/tree.ts'
-import { CREATE, field, header, int32, int64, log, SET, sealed, snapshot, tree, txn } from '../../../helpers/zookeeper-files.ts'
+import { adler32, replayZooKeeperFiles } from '../../../../src/model/zookeeper-data.ts'
+import {
+  appendChecksum,
+  encodeCreateTxn,
+  encodeDataTree,
+  encodeField,
+  encodeFileHeader,
+  encodeInt32,
+  encodeInt64,
+  encodeSetDataTxn,
+  encodeSnapshot,
+  encodeTxn,
+  encodeTxnLog,
+} from '../../../helpers/zookeeper-files.ts'
 
 const textOf = (data: ReadonlyMap<string, Buffer>) => Object.fromEntries([...data].map(([path, own]) => [path, own.toString()]))
 
 describe("a ZooKeeper's files", () => {
   it('give the newest snapshot with all later transactions', () => {
     const files = [
-      { name: 'snapshot.0', content: snapshot({ '': '' }) },
-      { name: 'snapshot.5', content: snapshot({ '': '', '/a': 'one', '/gone': 'x' }) },
-      { name: 'log.1', content: log(txn(4n, 1, CREATE('/never', 'applied before the snapshot')), txn(6n, 5, SET('/a', 'two'))) },
+      { name: 'snapshot.0', content: encodeSnapshot({ '': '' }) },
+      { name: 'snapshot.5', content: encodeSnapshot({ '': '', '/a': 'one', '/gone': 'x' }) },
+      {
+        name: 'log.1',
+        content: encodeTxnLog(encodeTxn(4n, 1, encodeCreateTxn('/never', 'applied before the snapshot')), encodeTxn(6n, 5, encodeSetDataTxn('/a', 'two'))),
+      },
       {
         name: 'log.7',
-        content: log(
-          txn(7n, 15, CREATE('/b', 'new')),
-          txn(8n, 2, field('/gone')),
-          txn(9n, 14, Buffer.concat([int32(2), int32(5), field(SET('/b', 'multi')), int32(1), field(CREATE('/c', 'multi'))])),
-          txn(10n, -11, Buffer.alloc(0), 5000n),
+        content: encodeTxnLog(
+          encodeTxn(7n, 15, encodeCreateTxn('/b', 'new')),
+          encodeTxn(8n, 2, encodeField('/gone')),
+          encodeTxn(
+            9n,
+            14,
+            Buffer.concat([
+              encodeInt32(2),
+              encodeInt32(5),
+              encodeField(encodeSetDataTxn('/b', 'multi')),
+              encodeInt32(1),
+              encodeField(encodeCreateTxn('/c', 'multi')),
+            ]),
+          ),
+          encodeTxn(10n, -11, Buffer.alloc(0), 5000n),
         ),
       },
       { name: 'acceptedEpoch', content: Buffer.from('1') },
     ]
-    const { zxid, at, data } = readTree(files)
+    const { zxid, at, data } = replayZooKeeperFiles(files)
     expect([zxid, at]).toEqual([10n, 5000])
     expect(textOf(data)).toEqual({ '/': '', '/a': 'two', '/b': 'multi', '/c': 'multi' })
   })
 
   it('give an older snapshot if the newest is cut off, and may be compressed', () => {
     const files = [
-      { name: 'snapshot.1.gz', content: gzipSync(snapshot({ '/a': 'whole' })) },
-      { name: 'snapshot.2', content: tree({ '/a': 'cut' }) },
+      { name: 'snapshot.1.gz', content: gzipSync(encodeSnapshot({ '/a': 'whole' })) },
+      { name: 'snapshot.2', content: encodeDataTree({ '/a': 'cut' }) },
     ]
-    expect(readTree(files)).toMatchObject({ zxid: 1n, at: null })
+    expect(replayZooKeeperFiles(files)).toMatchObject({ zxid: 1n, at: null })
   })
 
   const flipped = (content: Buffer, word: string) => {
@@ -43,36 +67,36 @@ describe("a ZooKeeper's files", () => {
     return copy
   }
   const good = [
-    { name: 'snapshot.5', content: snapshot({ '/a': 'one' }) },
-    { name: 'log.1', content: log(txn(4n, 5, SET('/a', 'early'))) },
-    { name: 'log.6', content: log(txn(6n, 5, SET('/a', 'later'))) },
+    { name: 'snapshot.5', content: encodeSnapshot({ '/a': 'one' }) },
+    { name: 'log.1', content: encodeTxnLog(encodeTxn(4n, 5, encodeSetDataTxn('/a', 'early'))) },
+    { name: 'log.6', content: encodeTxnLog(encodeTxn(6n, 5, encodeSetDataTxn('/a', 'later'))) },
   ]
   const damaged = (name: string, word: string) => good.map((file) => (file.name === name ? { name, content: flipped(file.content, word) } : file))
 
   it('are rejected with a flipped bit in a transaction; a snapshot with one is skipped', () => {
-    expect(() => readTree(damaged('log.6', 'later'))).toThrow('log.6 cannot be read: the checksum of a transaction is wrong')
-    expect(() => readTree(damaged('snapshot.5', 'one'))).toThrow('snapshot.5 cannot be read: the checksum is wrong')
-    const older = { name: 'snapshot.3', content: snapshot({ '/a': 'old', '/b': 'kept' }) }
-    expect(textOf(readTree([...damaged('snapshot.5', 'one'), older]).data)).toEqual({ '/a': 'later', '/b': 'kept' })
+    expect(() => replayZooKeeperFiles(damaged('log.6', 'later'))).toThrow('log.6 cannot be read: the checksum of a transaction is wrong')
+    expect(() => replayZooKeeperFiles(damaged('snapshot.5', 'one'))).toThrow('snapshot.5 cannot be read: the checksum is wrong')
+    const older = { name: 'snapshot.3', content: encodeSnapshot({ '/a': 'old', '/b': 'kept' }) }
+    expect(textOf(replayZooKeeperFiles([...damaged('snapshot.5', 'one'), older]).data)).toEqual({ '/a': 'later', '/b': 'kept' })
   })
 
   it('are read like a server reads them: logs from before the snapshot do not count', () => {
-    expect(readTree(damaged('log.1', 'early')).zxid).toBe(6n)
+    expect(replayZooKeeperFiles(damaged('log.1', 'early')).zxid).toBe(6n)
   })
 
   it('are rejected if the data after the nodes is damaged, which a server also reads', () => {
-    const digest = sealed(Buffer.concat([snapshot({ '/a': 'one' }), int64(5n), int32(2), field('digest')]))
-    expect(readTree([{ name: 'snapshot.5', content: digest }]).zxid).toBe(5n)
-    expect(() => readTree([{ name: 'snapshot.5', content: flipped(digest, 'digest') }])).toThrow('checksum')
+    const digest = appendChecksum(Buffer.concat([encodeSnapshot({ '/a': 'one' }), encodeInt64(5n), encodeInt32(2), encodeField('digest')]))
+    expect(replayZooKeeperFiles([{ name: 'snapshot.5', content: digest }]).zxid).toBe(5n)
+    expect(() => replayZooKeeperFiles([{ name: 'snapshot.5', content: flipped(digest, 'digest') }])).toThrow('checksum')
   })
 
   it('end at the last complete transaction of a cut-off log', () => {
-    const last = txn(3n, 5, SET('/a', 'lost'))
-    const content = Buffer.concat([header('ZKLG'), txn(2n, 5, SET('/a', 'kept')), last.subarray(0, last.length - 9)])
+    const last = encodeTxn(3n, 5, encodeSetDataTxn('/a', 'lost'))
+    const content = Buffer.concat([encodeFileHeader('ZKLG'), encodeTxn(2n, 5, encodeSetDataTxn('/a', 'kept')), last.subarray(0, last.length - 9)])
     expect(
       textOf(
-        readTree([
-          { name: 'snapshot.1', content: snapshot({ '/a': 'old' }) },
+        replayZooKeeperFiles([
+          { name: 'snapshot.1', content: encodeSnapshot({ '/a': 'old' }) },
           { name: 'log.2', content },
         ]).data,
       ),
@@ -81,17 +105,17 @@ describe("a ZooKeeper's files", () => {
 
   it.each([
     ['nothing', []],
-    ['logs alone', [{ name: 'log.1', content: log() }]],
+    ['logs alone', [{ name: 'log.1', content: encodeTxnLog() }]],
     ['something else', [{ name: 'snapshot.1', content: Buffer.from('PK, or anything') }]],
     [
       'a log that is none',
       [
-        { name: 'snapshot.1', content: snapshot({}) },
+        { name: 'snapshot.1', content: encodeSnapshot({}) },
         { name: 'log.2', content: Buffer.from('not a log') },
       ],
     ],
   ])('are rejected if there is %s', (_, files) => {
-    expect(() => readTree(files)).toThrow(expect.objectContaining({ code: 'bad-snapshot' }))
+    expect(() => replayZooKeeperFiles(files)).toThrow(expect.objectContaining({ code: 'bad-snapshot' }))
   })
 })
 

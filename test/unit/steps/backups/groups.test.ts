@@ -2,12 +2,12 @@
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import type { Decision } from '../../../../src/engine/step.ts'
-import { commitGroups, type GroupPlan } from '../../../../src/steps/backups/groups.ts'
+import { commitGroupOffsets, type GroupRestorePlan } from '../../../../src/steps/restore/consumer-groups.ts'
 
 it('the preview reads each missing group only a few times', () => {
   const names = Array.from({ length: 500 }, (_, at) => `group-${at}`)
   const offsets = [{ topic: 'orders', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }]
-  const plan: GroupPlan = { groups: names.map((group) => ({ group, offsets })), notRestored: [], behind: [] }
+  const plan: GroupRestorePlan = { groups: names.map((group) => ({ group, offsets })), notRestored: [], behind: [] }
   let reads = 0
   const groups = new Proxy(names.slice(100), {
     get: (target, key) => {
@@ -16,7 +16,7 @@ it('the preview reads each missing group only a few times', () => {
     },
   })
   const { platform } = createSimulation({ seed: 1, mode: 'kraft' }).ports
-  const { commands } = commitGroups({ value: () => plan } as Decision<GroupPlan>).preview({ groups }, platform.commands)
+  const { commands } = commitGroupOffsets({ value: () => plan } as Decision<GroupRestorePlan>).preview({ groups }, platform.commands)
   expect(commands).toHaveLength(5)
   expect(commands[0]).toContain('group-100')
   expect(reads).toBeLessThan(5 * names.length)

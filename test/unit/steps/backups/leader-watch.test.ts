@@ -1,13 +1,13 @@
 // Pods that wait for the kdr that leads them: it is gone only if that was seen for 10 min.
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
-import { leaderWatch } from '../../../../src/steps/backups/leader-watch.ts'
+import { createCoordinatorCheck } from '../../../../src/steps/shards/monitors.ts'
 import { minutes } from '../../../../src/units.ts'
 
 const watched = async (led: () => Promise<boolean>, length: number) => {
   const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
   const said: string[] = []
-  const look = leaderWatch(clock, 'r1', led, (words) => said.push(words))
+  const look = createCoordinatorCheck(clock, 'r1', led, (words) => said.push(words))
   for (const end = clock.monotonic() + length; clock.monotonic() < end; ) await Promise.all([look(), clock.sleep(minutes(1))])
   return said
 }

@@ -1,13 +1,13 @@
 // What the leading kdr of a restore says of the others, and when it takes over a shard.
 import { expect, it } from 'vitest'
-import type { PartitionPlan } from '../../../../src/backup/restore/plan.ts'
-import type { SharedLoad } from '../../../../src/backup/restore/shards/notes.ts'
+import type { PartitionRestorePlan } from '../../../../src/backup/restore/plan.ts'
+import type { ShardedLoad } from '../../../../src/backup/restore/shard-markers.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { OtherShards } from '../../../../src/steps/backups/other-shards.ts'
+import { WorkerShardMonitor } from '../../../../src/steps/shards/monitors.ts'
 import { minutes } from '../../../../src/units.ts'
 
-const plan = (partition: number): PartitionPlan => ({ topic: 'orders', target: 'orders', partition, how: 'preserved', base: 50n, records: 100, gone: 0 })
+const plan = (partition: number): PartitionRestorePlan => ({ topic: 'orders', target: 'orders', partition, how: 'preserved', base: 50n, records: 100, gone: 0 })
 
 /** The log end offset of each partition; null: not seen. */
 const ends = (...offsets: readonly (number | null)[]): Survey => {
@@ -15,37 +15,39 @@ const ends = (...offsets: readonly (number | null)[]): Survey => {
   return { contents: known({ topics: new Map([['orders', { partitions }]]) }, 'test') } as unknown as Survey
 }
 
-const load = (taken: readonly number[]): SharedLoad => ({
+const load = (taken: readonly number[]): ShardedLoad => ({
   id: 'restores/c.run-1',
   over: false,
   claims: new Map(taken.map((shard) => [shard, { last: 1, open: [1] }])),
 })
 
-const others = (): OtherShards => new OtherShards([[plan(0)], [plan(1)], [plan(2)]], minutes(10), 0)
+const others = (): WorkerShardMonitor => new WorkerShardMonitor([[plan(0)], [plan(1)], [plan(2)]], minutes(10), 0)
 
 it('names a shard that never starts and one that stops, and takes over the one that has been quiet for longest', () => {
   const watched = others()
-  watched.see(ends(50, 75, 50), load([2]), minutes(2))
-  expect(watched.trouble(minutes(2))).toBe('shard 3 of 3 has not started, kdr takes it over in 8 min')
-  expect(watched.due(minutes(9))).toBeNull()
-  expect(watched.due(minutes(10))).toBe(3)
-  expect(watched.trouble(minutes(12))).toBe(
+  watched.update(ends(50, 75, 50), load([2]), minutes(2))
+  expect(watched.describeProblems(minutes(2))).toBe('shard 3 of 3 has not started, kdr takes it over in 8 min')
+  expect(watched.findStalledShard(minutes(9))).toBeNull()
+  expect(watched.findStalledShard(minutes(10))).toBe(3)
+  expect(watched.describeProblems(minutes(12))).toBe(
     'shard 2 of 3 has loaded nothing for 10 min, kdr takes it over next; shard 3 of 3 has not started, kdr takes it over next',
   )
-  expect(watched.due(minutes(12))).toBe(3)
+  expect(watched.findStalledShard(minutes(12))).toBe(3)
 })
 
 it('counts a newly started kdr as a sign of life, and what it cannot see neither way', () => {
   const watched = others()
-  watched.see(ends(50, 75, 50), load([3]), minutes(9))
-  expect(watched.due(minutes(10))).toBeNull()
-  watched.see(ends(50, null, 150), load([3]), minutes(20))
-  expect(watched.due(minutes(20))).toBeNull()
-  expect(watched.loaded).toBe(false)
-  expect(watched.waiting(minutes(20))).toBe('waiting for shard 2 (25 %)')
-  watched.see(ends(50, null, 150), load([3]), minutes(21))
-  expect(watched.waiting(minutes(21))).toBe('waiting for shard 2 (25 %): kdr cannot read the offsets of orders-1, which shard 2 of 3 loads: run kdr diagnose')
-  watched.see(ends(50, 150, 150), load([3]), minutes(21))
-  expect(watched.trouble(minutes(21))).toBeNull()
-  expect(watched.loaded).toBe(true)
+  watched.update(ends(50, 75, 50), load([3]), minutes(9))
+  expect(watched.findStalledShard(minutes(10))).toBeNull()
+  watched.update(ends(50, null, 150), load([3]), minutes(20))
+  expect(watched.findStalledShard(minutes(20))).toBeNull()
+  expect(watched.allLoaded).toBe(false)
+  expect(watched.describeWait(minutes(20))).toBe('waiting for shard 2 (25 %)')
+  watched.update(ends(50, null, 150), load([3]), minutes(21))
+  expect(watched.describeWait(minutes(21))).toBe(
+    'waiting for shard 2 (25 %): kdr cannot read the offsets of orders-1, which shard 2 of 3 loads: run kdr diagnose',
+  )
+  watched.update(ends(50, 150, 150), load([3]), minutes(21))
+  expect(watched.describeProblems(minutes(21))).toBeNull()
+  expect(watched.allLoaded).toBe(true)
 })

@@ -1,17 +1,14 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
-
 import { describe, expect, it } from 'vitest'
-import type { Act, Step } from '../../../../src/engine/step.ts'
+import type { Step, WriteStep } from '../../../../src/engine/step.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
 import type { FailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
-import { awaitRejoin, rejoined } from '../../../../src/steps/brokers/rejoined.ts'
-import { questionOf } from '../../../../src/steps/brokers/repaired.ts'
-import { awaitExpiry, stopRemains } from '../../../../src/steps/brokers/restart.ts'
-import { startBroker } from '../../../../src/steps/brokers/start-broker.ts'
-import { readReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
-import { changeBroker, changeMember, changeVolume, dead, healthy, killed, seen } from '../../../helpers/survey.ts'
+import { checkBrokerRejoined, findRepairQuestion, startFailedBroker, waitForBrokerRejoin } from '../../../../src/steps/brokers/start.ts'
+import { stopFailedBroker, waitForRegistrationExpiry } from '../../../../src/steps/brokers/stop.ts'
+import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
+import { asKnown, changeBroker, changeNode, changeVolume, makeHealthySurvey, withDeadBroker, withKilledBroker } from '../../../helpers/survey.ts'
 
 const decided: FailedBroker = {
   broker: 2,
@@ -22,53 +19,57 @@ const decided: FailedBroker = {
   healthy: false,
   verdict: 'single-broker',
 }
-const from = { from: { step: {} as Step, value: () => decided, taken: () => decided }, disks: readReplicaDisks(() => [decided]) }
+const from = { from: { step: {} as Step, value: () => decided, valueOrNull: () => decided }, disks: createReplicaDisks(() => [decided]) }
 
 const resolve = (step: Step, survey: Survey) => step.resolve({ survey: async () => survey } as unknown as ReadWorld)
-const paused = (survey: Survey): Survey => changeMember(survey, 'kafka2', { state: seen('paused') })
+const paused = (survey: Survey): Survey => changeNode(survey, 'kafka2', { state: asKnown('paused') })
 
 describe('the broker that was found hung', () => {
-  const uid = (survey: Survey): Survey => changeMember(survey, 'kafka2', { uid: seen('kafka2@1') })
+  const uid = (survey: Survey): Survey => changeNode(survey, 'kafka2', { uid: asKnown('kafka2@1') })
 
   it('is stopped while it is', async () => {
-    expect(await resolve(stopRemains(from), uid(paused(healthy())))).toMatchObject({ target: { member: 'kafka2', uid: 'kafka2@1', status: 'hung' } })
+    expect(await resolve(stopFailedBroker(from), uid(paused(makeHealthySurvey())))).toMatchObject({
+      target: { member: 'kafka2', uid: 'kafka2@1', status: 'hung' },
+    })
   })
 
   it('is left alone once it serves again, and nothing waits for its registration to go', async () => {
-    expect(await resolve(stopRemains(from), uid(healthy()))).toMatchObject({ nothing: expect.stringContaining('serves again') })
-    expect(await resolve(awaitExpiry(from), uid(healthy()))).toHaveProperty('nothing')
-    expect(await resolve(startBroker(from), uid(healthy()))).toHaveProperty('nothing')
+    expect(await resolve(stopFailedBroker(from), uid(makeHealthySurvey()))).toMatchObject({ nothing: expect.stringContaining('serves again') })
+    expect(await resolve(waitForRegistrationExpiry(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
+    expect(await resolve(startFailedBroker(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
   })
 })
 
 it('starts only when Kafka no longer takes its address for that of another broker', () => {
-  const step = awaitExpiry(from) as unknown as { done(now: Survey, target: object): object }
-  const gone = dead(healthy(), 2)
+  const step = waitForRegistrationExpiry(from) as unknown as { done(now: Survey, target: object): object }
+  const gone = withDeadBroker(makeHealthySurvey(), 2)
   expect(step.done(gone, { broker: 2 })).toMatchObject({ state: 'done' })
-  const taken = changeMember(gone, 'kafka2', { addressTaken: 12_000 })
+  const taken = changeNode(gone, 'kafka2', { addressTaken: 12_000 })
   expect(step.done(taken, { broker: 2 })).toMatchObject({ state: 'under-way', detail: expect.stringContaining('for 12 s') })
 })
 
 describe('starting it', () => {
-  const stopped = (survey: Survey): Survey => changeMember(survey, 'kafka2', { uid: seen(null), state: seen('stopped') })
+  const stopped = (survey: Survey): Survey => changeNode(survey, 'kafka2', { uid: asKnown(null), state: asKnown('stopped') })
 
   it('is about the disk as it is now', async () => {
-    const step = startBroker(from)
-    expect(await resolve(step, stopped(killed(healthy(), 2)))).toMatchObject({ target: { disk: 'intact' } })
-    expect(await resolve(step, changeVolume(stopped(killed(healthy(), 2)), 'kafka2', { state: seen('blank') }))).toMatchObject({ target: { disk: 'blank' } })
+    const step = startFailedBroker(from)
+    expect(await resolve(step, stopped(withKilledBroker(makeHealthySurvey(), 2)))).toMatchObject({ target: { disk: 'intact' } })
+    expect(await resolve(step, changeVolume(stopped(withKilledBroker(makeHealthySurvey(), 2)), 'kafka2', { state: asKnown('blank') }))).toMatchObject({
+      target: { disk: 'blank' },
+    })
   })
 
-  const died = changeMember(stopped(killed(healthy(), 2)), 'kafka2', {
-    signals: seen([{ kind: 'fatal', line: '[2026-12-18 03:00:01,123] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
+  const died = changeNode(stopped(withKilledBroker(makeHealthySurvey(), 2)), 'kafka2', {
+    signals: asKnown([{ kind: 'fatal', line: '[2026-12-18 03:00:01,123] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
   })
-  const later = changeMember(died, 'kafka2', {
-    signals: seen([{ kind: 'fatal', line: '[2026-12-18 03:09:59,999] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
+  const later = changeNode(died, 'kafka2', {
+    signals: asKnown([{ kind: 'fatal', line: '[2026-12-18 03:09:59,999] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
   })
   const commands = { start: () => 'start' } as unknown as PlatformCommands
   const world = { change: { platform: { start: async () => {} } } } as unknown as WriteWorld
 
   it('asks whether the cause of its death was repaired, if kdr cannot measure that', async () => {
-    const step = startBroker(from) as Act<unknown> & Step
+    const step = startFailedBroker(from) as WriteStep<unknown> & Step
     const found = await resolve(step, died)
     const preview = 'target' in found ? step.preview(found.target, commands) : null
     expect(preview?.sentence).toContain('was it repaired?')
@@ -81,47 +82,47 @@ describe('starting it', () => {
     '[2026-12-18 03:00:01,123] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$) [main]',
     '{"timestamp":"2026-12-18T03:00:01.123Z","level":"ERROR","message":"Exiting Kafka due to fatal exception","logger":"kafka.Kafka$"}',
   ])('asks the same question after each death, in every log layout: %s', (line) => {
-    expect(questionOf(changeMember(died, 'kafka2', { signals: seen([{ kind: 'fatal', line }]) }), 2)?.line).toMatch(/^Exiting Kafka/)
+    expect(findRepairQuestion(changeNode(died, 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) }), 2)?.line).toMatch(/^Exiting Kafka/)
   })
 
   it('happens once for an answer: a run of several brokers goes on without one that died of the same line again', async () => {
     const own = { ...from, from: { ...from.from, step: {} as Step } }
-    const step = startBroker({ ...own, goOn: true }) as Act<unknown> & Step
+    const step = startFailedBroker({ ...own, continueOnFailure: true }) as WriteStep<unknown> & Step
     const found = await resolve(step, died)
     if ('target' in found) await step.act(world, found.target, new AbortController().signal)
-    expect(await resolve(startBroker({ ...own, goOn: true }), later)).toMatchObject({ nothing: expect.stringContaining('died again') })
+    expect(await resolve(startFailedBroker({ ...own, continueOnFailure: true }), later)).toMatchObject({ nothing: expect.stringContaining('died again') })
     // Alone, or in the next run, it is asked again.
-    expect(await resolve(startBroker(own), later)).toHaveProperty('target')
-    expect(await resolve(startBroker({ ...from, from: { ...from.from, step: {} as Step }, goOn: true }), later)).toHaveProperty('target')
+    expect(await resolve(startFailedBroker(own), later)).toHaveProperty('target')
+    expect(await resolve(startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, continueOnFailure: true }), later)).toHaveProperty('target')
   })
 
   it('is not possible beside one that is paused', async () => {
-    expect(await resolve(startBroker(from), changeMember(paused(healthy()), 'kafka2', { uid: seen('kafka2@1') }))).toHaveProperty('blocked')
+    expect(await resolve(startFailedBroker(from), changeNode(paused(makeHealthySurvey()), 'kafka2', { uid: asKnown('kafka2@1') }))).toHaveProperty('blocked')
   })
 })
 
 describe('a broker that is back', () => {
-  const anew = (survey: Survey): Survey => changeMember(survey, 'kafka2', { uid: seen('kafka2@2'), revives: 'always' })
+  const anew = (survey: Survey): Survey => changeNode(survey, 'kafka2', { uid: asKnown('kafka2@2'), revives: 'always' })
 
   it('does not count as registered because of its old registration', async () => {
-    const booting = changeBroker(anew(healthy()), 2, { registered: seen(true), reachable: seen(false) })
-    expect(rejoined(booting, decided)).toMatchObject({ state: 'under-way', detail: expect.stringContaining('perhaps by its old session') })
-    expect(await resolve(awaitRejoin(from), booting)).toHaveProperty('target')
-    expect(rejoined(anew(healthy()), decided)).toMatchObject({ state: 'done' })
-    expect(await resolve(awaitRejoin(from), anew(healthy()))).toHaveProperty('nothing')
+    const booting = changeBroker(anew(makeHealthySurvey()), 2, { registered: asKnown(true), reachable: asKnown(false) })
+    expect(checkBrokerRejoined(booting, decided)).toMatchObject({ state: 'under-way', detail: expect.stringContaining('perhaps by its old session') })
+    expect(await resolve(waitForBrokerRejoin(from), booting)).toHaveProperty('target')
+    expect(checkBrokerRejoined(anew(makeHealthySurvey()), decided)).toMatchObject({ state: 'done' })
+    expect(await resolve(waitForBrokerRejoin(from), anew(makeHealthySurvey()))).toHaveProperty('nothing')
   })
 })
 
 describe('its old registration', () => {
-  const stopped = changeMember(killed(healthy(), 2), 'kafka2', { uid: seen(null), state: seen('stopped') })
+  const stopped = changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { uid: asKnown(null), state: asKnown('stopped') })
   const longest = async (survey: Survey) => {
-    const step = awaitExpiry(from)
+    const step = waitForRegistrationExpiry(from)
     const resolution = await resolve(step, survey)
-    return 'target' in resolution ? step.takes?.(resolution.target) : undefined
+    return 'target' in resolution ? step.minTimeout?.(resolution.target) : undefined
   }
 
   it('is given as long as the session that the broker asked ZooKeeper for', async () => {
     expect(await longest(stopped)).toBe(40_000)
-    expect(await longest(changeMember(stopped, 'kafka2', { configured: seen({ 'zookeeper.session.timeout.ms': '300000' }) }))).toBe(604_000)
+    expect(await longest(changeNode(stopped, 'kafka2', { configured: asKnown({ 'zookeeper.session.timeout.ms': '300000' }) }))).toBe(604_000)
   })
 })

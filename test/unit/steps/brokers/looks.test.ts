@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { lookAtEach } from '../../../../src/steps/brokers/look-at-claims.ts'
+import { inspectVolumeClaims } from '../../../../src/steps/brokers/inspect-disks.ts'
 
 const never = new AbortController().signal
 const NODES = Array.from({ length: 30 }, (_, at) => ({ name: `kafka-${at}`, replicas: false }))
@@ -30,7 +30,7 @@ it('looks at several disks at a time, and at all of them although some cannot be
     if (name === 'kafka-4') throw new KdrError('it has a pod', { code: 'member-changed' })
   })
   const missed: string[] = []
-  await lookAtEach(world, NODES, never, (name) => missed.push(name))
+  await inspectVolumeClaims(world, NODES, never, (name) => missed.push(name))
   expect(missed).toEqual(['kafka-3'])
   expect(count).toMatchObject({ now: 0, begun: NODES.length })
   expect(count.most).toBeGreaterThan(3)
@@ -44,8 +44,8 @@ it('gives the others up where one failure ends it, and waits until they have sto
     await moment()
     signal.throwIfAborted()
   })
-  const ends = lookAtEach(world, NODES, never, (_, thrown) => {
-    throw thrown
+  const ends = inspectVolumeClaims(world, NODES, never, (_, error) => {
+    throw error
   })
   await expect(ends).rejects.toThrow('not permitted')
   expect(count.now).toBe(0)

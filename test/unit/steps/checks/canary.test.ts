@@ -1,14 +1,14 @@
 // A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of those records.
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
-import { isAct } from '../../../../src/engine/step.ts'
+import { isWriteStep } from '../../../../src/engine/step.ts'
 import { KdrError } from '../../../../src/errors.ts'
-import { DEFAULT_THRESHOLDS } from '../../../../src/judgement/health/check.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../../../src/judgement/findings.ts'
 import type { KafkaProbe, KafkaReader } from '../../../../src/ports/kafka.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { canaryRoundTrip } from '../../../../src/steps/checks/canary.ts'
+import { sendCanaryRecords } from '../../../../src/steps/checks/canary.ts'
 import { type Millis, seconds } from '../../../../src/units.ts'
-import { healthy } from '../../../helpers/survey.ts'
+import { makeHealthySurvey } from '../../../helpers/survey.ts'
 
 const never = new AbortController().signal
 const TARGET = {
@@ -40,15 +40,15 @@ const sent = async (change: Change) => {
   const world = {
     run: 'run',
     clock,
-    survey: async () => healthy('kraft'),
+    survey: async () => makeHealthySurvey('kraft'),
     tell: () => {},
     kafka: { ...ports.kafka, ...kafka },
     change: { probe: { ...write.probe, ...probe } },
   } as unknown as WriteWorld
-  const step = canaryRoundTrip({ through: () => [1], thresholds: DEFAULT_THRESHOLDS })
-  if (!isAct(step)) throw new Error('it sends records')
+  const step = sendCanaryRecords({ through: () => [1], thresholds: DEFAULT_HEALTH_THRESHOLDS })
+  if (!isWriteStep(step)) throw new Error('it sends records')
   const finding = await step.act(world, TARGET, never)
-  return { ...step.done({ ...healthy('kraft'), ...finding }, TARGET), took: clock.monotonic() - start }
+  return { ...step.done({ ...makeHealthySurvey('kraft'), ...finding }, TARGET), took: clock.monotonic() - start }
 }
 
 const refusing = (code: string): Change => {
@@ -94,7 +94,7 @@ it('does not take slow records for lost ones: it passes, and says how slow they 
 
 it('fails when a record does not come back', async () => {
   const result = await sent(() => ({ kafka: { fetch: async (_, next) => ({ records: [], next }) } }))
-  expect(result).toMatchObject({ state: 'not-started', hopeless: expect.stringContaining('0 of 30') })
+  expect(result).toMatchObject({ state: 'not-started', fatalReason: expect.stringContaining('0 of 30') })
 })
 
 it.each(['is empty', 'fails'])('sends records again if each fetch %s for a minute, and passes when all are back', async (how) => {
@@ -115,5 +115,5 @@ it('fails when an acknowledged record is gone, though all later ones come back',
   const result = await sent((_, __, { produce }) => ({
     probe: { produce: async (at, ...rest) => (at.partition === 1 && ++writes === 3 ? 2n : produce(at, ...rest)) },
   }))
-  expect(result).toMatchObject({ state: 'not-started', hopeless: expect.stringContaining('15 of 16') })
+  expect(result).toMatchObject({ state: 'not-started', fatalReason: expect.stringContaining('15 of 16') })
 })

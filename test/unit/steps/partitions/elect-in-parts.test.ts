@@ -3,7 +3,7 @@ import { beforeEach, expect, it } from 'vitest'
 import { known, unknown } from '../../../../src/model/known.ts'
 import type { TopicPartition } from '../../../../src/ports/kafka.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { electInParts } from '../../../../src/steps/partitions/elect-in-parts.ts'
+import { electInBatches } from '../../../../src/steps/partitions/preferred-leaders.ts'
 
 const PARTITIONS = Array.from({ length: 600 }, (_, partition) => ({ topic: 'orders', partition }))
 const NOT_YET = 'NOT_LEADER_OR_FOLLOWER'
@@ -45,18 +45,20 @@ const elect = (answerOf: (partition: number, times: number) => string | null, { 
     elected.push(now)
     return new Map(refused ? rows.map(({ topic, partition }) => [`${topic}-${partition}`, 'PREFERRED_LEADER_NOT_AVAILABLE']) : [])
   }
-  const glance = async () => ({ rows: PARTITIONS.map((at) => ({ ...at, replicas: [1, 2], isr: [1, 2], leader: now < (elected.at(-1) ?? 0) + lag ? 2 : 1 })) })
+  const partialMetadata = async () => ({
+    rows: PARTITIONS.map((at) => ({ ...at, replicas: [1, 2], isr: [1, 2], leader: now < (elected.at(-1) ?? 0) + lag ? 2 : 1 })),
+  })
   const sleep = async (length: number) => {
     now += length
   }
   const world = {
     clock: { monotonic: () => now, sleep },
-    kafka: { offsets, glance },
+    kafka: { offsets, partialMetadata },
     change: { kafka: { electLeaders } },
     tell: ({ measure }: { measure?: { done: number } }) => log.push(`told ${measure?.done}`),
     stopping: stop.signal,
   } as unknown as WriteWorld
-  return electInParts(world, PARTITIONS, new AbortController().signal)
+  return electInBatches(world, PARTITIONS, new AbortController().signal)
 }
 
 it('elects the next part only when every partition of the last one answers', async () => {

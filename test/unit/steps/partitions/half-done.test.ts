@@ -1,38 +1,36 @@
 // Changes that were half done when kdr died. kdr offers a change again if nothing else continues it, waits for a change that continues by
 // itself, and does neither for a reassignment that Kafka refused.
 import { describe, expect, it } from 'vitest'
-import { type Decision, isAct, type Step } from '../../../../src/engine/step.ts'
-import { reassignmentPlan } from '../../../../src/judgement/plans/reassignment.ts'
-import type { Survey, Throttled } from '../../../../src/model/survey.ts'
+import { type Decision, isWriteStep, type Step } from '../../../../src/engine/step.ts'
+import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
+import type { ReplicationThrottle, Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
-import { awaitMoves } from '../../../../src/steps/partitions/await-moves.ts'
-import { cancelMoves } from '../../../../src/steps/partitions/cancel-moves.ts'
-import { type Moves, moveReplicas } from '../../../../src/steps/partitions/reassign.ts'
-import { layThrottle, liftThrottle, toThrottle } from '../../../../src/steps/partitions/throttle.ts'
-import { lookForHanging } from '../../../../src/steps/topics/transactions.ts'
-import { disableUnclean } from '../../../../src/steps/topics/unclean-off.ts'
-import { blind, healthy, onTheMove, row, seen, table, topic } from '../../../helpers/survey.ts'
+import { checkHangingTransactions } from '../../../../src/steps/partitions/leaderless.ts'
+import { cancelStuckMoves, moveReplicas, type ReplicaMovePlan, waitForRunningMoves } from '../../../../src/steps/partitions/reassign.ts'
+import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../../../../src/steps/partitions/throttle.ts'
+import { disableUncleanElection } from '../../../../src/steps/partitions/unclean-election.ts'
+import { asKnown, makeHealthySurvey, makeReassignments, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const RATES = { 'leader.replication.throttled.rate': '40000007', 'follower.replication.throttled.rate': '40000007' }
 const LISTS = { 'leader.replication.throttled.replicas': '*', 'follower.replication.throttled.replicas': '*' }
-const on: readonly Throttled[] = [
+const on: readonly ReplicationThrottle[] = [
   { type: 'broker', name: '1', values: RATES },
   { type: 'broker', name: '2', values: RATES },
   { type: 'topic', name: 'orders', values: LISTS },
 ]
 const throttled = on.map(({ type, name }) => ({ type, name, before: {} }))
 const moves = [0, 1].map((partition) => ({ topic: 'orders', partition, before: [1, 3], after: [1, 2] }))
-const value: Moves = { moves, throttled, lost: [] }
-const plan: Decision<Moves> = { step: {} as Step, value: () => value, taken: () => value }
+const value: ReplicaMovePlan = { moves, throttled, lost: [] }
+const plan: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => value }
 
-const laid = (...on: readonly Throttled[]): Survey => ({ ...healthy(), throttles: seen(on) })
+const laid = (...on: readonly ReplicationThrottle[]): Survey => ({ ...makeHealthySurvey(), throttles: asKnown(on) })
 
 describe('a throttle', () => {
   it('of which only a part was laid, or lifted, is offered again after a crash', () => {
-    expect(layThrottle(plan).done(laid(...on.slice(0, 2)), value)).toMatchObject({ state: 'not-started', detail: expect.stringContaining('2 of 3') })
-    expect(liftThrottle(plan).done(laid(...on.slice(2)), { throttled })).toMatchObject({ state: 'not-started', detail: '1 throttles are left' })
-    expect(layThrottle(plan).done(laid(...on), value)).toMatchObject({ state: 'done' })
-    expect(liftThrottle(plan).done(laid(), { throttled })).toMatchObject({ state: 'done' })
+    expect(setReplicationThrottle(plan).done(laid(...on.slice(0, 2)), value)).toMatchObject({ state: 'not-started', detail: expect.stringContaining('2 of 3') })
+    expect(removeReplicationThrottle(plan).done(laid(...on.slice(2)), { throttled })).toMatchObject({ state: 'not-started', detail: '1 throttles are left' })
+    expect(setReplicationThrottle(plan).done(laid(...on), value)).toMatchObject({ state: 'done' })
+    expect(removeReplicationThrottle(plan).done(laid(), { throttled })).toMatchObject({ state: 'done' })
   })
 
   /** What the step would write, by `type name`. */
@@ -43,40 +41,40 @@ describe('a throttle', () => {
     }
     const world = { survey: async () => survey, change: { kafka: { alterConfigs } } } as unknown as WriteWorld
     const found = await step.resolve(world)
-    if (!isAct(step) || !('target' in found)) return found as Record<string, unknown>
+    if (!isWriteStep(step) || !('target' in found)) return found as Record<string, unknown>
     await step.act(world, found.target, new AbortController().signal)
     return changes
   }
   const own = { 'leader.replication.throttled.rate': '5000000', 'follower.replication.throttled.rate': '5000000' }
   const listed = { 'leader.replication.throttled.replicas': '0:1,0:2' }
-  const theirs: readonly Throttled[] = [
+  const theirs: readonly ReplicationThrottle[] = [
     { type: 'broker', name: '2', values: own },
     { type: 'topic', name: 'orders', values: listed },
   ]
-  const planned = (survey: Survey): Decision<Moves> => {
-    const moved: Moves = { moves, throttled: toThrottle(survey, ['orders']), lost: [] }
-    return { step: {} as Step, value: () => moved, taken: () => moved }
+  const planned = (survey: Survey): Decision<ReplicaMovePlan> => {
+    const moved: ReplicaMovePlan = { moves, throttled: planThrottles(survey, ['orders']), lost: [] }
+    return { step: {} as Step, value: () => moved, valueOrNull: () => moved }
   }
-  const none: Decision<Moves> = { step: {} as Step, value: () => value, taken: () => null }
+  const none: Decision<ReplicaMovePlan> = { step: {} as Step, value: () => value, valueOrNull: () => null }
 
   it('that the operator has set stays, and what was laid over it is put back', async () => {
     const mine = planned(laid(...theirs))
-    expect(await written(layThrottle(mine), laid(...theirs))).toEqual({ 'broker 1': RATES, 'broker 3': RATES, 'topic orders': LISTS })
+    expect(await written(setReplicationThrottle(mine), laid(...theirs))).toEqual({ 'broker 1': RATES, 'broker 3': RATES, 'topic orders': LISTS })
     const after = laid(
       { type: 'broker', name: '1', values: RATES },
       { type: 'broker', name: '2', values: own },
       { type: 'topic', name: 'orders', values: LISTS },
     )
-    expect(await written(liftThrottle(mine), after)).toEqual({
+    expect(await written(removeReplicationThrottle(mine), after)).toEqual({
       'broker 1': { 'leader.replication.throttled.rate': null, 'follower.replication.throttled.rate': null },
       'topic orders': { ...listed, 'follower.replication.throttled.replicas': null },
     })
   })
 
   it('that a run which was given up has left is known by its rate and taken off by the next one', async () => {
-    expect(Object.keys(await written(liftThrottle(none), laid(...on)))).toEqual(['topic orders', 'broker 1', 'broker 2'])
-    expect(toThrottle(laid(...on), ['orders']).every(({ before }) => Object.keys(before).length === 0)).toBe(true)
-    expect(await written(liftThrottle(none), laid(...theirs, { type: 'topic', name: 'all', values: LISTS }))).toEqual({
+    expect(Object.keys(await written(removeReplicationThrottle(none), laid(...on)))).toEqual(['topic orders', 'broker 1', 'broker 2'])
+    expect(planThrottles(laid(...on), ['orders']).every(({ before }) => Object.keys(before).length === 0)).toBe(true)
+    expect(await written(removeReplicationThrottle(none), laid(...theirs, { type: 'topic', name: 'all', values: LISTS }))).toEqual({
       nothing: expect.stringContaining('broker 2, topic orders, topic all: kdr keeps throttles that it did not set'),
     })
   })
@@ -84,25 +82,25 @@ describe('a throttle', () => {
 
 describe('unclean election', () => {
   it('that was switched off for some topics only is switched off for the others after a crash', () => {
-    const survey = { ...healthy(), partitions: table([topic('a'), topic('b', { uncleanElection: seen(true) })], []) }
-    expect(disableUnclean().done(survey, { topics: ['a', 'b'] })).toMatchObject({ state: 'not-started', detail: expect.stringContaining('b') })
-    expect(disableUnclean().done(survey, { topics: ['a'] })).toMatchObject({ state: 'done' })
+    const survey = { ...makeHealthySurvey(), partitions: makeTable([makeTopic('a'), makeTopic('b', { uncleanElection: asKnown(true) })], []) }
+    expect(disableUncleanElection().done(survey, { topics: ['a', 'b'] })).toMatchObject({ state: 'not-started', detail: expect.stringContaining('b') })
+    expect(disableUncleanElection().done(survey, { topics: ['a'] })).toMatchObject({ state: 'done' })
   })
 })
 
 describe('a reassignment', () => {
   const at = (replicas: readonly (readonly number[])[], moving: readonly string[]): Survey => ({
-    ...healthy(),
-    partitions: table(
-      [topic('orders')],
-      replicas.map((each, partition) => row('orders', partition, each)),
+    ...makeHealthySurvey(),
+    partitions: makeTable(
+      [makeTopic('orders')],
+      replicas.map((each, partition) => makeRow('orders', partition, each)),
     ),
-    reassigning: onTheMove(...moving),
+    reassigning: makeReassignments(...moving),
   })
   const step = moveReplicas(plan)
   const { done } = step
   const refusal = (now: Survey) =>
-    isAct(step)
+    isWriteStep(step)
       ? step.guards
           .filter(({ name }) => name === 'MOVING')
           .map((guard) => guard.check(now, value))
@@ -126,15 +124,15 @@ describe('a reassignment', () => {
     ]
     const again = moveReplicas(plan)
     const world = { change: { kafka: { reassign: async () => new Map([['orders-1', 'INVALID_REPLICA_ASSIGNMENT']]) } } } as unknown as WriteWorld
-    if (isAct(again)) await expect(again.act(world, value, new AbortController().signal)).rejects.toThrow('1 partitions were refused')
-    expect(again.done(at(half, ['orders-0']), value)).not.toHaveProperty('hopeless')
-    expect(again.done(at(half, []), value)).toMatchObject({ hopeless: expect.stringContaining('orders-1: INVALID_REPLICA_ASSIGNMENT') })
+    if (isWriteStep(again)) await expect(again.act(world, value, new AbortController().signal)).rejects.toThrow('1 partitions were refused')
+    expect(again.done(at(half, ['orders-0']), value)).not.toHaveProperty('fatalReason')
+    expect(again.done(at(half, []), value)).toMatchObject({ fatalReason: expect.stringContaining('orders-1: INVALID_REPLICA_ASSIGNMENT') })
   })
 
   it('of another client is not replaced, and nothing moves while running reassignments could not be read', () => {
     const before = moves.map((move) => move.before)
     expect(refusal(at(before, ['orders-1']))).toMatchObject({ guard: 'MOVING', protects: ['orders-1'] })
-    expect(refusal({ ...at(before, []), reassigning: blind })).toMatchObject({ blind: true, protects: ['orders-0', 'orders-1'] })
+    expect(refusal({ ...at(before, []), reassigning: UNKNOWN_VALUE })).toMatchObject({ lacksData: true, protects: ['orders-0', 'orders-1'] })
     expect(refusal(at(before, ['other-0']))).toBeNull()
   })
 })
@@ -143,52 +141,54 @@ describe("a reassignment of the operator's own", () => {
   /** orders-0 leaves broker 3 for broker 4; broker 3 is given up. */
   const one = { topic: 'orders', partition: 0, replicas: [1, 4, 3], adding: [4], removing: [3] }
   const at = (replicas: readonly number[], under: readonly (typeof one)[], change = {}): Survey => ({
-    ...healthy(),
-    partitions: table([topic('orders')], [row('orders', 0, replicas, change)]),
-    reassigning: seen(under),
+    ...makeHealthySurvey(),
+    partitions: makeTable([makeTopic('orders')], [makeRow('orders', 0, replicas, change)]),
+    reassigning: asKnown(under),
   })
   const lost = { value: () => ({ gone: [3] }) }
   const resolve = (step: Step, now: Survey) => step.resolve({ survey: async () => now } as unknown as ReadWorld)
   const moves = [{ topic: 'orders', partition: 0, before: [1, 4, 3], after: [1, 4] }]
 
   it('that leaves a lost broker is neither cancelled nor planned again, but waited for', async () => {
-    const now = { ...at(one.replicas, [one], { isr: [1] }), lagging: seen([{ partition: 'orders-0', broker: 4, behind: 70 }]) }
-    expect(await resolve(cancelMoves(lost), now)).toHaveProperty('nothing')
-    expect(reassignmentPlan(now, [3]).moves).toEqual([])
-    expect(await resolve(awaitMoves([3]), now)).toEqual({ target: { moves } })
-    expect(awaitMoves([3]).done(now, { moves })).toMatchObject({ state: 'under-way', left: 70 })
-    expect(awaitMoves([3]).done(at([1, 4], []), { moves })).toMatchObject({ state: 'done' })
-    expect(awaitMoves([3]).done(at([1, 3], []), { moves }).hopeless).toContain('its reassignment was cancelled')
+    const now = { ...at(one.replicas, [one], { isr: [1] }), lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70 }]) }
+    expect(await resolve(cancelStuckMoves(lost), now)).toHaveProperty('nothing')
+    expect(planReassignment(now, [3]).moves).toEqual([])
+    expect(await resolve(waitForRunningMoves([3]), now)).toEqual({ target: { moves } })
+    expect(waitForRunningMoves([3]).done(now, { moves })).toMatchObject({ state: 'under-way', left: 70 })
+    expect(waitForRunningMoves([3]).done(at([1, 4], []), { moves })).toMatchObject({ state: 'done' })
+    expect(waitForRunningMoves([3]).done(at([1, 3], []), { moves }).fatalReason).toContain('its reassignment was cancelled')
   })
 
   it('that can never end is cancelled: it keeps a replica on the lost broker, or has no leader to copy from', async () => {
     const target = { target: { partitions: [{ topic: 'orders', partition: 0 }] } }
-    expect(await resolve(cancelMoves(lost), at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }]))).toEqual(target)
-    expect(await resolve(cancelMoves(lost), at(one.replicas, [one], { leader: -1, isr: [3] }))).toEqual(target)
+    expect(await resolve(cancelStuckMoves(lost), at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }]))).toEqual(target)
+    expect(await resolve(cancelStuckMoves(lost), at(one.replicas, [one], { leader: -1, isr: [3] }))).toEqual(target)
   })
 
   it('that a dry run would cancel leaves the replicas from before it, so that nothing is left to move', () => {
     const now = at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }], { isr: [1, 4] })
-    const after = cancelMoves(lost).expect(now, { partitions: [{ topic: 'orders', partition: 0 }] })
+    const after = cancelStuckMoves(lost).expect(now, { partitions: [{ topic: 'orders', partition: 0 }] })
     expect(after.partitions.known && after.partitions.value.row(0)).toMatchObject({ leader: 1, replicas: [1, 4], isr: [1, 4] })
     expect(after.reassigning).toMatchObject({ value: [] })
-    expect(reassignmentPlan(now, [3]).moves).toHaveLength(1)
-    expect(reassignmentPlan(after, [3]).moves).toEqual([])
+    expect(planReassignment(now, [3]).moves).toHaveLength(1)
+    expect(planReassignment(after, [3]).moves).toEqual([])
   })
 })
 
 describe('a transaction', () => {
   const open = { partition: 'orders-0', producerId: 7n, openSince: 3n }
-  const survey = (state: string | null): Survey => ({ ...healthy(), transactions: seen([{ ...open, state }]) })
+  const survey = (state: string | null): Survey => ({ ...makeHealthySurvey(), transactions: asKnown([{ ...open, state }]) })
   const resolve = (...surveys: readonly Survey[]) => {
     let at = 0
     const world = { survey: async () => surveys[Math.min(at++, surveys.length - 1)], clock: { sleep: async () => {} } }
-    return lookForHanging().resolve(world as unknown as ReadWorld)
+    return checkHangingTransactions().resolve(world as unknown as ReadWorld)
   }
 
   it('that ended between two questions does not hang: it is looked at again', async () => {
-    expect(await resolve(survey('CompleteCommit'), { ...healthy(), transactions: seen([]) })).toEqual({ target: { hanging: [], blind: null } })
+    expect(await resolve(survey('CompleteCommit'), { ...makeHealthySurvey(), transactions: asKnown([]) })).toEqual({ target: { hanging: [], blind: null } })
     expect(await resolve(survey('CompleteCommit'))).toMatchObject({ target: { hanging: [expect.stringContaining('orders-0')] } })
-    expect(await resolve(survey(null), { ...healthy(), transactions: blind })).toMatchObject({ target: { hanging: [], blind: expect.any(String) } })
+    expect(await resolve(survey(null), { ...makeHealthySurvey(), transactions: UNKNOWN_VALUE })).toMatchObject({
+      target: { hanging: [], blind: expect.any(String) },
+    })
   })
 })

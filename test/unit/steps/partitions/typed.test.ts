@@ -4,32 +4,31 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { withFiles } from '../../../../src/cli/wiring/long-input.ts'
-import { withLogin } from '../../../../src/cli/wiring/tool-login.ts'
-import { fed, type ToolInput, withBootstrap } from '../../../../src/model/kafka-tools.ts'
+import { withCommandConfig, withInputFiles } from '../../../../src/cli/wiring/compose-world.ts'
+import { addBootstrapArgs, type KafkaToolInput, pipeToolInput } from '../../../../src/model/kafka-tools.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
-import { reassigning, resetting } from '../../../../src/steps/partitions/typed-commands.ts'
+import { formatReassignCommand, formatResetOffsetsCommand } from '../../../../src/steps/partitions/tool-commands.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'kdr-typed-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 /** `cat` stands for the tool: it prints what that would read. */
-const commands = { kafka: (_: string, __: readonly string[], input?: ToolInput) => fed('cat /dev/stdin', input) } as PlatformCommands
+const commands = { kafka: (_: string, __: readonly string[], input?: KafkaToolInput) => pipeToolInput('cat /dev/stdin', input) } as PlatformCommands
 const move = (partition: number) => ({ topic: "it's", partition, replicas: [2, 3] })
 const printed = (command: string): string => execFileSync('sh', ['-c', command], { encoding: 'utf8' })
 
 it('gives a command the partitions that it is about', () => {
-  expect(JSON.parse(printed(reassigning(commands, [move(0), move(1)])))).toEqual({ version: 1, partitions: [move(0), move(1)] })
+  expect(JSON.parse(printed(formatReassignCommand(commands, [move(0), move(1)])))).toEqual({ version: 1, partitions: [move(0), move(1)] })
 })
 
 it('gives it the offsets of a group, one a line', () => {
   const offsets = [0, 1].map((partition) => ({ topic: 'orders', partition, offset: 40n + BigInt(partition) }))
-  expect(printed(resetting(commands, { group: 'billing', offsets }))).toBe('orders,0,40\norders,1,41\n')
+  expect(printed(formatResetOffsetsCommand(commands, { group: 'billing', offsets }))).toBe('orders,0,40\norders,1,41\n')
 })
 
 it('writes a list into a file if it is too long for a terminal', () => {
   const moves = Array.from({ length: 500 }, (_, at) => move(at))
-  const command = reassigning(withFiles(commands, join(folder, 'commands')), moves)
+  const command = formatReassignCommand(withInputFiles(commands, join(folder, 'commands')), moves)
   expect(command.length).toBeLessThan(200)
   expect(JSON.parse(printed(command))).toEqual({ version: 1, partitions: moves })
   expect(readdirSync(join(folder, 'commands'))).toHaveLength(1)
@@ -37,16 +36,18 @@ it('writes a list into a file if it is too long for a terminal', () => {
 
 it('keeps it in the command if the file cannot be written', () => {
   const moves = Array.from({ length: 500 }, (_, at) => move(at))
-  expect(JSON.parse(printed(reassigning(withFiles(commands, '/dev/null/commands'), moves)))).toEqual({ version: 1, partitions: moves })
+  expect(JSON.parse(printed(formatReassignCommand(withInputFiles(commands, '/dev/null/commands'), moves)))).toEqual({ version: 1, partitions: moves })
 })
 
 it('keeps them where the command logs in', () => {
-  const secured = { tls: null, sasl: { mechanism: 'plain' }, bootstrap: [] } as unknown as Parameters<typeof withLogin>[1]
-  const tool = { kafka: (name: string, args: readonly string[], input?: ToolInput) => fed([name, ...args].join(' '), input) } as PlatformCommands
-  expect(reassigning(withLogin(tool, secured), [move(0)])).toMatch(/^echo .* \| kafka-reassign-partitions --command-config client.properties .*\/dev\/stdin$/)
+  const secured = { tls: null, sasl: { mechanism: 'plain' }, bootstrap: [] } as unknown as Parameters<typeof withCommandConfig>[1]
+  const tool = { kafka: (name: string, args: readonly string[], input?: KafkaToolInput) => pipeToolInput([name, ...args].join(' '), input) } as PlatformCommands
+  expect(formatReassignCommand(withCommandConfig(tool, secured), [move(0)])).toMatch(
+    /^echo .* \| kafka-reassign-partitions --command-config client.properties .*\/dev\/stdin$/,
+  )
 })
 
 it('says where the brokers are to every tool that has to know', () => {
   for (const tool of ['kafka-reassign-partitions', 'kafka-transactions', 'kafka-topics'])
-    expect(withBootstrap(tool, [], 'a:1')).toEqual(['--bootstrap-server', 'a:1'])
+    expect(addBootstrapArgs(tool, [], 'a:1')).toEqual(['--bootstrap-server', 'a:1'])
 })

@@ -1,25 +1,25 @@
 // Building a cluster again: the platform hears which disks are given up, and when every broker is registered.
 import { expect, it } from 'vitest'
-import { isAct } from '../../../../src/engine/step.ts'
-import type { Building } from '../../../../src/ports/rebuild.ts'
+import { isWriteStep } from '../../../../src/engine/step.ts'
+import type { DeployRequest } from '../../../../src/ports/platform.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
 import { applyDeployment } from '../../../../src/steps/rebuild/deploy.ts'
-import { dead, healthy, seen } from '../../../helpers/survey.ts'
+import { asKnown, makeHealthySurvey, withDeadBroker } from '../../../helpers/survey.ts'
 
 const plan = { source: 'the start scripts', digest: 'a', changes: [] }
 const step = applyDeployment([], { gone: [], goneNodes: ['/data/kafka1'] })
 
 it('passes on what the operator said, and asks Kafka for its brokers', async () => {
-  let survey = healthy()
-  const all: Building[] = []
-  const builder = { deploy: async (_: unknown, building: Building) => void all.push(building) }
+  let survey = makeHealthySurvey()
+  const all: DeployRequest[] = []
+  const builder = { deploy: async (_: unknown, building: DeployRequest) => void all.push(building) }
   const stop = new AbortController()
   const world = { survey: async () => survey, tell: () => {}, stopping: stop.signal, change: { platform: { builder } } } as unknown as WriteWorld
-  if (isAct(step)) await step.act(world, plan, new AbortController().signal)
+  if (isWriteStep(step)) await step.act(world, plan, new AbortController().signal)
   const [told] = all
   expect(told).toMatchObject({ digest: 'a', lost: ['/data/kafka1'] })
   expect(await told?.registered?.()).toBe(true)
-  survey = dead(healthy(), 2)
+  survey = withDeadBroker(makeHealthySurvey(), 2)
   expect(await told?.registered?.()).toBe(false)
   stop.abort()
   await expect(told?.registered?.()).rejects.toThrow()
@@ -27,6 +27,6 @@ it('passes on what the operator said, and asks Kafka for its brokers', async () 
 
 it('is not done while the platform has something left to do', () => {
   const left = { what: 'lab.json', change: 'change' as const, diff: [] }
-  expect(step.done({ ...healthy(), deployment: seen(plan) }, plan)).toMatchObject({ state: 'done' })
-  expect(step.done({ ...healthy(), deployment: seen({ ...plan, changes: [left] }) }, plan)).toMatchObject({ state: 'not-started' })
+  expect(step.done({ ...makeHealthySurvey(), deployment: asKnown(plan) }, plan)).toMatchObject({ state: 'done' })
+  expect(step.done({ ...makeHealthySurvey(), deployment: asKnown({ ...plan, changes: [left] }) }, plan)).toMatchObject({ state: 'not-started' })
 })

@@ -1,12 +1,12 @@
 // The test event is found in whichever partition it lands, however many there are, and a partition that cannot be read is named.
 import { expect, it } from 'vitest'
 import type { Simulation } from '../../../../src/adapters/simulated/open.ts'
-import { isAct } from '../../../../src/engine/step.ts'
+import { isWriteStep } from '../../../../src/engine/step.ts'
 import type { KafkaReader } from '../../../../src/ports/kafka.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { sendEvent } from '../../../../src/steps/services/send-event.ts'
+import { sendTestEvent } from '../../../../src/steps/checks/applications.ts'
 import { seconds } from '../../../../src/units.ts'
-import { open } from '../../../simulated/stage.ts'
+import { openSimulation } from '../../../simulated/harness.ts'
 
 const never = new AbortController().signal
 const EVENT = { url: 'http://shop/events', topic: 'wide' }
@@ -33,14 +33,14 @@ const send =
 
 /** What is wrong with the event, and how long it took to tell. */
 const sent = async (change: (fetch: KafkaReader['fetch']) => KafkaReader['fetch']) => {
-  const simulation = open({ topics: [{ name: EVENT.topic, partitions: LAST + 1, configs: {} }] })
+  const simulation = openSimulation({ topics: [{ name: EVENT.topic, partitions: LAST + 1, configs: {} }] })
   const { clock, ports } = simulation
   const kafka = { ...ports.kafka, fetch: inTurn(change(ports.kafka.fetch)) }
   const troubles = new Map<string, string>()
-  const step = sendEvent(EVENT, troubles)
+  const step = sendTestEvent(EVENT, troubles)
   const began = clock.monotonic()
   const world = { clock, kafka, change: { services: { send: send(simulation) } } } as unknown as WriteWorld
-  if (isAct(step)) await step.act(world, { ...EVENT, id: 'kdr-1' }, never)
+  if (isWriteStep(step)) await step.act(world, { ...EVENT, id: 'kdr-1' }, never)
   return { trouble: troubles.get('test event') ?? null, took: clock.monotonic() - began }
 }
 

@@ -1,29 +1,29 @@
 // When an application counts as back, where each instance of a service is a node of its own.
 import { expect, it } from 'vitest'
-import type { Application } from '../../../../src/model/rebuild.ts'
+import type { KafkaApplication } from '../../../../src/model/rebuild.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { troubleOf } from '../../../../src/steps/services/start-applications.ts'
-import { blind, healthy, seen } from '../../../helpers/survey.ts'
+import { findApplicationProblem } from '../../../../src/steps/rebuild/applications.ts'
+import { asKnown, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
-const registry = (name: string, change: Partial<Application> = {}): Application => ({
+const registry = (name: string, change: Partial<KafkaApplication> = {}): KafkaApplication => ({
   name,
   role: 'schema-registry',
   version: '1',
   replicas: 1,
-  ready: seen(1),
+  ready: asKnown(1),
   held: null,
   because: 'test',
-  owner: seen(null),
+  owner: asKnown(null),
   ...change,
 })
 
-const trouble = (...applications: readonly Application[]) => {
-  const survey = async () => ({ ...healthy(), registry: blind, applications: seen(applications) })
-  return troubleOf({ survey } as unknown as WriteWorld, 'sr1', 'schema-registry', new Map(), AbortSignal.timeout(1000))
+const trouble = (...applications: readonly KafkaApplication[]) => {
+  const survey = async () => ({ ...makeHealthySurvey(), registry: UNKNOWN_VALUE, applications: asKnown(applications) })
+  return findApplicationProblem({ survey } as unknown as WriteWorld, 'sr1', 'schema-registry', new Map(), AbortSignal.timeout(1000))
 }
 
 it('does not ask the first registry for what needs both, while the second is still stopped', async () => {
-  expect(await trouble(registry('sr1'), registry('sr2', { replicas: 0, ready: seen(0), held: 1 }))).toBeNull()
-  expect(await trouble(registry('sr1', { ready: seen(0) }), registry('sr2', { replicas: 0, held: 1 }))).toBe('0 of 1 ready')
+  expect(await trouble(registry('sr1'), registry('sr2', { replicas: 0, ready: asKnown(0), held: 1 }))).toBeNull()
+  expect(await trouble(registry('sr1', { ready: asKnown(0) }), registry('sr2', { replicas: 0, held: 1 }))).toBe('0 of 1 ready')
   expect(await trouble(registry('sr1'), registry('sr2'))).toBe('the registry could not be read')
 })

@@ -2,8 +2,8 @@
 import { expect, it } from 'vitest'
 import type { OpenTransaction } from '../../../../src/model/survey.ts'
 import type { ReadWorld } from '../../../../src/ports/world.ts'
-import { lookForHanging } from '../../../../src/steps/topics/transactions.ts'
-import { healthy, seen } from '../../../helpers/survey.ts'
+import { checkHangingTransactions } from '../../../../src/steps/partitions/leaderless.ts'
+import { asKnown, makeHealthySurvey } from '../../../helpers/survey.ts'
 
 const open = (hangs: NonNullable<OpenTransaction['hangs']>): OpenTransaction => ({ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null, hangs })
 
@@ -12,6 +12,6 @@ it.each([
   [[open('unclear')], { hanging: [], blind: expect.stringContaining('orders-0') }],
   [[open(false)], { hanging: [], blind: null }],
 ] as const)('%o', async (transactions, target) => {
-  const world = { survey: async () => ({ ...healthy(), transactions: seen(transactions) }), clock: { sleep: async () => {} } }
-  expect(await lookForHanging().resolve(world as unknown as ReadWorld)).toEqual({ target })
+  const world = { survey: async () => ({ ...makeHealthySurvey(), transactions: asKnown(transactions) }), clock: { sleep: async () => {} } }
+  expect(await checkHangingTransactions().resolve(world as unknown as ReadWorld)).toEqual({ target })
 })

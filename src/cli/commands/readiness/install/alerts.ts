@@ -1,13 +1,213 @@
-// The alert rules as a file for Prometheus, and the dashboard as a file for Grafana.
-import type { Scope, Signal } from './signals.ts'
-import { signalsOf } from './signals.ts'
+// The alert rules for Prometheus and the dashboard for Grafana, as PromQL for each source of metrics. The metric names
+// are those of the exporters' own documentation: the JMX exporter with its example configuration for Kafka, which
+// Strimzi also uses, and kafka_exporter, which Strimzi also deploys.
+import type { ReadinessLimits } from '../../../../judgement/readiness/check.ts'
+import type { MetricsSource } from '../../../flags.ts'
+
+interface AlertDefinition {
+  readonly name: string
+  readonly severity: 'critical' | 'warning'
+  /** The PromQL expression that is true while something is wrong. */
+  readonly alert: string
+  /** How long that has to last. */
+  readonly for: string
+  /** With Prometheus' own templates: no text of the operator is in it. */
+  readonly summary: string
+  readonly next: string
+  /** The figure behind it, for the dashboard. */
+  readonly panel: { readonly title: string; readonly figure: string; readonly legend: string; readonly unit: string }
+}
+
+export interface AlertScope {
+  readonly source: MetricsSource
+  /** As in the label `cluster` of kdr's metrics. */
+  readonly cluster: string
+  /** null: the cluster does not run on Kubernetes. */
+  readonly namespace: string | null
+  readonly limits: ReadinessLimits
+  /** Whether kdr reaches the backups where it measures. */
+  readonly seesBackups: boolean
+}
+
+/** A text in PromQL: the escapes are those of JSON, except for half of a surrogate pair. */
+const quotePromQl = (text: string): string => JSON.stringify(text.replaceAll(/\p{Surrogate}/gu, '\ufffd'))
+
+const formatSelector = (pairs: Readonly<Record<string, string | null>>): string => {
+  const given = Object.entries(pairs).flatMap(([name, value]) => (value === null ? [] : [`${name}=${quotePromQl(value)}`]))
+  return given.length === 0 ? '' : `{${given.join(',')}}`
+}
+
+type KafkaPromQueries = Readonly<Record<'brokers' | 'offline' | 'behind' | 'lag', string>>
+
+const buildKafkaQueries = ({ source, cluster, namespace }: AlertScope): KafkaPromQueries => {
+  const clusterSelector = formatSelector({ cluster })
+  const namespaceSelector = formatSelector({ namespace })
+  const lag = `sum by (consumergroup, topic) (kafka_consumergroup_lag${namespaceSelector})`
+  const jmx = {
+    brokers: `count(kafka_server_replicamanager_leadercount${namespaceSelector})`,
+    offline: `max(kafka_controller_kafkacontroller_offlinepartitionscount${namespaceSelector})`,
+    behind: `sum(kafka_server_replicamanager_underreplicatedpartitions${namespaceSelector})`,
+  }
+  // Brokers do not export the lag of consumer groups by JMX.
+  if (source === 'jmx') return { ...jmx, lag: `kdr_consumer_lag_records${clusterSelector}` }
+  if (source === 'strimzi') return { ...jmx, lag }
+  if (source === 'kafka-exporter')
+    return {
+      brokers: `max(kafka_brokers${namespaceSelector})`,
+      // kafka_exporter has no leader series for a partition without a leader.
+      offline: `sum(kafka_topic_partitions${namespaceSelector}) - (count(kafka_topic_partition_leader${namespaceSelector}) or vector(0))`,
+      behind: `sum(kafka_topic_partition_under_replicated_partition${namespaceSelector})`,
+      lag,
+    }
+  return {
+    brokers: `sum(kdr_broker_up${clusterSelector})`,
+    offline: `max(kdr_partitions_offline${clusterSelector})`,
+    behind: `max(kdr_partitions_under_replicated${clusterSelector})`,
+    lag: `max by (group, topic) (kdr_consumer_lag_records${clusterSelector})`,
+  }
+}
+
+const toWholeSeconds = (length: number): number => Math.round(length / 1000)
+
+const buildAgeQuery = (timestamp: string): string => `time() - max(${timestamp})`
+
+/**
+ * kube-state-metrics has no time until a CronJob first succeeds, and kdr has none while it cannot see the store. `max` inside `absent` gives
+ * both halves the same labels, so a series that comes and goes does not restart `for`.
+ */
+const buildStaleQuery = (timestamp: string, limit: number): string => `${buildAgeQuery(timestamp)} > ${toWholeSeconds(limit)} or absent(max(${timestamp}))`
+
+/** `absent` has the value 1. kdr's own time for "never" is 0, which gives an age of decades. */
+const buildAgeSummary = (never: string, aged: string): string => `{{ if or (eq $value 1.0) (gt $value 1e9) }}${never}{{ else }}${aged}{{ end }}`
+
+/** On Kubernetes, the kubelet reports volumes, and kube-state-metrics the jobs of kdr readiness install. */
+const buildStorageAlerts = ({ source, cluster, namespace, limits: { diskUsed, backup, verified }, seesBackups }: AlertScope): readonly AlertDefinition[] => {
+  const clusterSelector = formatSelector({ cluster })
+  const namespaceSelector = formatSelector({ namespace })
+  const outside = source === 'kdr' || namespace === null
+  const job = (...names: readonly string[]) =>
+    `kube_cronjob_status_last_successful_time{namespace=${quotePromQl(namespace ?? '')},cronjob=~"${names.join('|')}"}`
+  const disk = outside
+    ? `max by (broker, path) (kdr_disk_used_ratio${clusterSelector})`
+    : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${namespaceSelector} / kubelet_volume_stats_capacity_bytes${namespaceSelector})`
+  const [backedUp, checked] =
+    outside && seesBackups
+      ? [`kdr_backup_timestamp_seconds${clusterSelector}`, `kdr_backup_verified_timestamp_seconds${clusterSelector}`]
+      : [job('kdr-backup', 'kdr-backup-full'), job('kdr-verify')]
+  return [
+    {
+      name: 'KafkaDiskFilling',
+      severity: 'warning',
+      alert: `${disk} > ${diskUsed}`,
+      for: '5m',
+      summary: `{{ if $labels.broker }}The disk of broker {{ $labels.broker }}{{ else }}{{ $labels.persistentvolumeclaim }}{{ end }} is {{ $value | humanizePercentage }} full`,
+      next: 'kdr recover disk-full --dry-run',
+      panel: { title: 'Disks used', figure: disk, legend: outside ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}', unit: 'percentunit' },
+    },
+    {
+      name: 'KafkaBackupOld',
+      severity: 'critical',
+      alert: buildStaleQuery(backedUp, backup),
+      for: '10m',
+      summary: buildAgeSummary('No complete backup of Kafka is known', 'The last complete backup of Kafka is {{ $value | humanizeDuration }} old'),
+      next: 'kdr backup create --incremental',
+      panel: { title: 'Age of the last backup', figure: buildAgeQuery(backedUp), legend: 'backup', unit: 's' },
+    },
+    {
+      name: 'KafkaBackupUnverified',
+      severity: 'warning',
+      alert: buildStaleQuery(checked, verified),
+      for: '10m',
+      summary: buildAgeSummary('No backup of Kafka is known to be intact', 'No backup of Kafka was found intact for {{ $value | humanizeDuration }}'),
+      next: 'kdr backup verify latest',
+      panel: { title: 'Time since a backup was verified', figure: buildAgeQuery(checked), legend: 'verified', unit: 's' },
+    },
+  ]
+}
+
+/** Alerts about kdr's own metrics. A silent source must fire, too: otherwise its last good value would hide a disaster. */
+const buildSelfAlerts = ({ source, cluster, seesBackups }: AlertScope, { brokers }: KafkaPromQueries): readonly AlertDefinition[] => {
+  if (source !== 'kdr') return []
+  const clusterSelector = formatSelector({ cluster })
+  const unseen = `kdr_unseen${seesBackups ? clusterSelector : `{cluster=${quotePromQl(cluster)},what!="backups"}`}`
+  const silence = `time() - max(kdr_look_timestamp_seconds${clusterSelector})`
+  return [
+    {
+      name: 'KdrSilent',
+      severity: 'critical',
+      alert: `${silence} > 600 or absent(kdr_look_timestamp_seconds${clusterSelector})`,
+      for: '5m',
+      summary: 'kdr has written no new metrics for 10 min, so that no other alert of kdr can fire',
+      next: 'kdr readiness --format prometheus',
+      panel: { title: 'Age of the metrics', figure: silence, legend: 'age', unit: 's' },
+    },
+    {
+      name: 'KdrBlind',
+      severity: 'warning',
+      alert: `max by (what) (${unseen}) > 0`,
+      for: '10m',
+      summary: 'kdr cannot see {{ $labels.what }}',
+      next: 'kdr doctor',
+      panel: { title: 'Not seen', figure: `count(${unseen}) or (0 * ${brokers})`, legend: 'things', unit: 'short' },
+    },
+  ]
+}
+
+const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
+  const queries = buildKafkaQueries(scope)
+  const { brokers, offline, behind, lag } = queries
+  const fewer = `${brokers} < max_over_time((${brokers})[1d:1m])`
+  return [
+    {
+      name: 'KafkaBrokerDown',
+      severity: 'critical',
+      alert: scope.source === 'kdr' ? `max by (broker) (kdr_broker_up${formatSelector({ cluster: scope.cluster })}) == 0` : `${fewer} or absent(${brokers})`,
+      for: '1m',
+      summary: scope.source === 'kdr' ? 'Kafka broker {{ $labels.broker }} is down' : 'Fewer Kafka brokers run than within the last day',
+      next: 'kdr diagnose',
+      panel: { title: 'Brokers up', figure: brokers, legend: 'brokers', unit: 'short' },
+    },
+    {
+      name: 'KafkaPartitionsOffline',
+      severity: 'critical',
+      alert: `${offline} > 0`,
+      for: '1m',
+      summary: '{{ $value }} partitions have no leader: clients cannot use them',
+      next: 'kdr diagnose',
+      panel: { title: 'Partitions without a leader', figure: offline, legend: 'partitions', unit: 'short' },
+    },
+    {
+      name: 'KafkaUnderReplicated',
+      severity: 'warning',
+      alert: `${behind} > 0`,
+      for: '5m',
+      summary: '{{ $value }} partitions are under-replicated',
+      next: 'kdr diagnose',
+      panel: { title: 'Under-replicated partitions', figure: behind, legend: 'partitions', unit: 'short' },
+    },
+    {
+      name: 'KafkaConsumerLag',
+      severity: 'warning',
+      alert: `${lag} > 1000 and deriv((${lag})[15m:1m]) > 0`,
+      for: '15m',
+      summary: 'Consumer group {{ $labels.group }}{{ $labels.consumergroup }} falls behind on {{ $labels.topic }}: {{ $value }} records',
+      next: 'look at the consumers of this group',
+      panel: { title: 'Consumer lag', figure: lag, legend: '{{group}}{{consumergroup}} {{topic}}', unit: 'short' },
+    },
+    ...buildStorageAlerts(scope),
+    ...buildSelfAlerts(scope, queries),
+  ]
+}
+
+/** Whether kdr itself has to measure. Outside Kubernetes, no exporter knows the disks and the backups. */
+export const needsKdrMetrics = (scope: AlertScope): boolean => buildAlerts(scope).some(({ alert }) => /\bkdr_/.test(alert))
 
 /** Group names are unique in a file; the cluster tells the files of several apart. */
-export const alertGroups = (scope: Scope) => ({
+export const buildAlertGroups = (scope: AlertScope) => ({
   groups: [
     {
       name: `kdr ${scope.cluster}`,
-      rules: signalsOf(scope).map(({ name, alert, for: lasting, severity, summary, next }) => ({
+      rules: buildAlerts(scope).map(({ name, alert, for: lasting, severity, summary, next }) => ({
         alert: name,
         expr: alert,
         for: lasting,
@@ -18,26 +218,26 @@ export const alertGroups = (scope: Scope) => ({
   ],
 })
 
-const [WIDTH, HEIGHT] = [8, 7]
+const [PANEL_WIDTH, PANEL_HEIGHT] = [8, 7]
 
-const panelOf = ({ panel: { title, figure, legend, unit } }: Signal, at: number) => ({
+const buildPanel = ({ panel: { title, figure, legend, unit } }: AlertDefinition, at: number) => ({
   id: at + 1,
   title,
   type: 'timeseries',
   // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of the dashboard
   datasource: { type: 'prometheus', uid: '${datasource}' },
-  gridPos: { x: (at % 3) * WIDTH, y: Math.floor(at / 3) * HEIGHT, w: WIDTH, h: HEIGHT },
+  gridPos: { x: (at % 3) * PANEL_WIDTH, y: Math.floor(at / 3) * PANEL_HEIGHT, w: PANEL_WIDTH, h: PANEL_HEIGHT },
   fieldConfig: { defaults: { unit, min: 0 }, overrides: [] },
   options: { legend: { displayMode: 'list', placement: 'bottom' }, tooltip: { mode: 'multi' } },
   targets: [{ refId: 'A', expr: figure, legendFormat: legend }],
 })
 
-export const dashboardOf = (scope: Scope) => ({
+export const buildGrafanaDashboard = (scope: AlertScope) => ({
   title: `Kafka ${scope.cluster}`,
   tags: ['kafka', 'kdr'],
   schemaVersion: 39,
   refresh: '1m',
   time: { from: 'now-6h', to: 'now' },
   templating: { list: [{ name: 'datasource', label: 'Prometheus', type: 'datasource', query: 'prometheus' }] },
-  panels: signalsOf(scope).map(panelOf),
+  panels: buildAlerts(scope).map(buildPanel),
 })

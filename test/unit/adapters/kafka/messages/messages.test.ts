@@ -1,31 +1,27 @@
 // Requests byte by byte, and answers with every field, also those that kdr skips.
 import { describe, expect, test } from 'vitest'
-import type { Message } from '../../../../../src/adapters/kafka/message.ts'
-import { DescribeAcls } from '../../../../../src/adapters/kafka/messages/access.ts'
 import { IncrementalAlterConfigs } from '../../../../../src/adapters/kafka/messages/configs.ts'
-import { DescribeQuorum, ElectLeaders } from '../../../../../src/adapters/kafka/messages/controller.ts'
 import { OffsetFetch } from '../../../../../src/adapters/kafka/messages/groups.ts'
-import { DescribeLogDirs } from '../../../../../src/adapters/kafka/messages/log-dirs.ts'
-import { Metadata } from '../../../../../src/adapters/kafka/messages/metadata.ts'
-import { ListOffsets, LOCAL } from '../../../../../src/adapters/kafka/messages/offsets.ts'
-import { Fetch, Produce } from '../../../../../src/adapters/kafka/messages/records.ts'
-import { DescribeTopicPartitions } from '../../../../../src/adapters/kafka/messages/topic-partitions.ts'
-import { CreateTopics } from '../../../../../src/adapters/kafka/messages/topics.ts'
-import { WireReader } from '../../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../../src/adapters/kafka/wire-writer.ts'
+import { DescribeTopicPartitions, Metadata } from '../../../../../src/adapters/kafka/messages/metadata.ts'
+import { DescribeQuorum } from '../../../../../src/adapters/kafka/messages/quorum.ts'
+import { DEBUGGING_REPLICA_ID, Fetch, ListOffsets, Produce } from '../../../../../src/adapters/kafka/messages/records.ts'
+import { DescribeTopicAcls } from '../../../../../src/adapters/kafka/messages/security.ts'
+import { CreateTopics, DescribeLogDirs, ElectLeaders } from '../../../../../src/adapters/kafka/messages/topics.ts'
+import type { WireMessage } from '../../../../../src/adapters/kafka/protocol/message.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
-const encoded = <Q>(message: Message<Q, unknown>, question: Q): string => {
+const encoded = <Q>(message: WireMessage<Q, unknown>, question: Q): string => {
   const writer = new WireWriter()
   message.encode(writer, question)
   return writer.finish().toString('hex')
 }
 
 /** Decodes an answer, and checks that only the closing tags are left. */
-const decoded = <A>(message: Pick<Message<never, A>, 'flexible' | 'decode'>, answer: WireWriter): A => {
+const decoded = <A>(message: Pick<WireMessage<never, A>, 'flexible' | 'decode'>, answer: WireWriter): A => {
   const reader = new WireReader(answer.finish())
   const value = message.decode(reader)
   if (message.flexible) reader.tags()
-  expect(reader.left).toBe(0)
+  expect(reader.remaining).toBe(0)
   return value
 }
 
@@ -44,7 +40,7 @@ describe('requests', () => {
       { topic: 'a', partition: 3 },
     ]
     const row = (partition: string) => `${partition}ffffffffffffffffffffffff00`
-    const question = { replica: LOCAL, isolation: 0, timestamp: -1n, partitions }
+    const question = { replica: DEBUGGING_REPLICA_ID, isolation: 0, timestamp: -1n, partitions }
     expect(encoded(ListOffsets, question)).toBe(`fffffffe0003026103${row('00000001')}${row('00000003')}0002620${'2'}${row('00000002')}0000`)
   })
 
@@ -79,7 +75,7 @@ describe('requests', () => {
   })
 
   test('DescribeAcls requests the ACLs of all topics', () => {
-    expect(encoded(DescribeAcls, null)).toBe('02' + '00' + '01' + '00' + '00' + '01' + '01' + '00')
+    expect(encoded(DescribeTopicAcls, null)).toBe('02' + '00' + '01' + '00' + '00' + '01' + '01' + '00')
   })
 
   test('DescribeTopicPartitions continues at the cursor', () => {

@@ -1,11 +1,9 @@
 // DescribeQuorum v2 and the requests that add and remove voters, byte by byte as in their schemas (KIP-853).
 import { expect, it } from 'vitest'
-import type { Cluster } from '../../../../../src/adapters/kafka/cluster.ts'
-import { votersOf } from '../../../../../src/adapters/kafka/controller-queries.ts'
-import { AddRaftVoter, DescribeVoters, RemoveRaftVoter } from '../../../../../src/adapters/kafka/messages/voters.ts'
-import { addVoter, removeVoter } from '../../../../../src/adapters/kafka/voters.ts'
-import { WireReader } from '../../../../../src/adapters/kafka/wire.ts'
-import { WireWriter } from '../../../../../src/adapters/kafka/wire-writer.ts'
+import { addRaftVoter, removeRaftVoter, toQuorumVoters } from '../../../../../src/adapters/kafka/admin/controller.ts'
+import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { AddRaftVoter, DescribeQuorumV2, RemoveRaftVoter } from '../../../../../src/adapters/kafka/messages/quorum.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
 const DISKS = ['AAAAAAAAAAAAAAAAAAAAAQ', 'AAAAAAAAAAAAAAAAAAAAAg', 'AAAAAAAAAAAAAAAAAAAAAw'] as const
 
@@ -48,12 +46,12 @@ const answer = (): Buffer => {
 }
 
 it('tells the disk of a voter from that of an observer, and gives the listeners', () => {
-  const told = DescribeVoters.decode(new WireReader(answer()))
-  expect(votersOf(told)).toMatchObject([
+  const told = DescribeQuorumV2.decode(new WireReader(answer()))
+  expect(toQuorumVoters(told)).toMatchObject([
     { id: 101, lastFetchAgo: 0, directoryId: DISKS[0] },
     { id: 102, lastFetchAgo: null, directoryId: DISKS[1], listeners: [{ name: 'CONTROLLER', host: 'host', port: 40_000 }] },
   ])
-  expect(votersOf(told, told.observers)).toMatchObject([{ id: 102, lastFetchAgo: 10, directoryId: DISKS[2] }])
+  expect(toQuorumVoters(told, told.observers)).toMatchObject([{ id: 102, lastFetchAgo: 10, directoryId: DISKS[2] }])
 })
 
 it('sends the id and the disk of the voter to remove or add', () => {
@@ -69,10 +67,10 @@ it('sends the id and the disk of the voter to remove or add', () => {
 })
 
 it.each([
-  [127, 'kafka-voter-not-found', removeVoter],
-  [126, 'kafka-duplicate-voter', addVoter],
+  [127, 'kafka-voter-not-found', removeRaftVoter],
+  [126, 'kafka-duplicate-voter', addRaftVoter],
 ] as const)("reports Kafka's error %i by its name", async (error, code, change) => {
-  const cluster = { controller: async () => 'a:1', ask: async () => ({ error, message: null }) } as unknown as Cluster
+  const cluster = { controller: async () => 'a:1', ask: async () => ({ error, message: null }) } as unknown as ClusterClient
   const voter = { id: 102, directoryId: DISKS[1], listeners: [] }
   await expect(change(cluster, voter, new AbortController().signal)).rejects.toMatchObject({ code })
 })

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest'
-import { openLogin } from '../../../../../src/adapters/kafka/tokens/open-login.ts'
-import type { Login } from '../../../../../src/model/login.ts'
+import { resolveSaslLogin } from '../../../../../src/adapters/kafka/connection/sasl.ts'
+import type { KafkaLogin } from '../../../../../src/model/connection.ts'
 
 const asked: { readonly authorization: string | undefined; readonly form: string }[] = []
 let answer: readonly [status: number, body: string] = [200, '{}']
@@ -31,12 +31,12 @@ afterEach(() => {
 })
 
 const learned: string[] = []
-const open = (login: Login, endpoints: readonly string[] = []) => {
-  const sasl = openLogin(login, { env: {}, endpoints, learn: (secrets) => void learned.push(...secrets) })
+const open = (login: KafkaLogin, endpoints: readonly string[] = []) => {
+  const sasl = resolveSaslLogin(login, { env: {}, endpoints, learn: (secrets) => void learned.push(...secrets) })
   if (sasl === null || !('token' in sasl)) throw new Error('no token')
   return sasl.token
 }
-const client = (): Login => ({
+const client = (): KafkaLogin => ({
   mechanism: 'oauthbearer',
   server: { url, ca: null, clientId: 'kdr', clientSecret: 'p&ss', scope: 'kafka' },
   extensions: { logicalCluster: 'lkc-1' },

@@ -4,10 +4,9 @@ import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type KubeClient, openClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { claimSize } from '../../../../../src/adapters/kubernetes/disks/claim-size.ts'
-import { growClaim } from '../../../../../src/adapters/kubernetes/disks/grow.ts'
-import type { ClaimSize } from '../../../../../src/ports/disks.ts'
+import { type KubeClient, openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
+import { growVolumeClaim, readClaimSize } from '../../../../../src/adapters/kubernetes/disks/claims.ts'
+import type { VolumeClaimSize } from '../../../../../src/ports/platform.ts'
 
 const GIB = 2 ** 30
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-room-'))
@@ -55,7 +54,7 @@ beforeAll(async () => {
   const named = { clusters: [{ name: 'c', cluster }], users: [{ name: 'u', user: {} }], contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }] }
   const kubeconfig = path.join(folder, 'config')
   writeFileSync(kubeconfig, JSON.stringify({ 'current-context': 'c', ...named }))
-  client = openClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
+  client = openKubeClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
 })
 beforeEach(() => {
   patches = []
@@ -76,9 +75,9 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-const seen = () => claimSize(client, 'data-kafka-2', soon())
-const PATIENCE = { mounted: 50, failing: 100, most: 1_500 }
-const grow = (before: ClaimSize, bytes = 15 * GIB) => growClaim(client, before, bytes, soon(), PATIENCE)
+const seen = () => readClaimSize(client, 'data-kafka-2', soon())
+const PATIENCE = { mounted: 50, failing: 100, total: 1_500 }
+const grow = (before: VolumeClaimSize, bytes = 15 * GIB) => growVolumeClaim(client, before, bytes, soon(), PATIENCE)
 
 it('grows a volume claim, and waits until its volume has that size', async () => {
   const before = await seen()

@@ -4,8 +4,8 @@ import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, expect, it } from 'vitest'
-import { openClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { rebindVolume } from '../../../../../src/adapters/kubernetes/disks/rebind.ts'
+import { openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
+import { rebindReleasedVolume } from '../../../../../src/adapters/kubernetes/disks/claims.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-rebind-'))
 let claim: object | null = null
@@ -55,8 +55,8 @@ it('a second attempt still binds the volume to its claim', async () => {
   const cluster = { server: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}`, 'insecure-skip-tls-verify': true }
   const named = { clusters: [{ name: 'c', cluster }], users: [{ name: 'u', user: {} }], contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }] }
   writeFileSync(kubeconfig, JSON.stringify({ 'current-context': 'c', ...named }))
-  const client = openClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
-  const rebind = () => rebindVolume(client, 'pv-1', 'data-kafka-2', AbortSignal.timeout(5_000))
+  const client = openKubeClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
+  const rebind = () => rebindReleasedVolume(client, 'pv-1', 'data-kafka-2', AbortSignal.timeout(5_000))
   await expect(rebind()).rejects.toMatchObject({ code: 'kubernetes-error' })
   await rebind()
   expect(claim).toMatchObject({ metadata: { name: 'data-kafka-2' }, spec: { volumeName: 'pv-1' } })

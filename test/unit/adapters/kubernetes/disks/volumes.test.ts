@@ -2,19 +2,18 @@
 // not be mounted.
 import type { V1PersistentVolume } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
-import type { Disk } from '../../../../../src/adapters/kubernetes/disks/disk.ts'
-import { volumesOf } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
+import { buildPodVolumes, type PodDisk } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
+import { mayBeUnmounted } from '../../../../../src/model/disks.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
-import type { Role } from '../../../../../src/model/member.ts'
-import { mayBeUnmounted } from '../../../../../src/model/quorum-disk.ts'
-import { claim, pod, snapshot } from '../../../../helpers/kubernetes-objects.ts'
+import type { NodeRole } from '../../../../../src/model/node.ts'
+import { makePod, makeSnapshot, makeVolumeClaim } from '../../../../helpers/kubernetes-objects.ts'
 
 const META = new Map([
   ['cluster.id', 'abc'],
   ['node.id', '7'],
 ])
 
-const disk = (path: string, parts: Partial<Disk> = {}): Disk => ({
+const disk = (path: string, parts: Partial<PodDisk> = {}): PodDisk => ({
   path,
   totalBytes: 100,
   usableBytes: 50,
@@ -30,12 +29,12 @@ const disk = (path: string, parts: Partial<Disk> = {}): Disk => ({
 
 /** Two claims, `/data-0` and `/data-1`. */
 const judged = (
-  roles: readonly Role[],
-  disks: readonly Disk[],
+  roles: readonly NodeRole[],
+  disks: readonly PodDisk[],
   env: readonly { name: string; value: string }[] = [],
   persistent: readonly V1PersistentVolume[] | null = [],
 ) => {
-  const subject = pod()
+  const subject = makePod()
   const volumeMounts = disks.map(({ path }, at) => ({ name: `data-${at}`, mountPath: path }))
   const volumes = disks.map((_, at) => ({ name: `data-${at}`, persistentVolumeClaim: { claimName: `data-${at}-kafka-2` } }))
   const container = { name: 'kafka', volumeMounts, env: [...env] }
@@ -44,18 +43,18 @@ const judged = (
     roles,
     pod: { ...subject, spec: { containers: [container], volumes } },
     container,
-    set: null,
+    statefulSet: null,
     deployment: null,
     absent: null,
   }
   const claims = known(
-    disks.map((_, at) => claim(`data-${at}-kafka-2`)),
+    disks.map((_, at) => makeVolumeClaim(`data-${at}-kafka-2`)),
     'claims',
   )
-  return volumesOf(
+  return buildPodVolumes(
     entry,
     known(disks, 'disks'),
-    snapshot({ claims, volumes: persistent === null ? unknown('not permitted', 'volumes') : known(persistent, 'volumes') }),
+    makeSnapshot({ claims, volumes: persistent === null ? unknown('not permitted', 'volumes') : known(persistent, 'volumes') }),
     'kafka',
   ).map(({ state, metadata }) => [state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown', metadata])
 }
@@ -91,10 +90,10 @@ describe('an empty volume claim on a disk of its Kubernetes node', () => {
   const by = (provisioner: string) => ({ annotations: { 'pv.kubernetes.io/provisioned-by': provisioner } })
   const local = { local: { path: '/mnt/disks/vol1' } }
   const folder = { hostPath: { path: '/data/kafka' } }
-  const of = (parts: Partial<Disk>, volume: Pick<V1PersistentVolume, 'metadata' | 'spec'>) =>
+  const of = (parts: Partial<PodDisk>, volume: Pick<V1PersistentVolume, 'metadata' | 'spec'>) =>
     judged(['broker'], [disk('/data-0', parts)], [], [{ ...volume, metadata: { ...volume.metadata, name: 'pv-of-data-0-kafka-2' } }])[0]?.[0]
 
-  it.each<[string, Partial<Disk>, Pick<V1PersistentVolume, 'metadata' | 'spec'>, string]>([
+  it.each<[string, Partial<PodDisk>, Pick<V1PersistentVolume, 'metadata' | 'spec'>, string]>([
     ['local, found by a provisioner', empty, { spec: local, metadata: by('local-volume-provisioner-node1-0123') }, 'not mounted?'],
     ['local, created for this claim', empty, { spec: local, metadata: by('openebs.io/local') }, 'blank'],
     ['local, and formatted while the real disk was not mounted', {}, { spec: local }, 'unknown'],

@@ -2,9 +2,9 @@
 import type { V1JobStatus, V1Pod, V1PodStatus } from '@kubernetes/client-node'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { KubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { Following } from '../../../../../src/adapters/kubernetes/jobs/follow.ts'
+import { KubeJobFollower } from '../../../../../src/adapters/kubernetes/jobs.ts'
 import { KdrError } from '../../../../../src/errors.ts'
-import type { WorkerNews } from '../../../../../src/ports/workers.ts'
+import type { WorkerEvent } from '../../../../../src/ports/workers.ts'
 import { minutes } from '../../../../../src/units.ts'
 
 const { signal } = new AbortController()
@@ -20,15 +20,15 @@ const unpulled = podOf(1, { waiting: { reason: 'ImagePullBackOff', message: 'too
 beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }))
 afterEach(() => void vi.useRealTimers())
 
-const lookedTwice = async (pods: readonly V1Pod[], client = silent, status: V1JobStatus = {}): Promise<readonly WorkerNews[]> => {
-  const news: WorkerNews[] = []
-  const following = new Following(
+const lookedTwice = async (pods: readonly V1Pod[], client = silent, status: V1JobStatus = {}): Promise<readonly WorkerEvent[]> => {
+  const news: WorkerEvent[] = []
+  const following = new KubeJobFollower(
     client,
     (command) => command,
     'job',
     (each) => void news.push(each),
   )
-  const look = () => following.look({ job: { spec: { completions: pods.length, template: {} }, status }, pods, events: [] }, signal)
+  const look = () => following.update({ job: { spec: { completions: pods.length, template: {} }, status }, pods, events: [] }, signal)
   await look()
   vi.advanceTimersByTime(minutes(11))
   await look()

@@ -1,14 +1,14 @@
 // A log that is read again and again gives each line once, also where two lines have the same time.
 import { expect, it } from 'vitest'
-import { newLines } from '../../../../../src/adapters/kubernetes/jobs/log-tail.ts'
+import { takeNewLogLines } from '../../../../../src/adapters/kubernetes/jobs.ts'
 
 const at = (second: number): string => `2026-11-23T03:15:0${second}.000000000Z`
 
 it('hands out each line once', () => {
   const read = { stamp: '', same: 0 }
   const first = `${at(1)} one\n${at(2)} two\n`
-  expect(newLines(first, read)).toEqual(['one', 'two'])
-  expect(newLines(first, read)).toEqual([])
-  expect(newLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual(['two again', 'three {"a": 1}'])
-  expect(newLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual([])
+  expect(takeNewLogLines(first, read)).toEqual(['one', 'two'])
+  expect(takeNewLogLines(first, read)).toEqual([])
+  expect(takeNewLogLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual(['two again', 'three {"a": 1}'])
+  expect(takeNewLogLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual([])
 })

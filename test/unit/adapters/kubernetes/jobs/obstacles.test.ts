@@ -1,7 +1,7 @@
 // What Kubernetes says of workers that do not start, in words: as kubelet 1.34, the scheduler and the Job controller write it.
 import type { CoreV1Event, V1Pod, V1PodStatus } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { obstaclesOf } from '../../../../../src/adapters/kubernetes/jobs/obstacles.ts'
+import { findWorkerStartProblems } from '../../../../../src/adapters/kubernetes/job-pods.ts'
 
 const JOB = 'kdr-backup-create-3f2a91'
 const INDEX = 'batch.kubernetes.io/job-completion-index'
@@ -20,7 +20,7 @@ const waiting = (reason: string, message?: string): V1PodStatus => ({
 const event = (name: string, reason: string, message: string): CoreV1Event => ({ metadata: {}, involvedObject: { name }, reason, message })
 
 const judged = (pods: readonly V1Pod[], events: readonly CoreV1Event[] = [], workers = pods.length) =>
-  obstaclesOf({ job: JOB, pods, events, workers, kubectl: (command) => `kubectl -n kafka ${command}` }).map(({ worker, code, message, hint }) => ({
+  findWorkerStartProblems({ job: JOB, pods, events, workers, kubectl: (command) => `kubectl -n kafka ${command}` }).map(({ worker, code, message, hint }) => ({
     worker,
     code,
     words: `${message} → ${hint}`,

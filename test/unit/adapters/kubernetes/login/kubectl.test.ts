@@ -4,11 +4,18 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { V1Lease } from '@kubernetes/client-node'
 import { afterAll, describe, expect, it } from 'vitest'
-import { commandsOf, type Typed } from '../../../../../src/adapters/kubernetes/commands.ts'
-import { DURATION, emptied, heldBy, holderOf, leaseName, silentFor } from '../../../../../src/adapters/kubernetes/lock/lease-record.ts'
-import { loadKubeconfig } from '../../../../../src/adapters/kubernetes/login/kubeconfig.ts'
+import { loadKubeconfig } from '../../../../../src/adapters/kubernetes/kubeconfig.ts'
+import { buildKubectlCommands, type KubectlNode } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
+import {
+  buildHeldLease,
+  buildLeaseName,
+  computeRenewalAge,
+  getLeaseHolder,
+  LEASE_DURATION_MS,
+  toReleasedLease,
+} from '../../../../../src/adapters/kubernetes/lease.ts'
 
-const typed = (parts: Partial<Typed> = {}): Typed => ({
+const typed = (parts: Partial<KubectlNode> = {}): KubectlNode => ({
   container: 'kafka',
   image: 'confluentinc/cp-kafka:7.5.3',
   isBroker: true,
@@ -17,8 +24,8 @@ const typed = (parts: Partial<Typed> = {}): Typed => ({
   scale: null,
   ...parts,
 })
-const kubectl = (seen: Readonly<Record<string, Typed>>) =>
-  commandsOf({ namespace: 'kafka', context: null, kubeconfig: null, seen: () => new Map(Object.entries(seen)) })
+const kubectl = (seen: Readonly<Record<string, KubectlNode>>) =>
+  buildKubectlCommands({ namespace: 'kafka', context: null, kubeconfig: null, seen: () => new Map(Object.entries(seen)) })
 
 describe('kubectl commands', () => {
   it('give a pod at least 2 min for a controlled shutdown', () => {
@@ -42,7 +49,7 @@ describe('kubectl commands', () => {
   })
 
   it('name context and kubeconfig if the user chose them', () => {
-    const commands = commandsOf({ namespace: 'kafka', context: 'prod', kubeconfig: '/home/a b/config', seen: () => new Map() })
+    const commands = buildKubectlCommands({ namespace: 'kafka', context: 'prod', kubeconfig: '/home/a b/config', seen: () => new Map() })
     expect(commands.list()).toBe("kubectl -n kafka --context prod --kubeconfig '/home/a b/config' get pods -o wide")
   })
 })
@@ -63,8 +70,8 @@ describe('the kubeconfig', () => {
   const codeOf = (load: () => unknown): unknown => {
     try {
       return load()
-    } catch (thrown) {
-      return thrown instanceof Error && 'code' in thrown ? thrown.code : thrown
+    } catch (error) {
+      return error instanceof Error && 'code' in error ? error.code : error
     }
   }
 
@@ -96,21 +103,21 @@ describe('a Lease', () => {
   const target = (identity: string) => ({ platform: 'kubernetes' as const, cluster: 'prod', identity })
 
   it('has a holder, none after its release, and always keeps its fence', () => {
-    const lease = heldBy(holder, 'kdr-x', 'kafka', null)
-    expect(holderOf(lease)).toEqual(holder)
-    expect(holderOf(emptied(lease))).toBeNull()
-    expect(emptied(lease).spec?.leaseTransitions).toBe(4)
+    const lease = buildHeldLease(holder, 'kdr-x', 'kafka', null)
+    expect(getLeaseHolder(lease)).toEqual(holder)
+    expect(getLeaseHolder(toReleasedLease(lease))).toBeNull()
+    expect(toReleasedLease(lease).spec?.leaseTransitions).toBe(4)
   })
 
   it('is the same for every context and address of its namespace', () => {
-    expect(leaseName(target('prod|https://a:6443|uid-1'))).toBe(leaseName(target('admin|https://b:443|uid-1')))
-    expect(leaseName(target('prod|https://a:6443|uid-1'))).not.toBe(leaseName(target('prod|https://a:6443|uid-2')))
+    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).toBe(buildLeaseName(target('admin|https://b:443|uid-1')))
+    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).not.toBe(buildLeaseName(target('prod|https://a:6443|uid-2')))
   })
 
   it('gets its age from the clock of the API server, not from those of its holders', () => {
     const written = new Date('2026-01-15T03:00:00Z')
-    const lease: V1Lease = { ...heldBy(holder, 'kdr-x', 'kafka', null), metadata: { managedFields: [{ manager: 'kdr', time: written }] } }
-    expect(silentFor(lease, written.getTime() + 45_000)).toBe(45_000)
-    expect(silentFor(lease, written.getTime() + 45_000)).toBeGreaterThan(DURATION)
+    const lease: V1Lease = { ...buildHeldLease(holder, 'kdr-x', 'kafka', null), metadata: { managedFields: [{ manager: 'kdr', time: written }] } }
+    expect(computeRenewalAge(lease, written.getTime() + 45_000)).toBe(45_000)
+    expect(computeRenewalAge(lease, written.getTime() + 45_000)).toBeGreaterThan(LEASE_DURATION_MS)
   })
 })

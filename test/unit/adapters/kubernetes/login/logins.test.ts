@@ -2,12 +2,12 @@
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { proxyFor } from '../../../../../src/adapters/http/proxy.ts'
-import { type KubeClient, openClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { logIn } from '../../../../../src/adapters/kubernetes/login/kubeconfig.ts'
-import { execIn } from '../../../../../src/adapters/kubernetes/network/exec.ts'
-import { Tunnel } from '../../../../../src/adapters/kubernetes/network/tunnel.ts'
-import { apiServer } from '../../../../helpers/api-server.ts'
+import { resolveProxyUrl } from '../../../../../src/adapters/http/proxy.ts'
+import { type KubeClient, openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
+import { awaitKubeLogin } from '../../../../../src/adapters/kubernetes/kubeconfig.ts'
+import { execInPod } from '../../../../../src/adapters/kubernetes/network/exec.ts'
+import { PodTunnel } from '../../../../../src/adapters/kubernetes/network/tunnel.ts'
+import { startFakeApiServer } from '../../../../helpers/api-server.ts'
 
 const ASK = { verb: 'list', resource: 'statefulsets.apps' }
 
@@ -16,9 +16,9 @@ const listSets = (client: KubeClient, within = 5_000) =>
 
 /** A client whose token file has the token `old`. */
 const withFile = async (accepts: (header: string) => boolean) => {
-  const server = await apiServer({}, { tokenFile: 'token' }, accepts)
+  const server = await startFakeApiServer({}, { tokenFile: 'token' }, accepts)
   writeFileSync(path.join(server.folder, 'token'), 'old')
-  const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+  const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
   const close = async () => {
     client.close()
     await server.close()
@@ -28,9 +28,9 @@ const withFile = async (accepts: (header: string) => boolean) => {
 
 describe('tokenFile', () => {
   it('has precedence over token, is relative to the kubeconfig, and its line end is removed', async () => {
-    const server = await apiServer({}, { tokenFile: 'token', token: 'other' })
+    const server = await startFakeApiServer({}, { tokenFile: 'token', token: 'other' })
     writeFileSync(path.join(server.folder, 'token'), 'from-file\n')
-    const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
     await client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
     expect(server.headers.at(-1)?.authorization).toBe('Bearer from-file')
     client.close()
@@ -38,8 +38,8 @@ describe('tokenFile', () => {
   })
 
   const tokenOf = async (tokenFile: string) => {
-    const server = await apiServer({}, { tokenFile, token: 'other' })
-    const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    const server = await startFakeApiServer({}, { tokenFile, token: 'other' })
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
     try {
       await client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
       return server.headers.at(-1)?.authorization
@@ -75,11 +75,11 @@ echo "{\\"apiVersion\\":\\"client.authentication.k8s.io/v1\\",\\"kind\\":\\"Exec
 
 const withProgram = async (accepts: (header: string) => boolean, before = '') => {
   const env = [{ name: 'HERE', value: 'yes' }]
-  const server = await apiServer({}, { exec: { apiVersion: 'client.authentication.k8s.io/v1', command: './login', env } }, accepts)
+  const server = await startFakeApiServer({}, { exec: { apiVersion: 'client.authentication.k8s.io/v1', command: './login', env } }, accepts)
   writeFileSync(path.join(server.folder, 'login'), PROGRAM.replaceAll(/\b(runs|info)\b/g, `${server.folder}/$1`).replace('\n', `\n${before}\n`))
   chmodSync(path.join(server.folder, 'login'), 0o755)
   const choice = { kubeconfig: server.kubeconfig, context: null, env: { PATH: process.env['PATH'] }, namespace: 'kafka' }
-  const client = openClient(choice)
+  const client = openKubeClient(choice)
   const look = (within = 5_000) => listSets(client, within)
   const runs = () => (existsSync(path.join(server.folder, 'runs')) ? readFileSync(path.join(server.folder, 'runs'), 'utf8').trim().split('\n').length : 0)
   const close = async () => {
@@ -118,9 +118,9 @@ describe('exec', () => {
     const { isTTY } = process.stdin
     process.stdin.isTTY = true
     try {
-      await logIn(choice)
+      await awaitKubeLogin(choice)
       await look(500)
-      const lock = openClient(choice)
+      const lock = openKubeClient(choice)
       await lock.call(AbortSignal.timeout(500), ASK, (options) => lock.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
       lock.close()
     } finally {
@@ -131,8 +131,8 @@ describe('exec', () => {
   })
 
   it('shows its install hint if it is missing', async () => {
-    const server = await apiServer({}, { exec: { command: 'no-such-program', installHint: 'install it from there' } })
-    const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    const server = await startFakeApiServer({}, { exec: { command: 'no-such-program', installHint: 'install it from there' } })
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
     const look = client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
     await expect(look).rejects.toMatchObject({ code: 'login-failed', hint: 'install it from there' })
     client.close()
@@ -141,10 +141,10 @@ describe('exec', () => {
 })
 
 describe('a login that is no longer accepted', () => {
-  const inPod = (client: KubeClient) => execIn(client, 'kafka-0', 'kafka', ['true'], AbortSignal.timeout(5_000))
+  const inPod = (client: KubeClient) => execInPod(client, 'kafka-0', 'kafka', ['true'], AbortSignal.timeout(5_000))
   const toPort = (client: KubeClient) =>
     new Promise<void>((resolve, reject) => {
-      const tunnel = new Tunnel()
+      const tunnel = new PodTunnel()
       tunnel.once('error', reject).once('connect', () => {
         tunnel.destroy()
         resolve()
@@ -195,7 +195,7 @@ describe('the proxy of the environment', () => {
     ['https://localhost:6443', null],
     ['http://api.example.com', null],
   ])('for %s is %s', (server, proxy) => {
-    expect(proxyFor(server, env)).toBe(proxy)
+    expect(resolveProxyUrl(server, env)).toBe(proxy)
   })
 
   it.each([
@@ -203,7 +203,7 @@ describe('the proxy of the environment', () => {
     ['[fd00::7]:6443', 'https://[fd00::7]:6443'],
     ['[fd00::7]', 'https://[fd00::7]:6443'],
   ])('is not used if NO_PROXY is %s', (except, server) => {
-    expect(proxyFor(server, { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBeNull()
-    expect(proxyFor('https://api.elsewhere.example:6443', { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBe('http://proxy:3128')
+    expect(resolveProxyUrl(server, { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBeNull()
+    expect(resolveProxyUrl('https://api.elsewhere.example:6443', { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBe('http://proxy:3128')
   })
 })

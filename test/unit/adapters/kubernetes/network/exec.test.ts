@@ -1,14 +1,14 @@
 // The kubelet's final status of a command in a pod.
 import { describe, expect, it } from 'vitest'
-import { exitCodeOf } from '../../../../../src/adapters/kubernetes/network/exec.ts'
+import { parseExecExitCode } from '../../../../../src/adapters/kubernetes/network/exec.ts'
 
 const failure = (reason: string, causes: readonly object[], message = 'it failed') =>
   JSON.stringify({ kind: 'Status', status: 'Failure', reason, message, details: { causes } })
 
 describe('the status of a command', () => {
   it('is an exit code only if the kubelet gives one', () => {
-    expect(exitCodeOf('kafka-0', '{"status":"Success"}')).toBe(0)
-    expect(exitCodeOf('kafka-0', failure('NonZeroExitCode', [{ reason: 'ExitCode', message: '137' }]))).toBe(137)
+    expect(parseExecExitCode('kafka-0', '{"status":"Success"}')).toBe(0)
+    expect(parseExecExitCode('kafka-0', failure('NonZeroExitCode', [{ reason: 'ExitCode', message: '137' }]))).toBe(137)
   })
 
   it.each([
@@ -19,6 +19,6 @@ describe('the status of a command', () => {
     ['no object', 'null'],
     ['no JSON', 'upstream connect error'],
   ])('means that the command did not run, with %s', (_, text) => {
-    expect(() => exitCodeOf('kafka-0', text)).toThrow(expect.objectContaining({ code: 'exec-failed', message: expect.stringContaining('kafka-0') }))
+    expect(() => parseExecExitCode('kafka-0', text)).toThrow(expect.objectContaining({ code: 'exec-failed', message: expect.stringContaining('kafka-0') }))
   })
 })

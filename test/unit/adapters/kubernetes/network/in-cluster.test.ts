@@ -1,7 +1,7 @@
 // Lookups of pod names inside a cluster with its own DNS domain.
 import type { LookupFunction } from 'node:net'
 import { expect, it } from 'vitest'
-import { inOwnDomain } from '../../../../../src/adapters/kubernetes/network/in-cluster.ts'
+import { withDomainFallback } from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
 /** The DNS of a cluster with the domain `domain`. The search list of its pods ends in that domain. */
 const pod =
@@ -13,7 +13,7 @@ const pod =
   }
 
 const found = (domain: string, host: string) =>
-  new Promise((resolve) => inOwnDomain(pod(domain))(host, {}, (error, address) => resolve(error === null ? address : error.message)))
+  new Promise((resolve) => withDomainFallback(pod(domain))(host, {}, (error, address) => resolve(error === null ? address : error.message)))
 
 it('finds a pod in a cluster with another domain', async () => {
   expect(await found('cluster.local', 'zk-0.zk.kafka.svc.cluster.local')).toBe('10.0.0.5')

@@ -1,6 +1,6 @@
 // What a host name means inside a Kubernetes cluster, by its DNS rules.
 import { describe, expect, it } from 'vitest'
-import { isClusterName, meaningsOf } from '../../../../../src/adapters/kubernetes/network/names.ts'
+import { isClusterDnsName, listDnsTargets } from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
 const pod = (name: string, subdomain: string | null, namespace = 'kafka') => ({ kind: 'pod', namespace, pod: name, subdomain })
 const service = (name: string, namespace = 'kafka') => ({ kind: 'service', namespace, service: name })
@@ -25,12 +25,12 @@ describe('what a name means', () => {
     ['a_b', []],
     ['', []],
   ])('%s', (host, meanings) => {
-    expect(meaningsOf(host, 'kafka')).toEqual(meanings)
+    expect(listDnsTargets(host, 'kafka')).toEqual(meanings)
   })
 
   it('is never outside the cluster if it ends like a cluster name', () => {
     const names = ['kafka.svc', 'kafka-service.other.svc', 'kafka-service.other.svc.cluster.local', 'kafka-2.headless.other.svc.my.own.domain.']
-    expect(names.filter(isClusterName)).toEqual(names)
-    expect(['kafka-2', 'kafka-2.kafka-headless', 'broker.example.com', 'svc.example.com', '10.1.2.3', ''].filter(isClusterName)).toEqual([])
+    expect(names.filter(isClusterDnsName)).toEqual(names)
+    expect(['kafka-2', 'kafka-2.kafka-headless', 'broker.example.com', 'svc.example.com', '10.1.2.3', ''].filter(isClusterDnsName)).toEqual([])
   })
 })

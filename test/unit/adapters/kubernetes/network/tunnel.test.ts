@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import { describe, expect, it } from 'vitest'
 import type { WebSocket } from 'ws'
-import { openClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { Tunnel } from '../../../../../src/adapters/kubernetes/network/tunnel.ts'
-import { apiServer } from '../../../../helpers/api-server.ts'
+import { openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
+import { PodTunnel } from '../../../../../src/adapters/kubernetes/network/tunnel.ts'
+import { startFakeApiServer } from '../../../../helpers/api-server.ts'
 
 const SPOT = { namespace: 'kafka', pod: 'kafka-2', uid: 'u', port: 9092 }
 const PORT = Buffer.from([0x84, 0x23])
@@ -13,7 +13,7 @@ const frame = (channel: number, rest: Buffer | string) => Buffer.concat([Buffer.
 /** What a client is told that writes after the kubelet has begun to close, and before it has closed. */
 const writeWhileClosing = async (trouble: string): Promise<unknown> => {
   let half: WebSocket | null = null
-  const server = await apiServer({}, { token: 't' }, undefined, (channels) => {
+  const server = await startFakeApiServer({}, { token: 't' }, undefined, (channels) => {
     half = channels
     for (const channel of [0, 1]) channels.send(frame(channel, PORT))
     if (trouble !== '') channels.send(frame(1, trouble))
@@ -21,8 +21,8 @@ const writeWhileClosing = async (trouble: string): Promise<unknown> => {
     // It does not hear the answer to its close, so the connection stays half closed.
     channels.pause()
   })
-  const client = openClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
-  const tunnel = new Tunnel()
+  const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+  const tunnel = new PodTunnel()
   tunnel.resume()
   const failed = once(tunnel, 'error').then(([error]) => error)
   await tunnel.connect(client, SPOT)

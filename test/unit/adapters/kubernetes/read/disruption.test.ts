@@ -1,9 +1,9 @@
 // The rules of the eviction API: what a PodDisruptionBudget allows for each pod.
 import type { V1PodDisruptionBudget } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
-import { disruptionOf } from '../../../../../src/adapters/kubernetes/read/disruption.ts'
+import { checkDisruptionBudgets } from '../../../../../src/adapters/kubernetes/read/nodes.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
-import { pod } from '../../../../helpers/kubernetes-objects.ts'
+import { makePod } from '../../../../helpers/kubernetes-objects.ts'
 
 interface Numbers {
   readonly healthy: number
@@ -20,16 +20,16 @@ const budget = ({ healthy, desired, allowed, policy, name = 'kafka', observed = 
   status: { currentHealthy: healthy, desiredHealthy: desired, disruptionsAllowed: allowed, expectedPods: 3, observedGeneration: observed },
 })
 
-const of = (subject: ReturnType<typeof pod>, ...budgets: V1PodDisruptionBudget[]) => disruptionOf(subject, known(budgets, 'PodDisruptionBudgets'))
-const unready = pod({ ready: false })
+const of = (subject: ReturnType<typeof makePod>, ...budgets: V1PodDisruptionBudget[]) => checkDisruptionBudgets(subject, known(budgets, 'PodDisruptionBudgets'))
+const unready = makePod({ ready: false })
 
 describe('a disruption budget', () => {
   it('allows the eviction of a ready pod while disruptions are left', () => {
-    expect(of(pod(), budget({ healthy: 3, desired: 2, allowed: 1 }))).toEqual(known(null, 'PodDisruptionBudgets'))
+    expect(of(makePod(), budget({ healthy: 3, desired: 2, allowed: 1 }))).toEqual(known(null, 'PodDisruptionBudgets'))
   })
 
   it('forbids it if none are left, with its name and numbers', () => {
-    expect(of(pod(), budget({ healthy: 2, desired: 2, allowed: 0 }))).toMatchObject({
+    expect(of(makePod(), budget({ healthy: 2, desired: 2, allowed: 0 }))).toMatchObject({
       value: 'PodDisruptionBudget kafka allows no disruption now: 2 of 3 pods are healthy, 2 must be',
     })
   })
@@ -46,25 +46,25 @@ describe('a disruption budget', () => {
 
   it('ignores pods that are pending, finished or being deleted', () => {
     const none = budget({ healthy: 0, desired: 3, allowed: 0 })
-    const leaving = pod()
-    expect(of(pod({ phase: 'Pending', ready: false }), none)).toMatchObject({ value: null })
-    expect(of(pod({ phase: 'Failed', ready: false }), none)).toMatchObject({ value: null })
+    const leaving = makePod()
+    expect(of(makePod({ phase: 'Pending', ready: false }), none)).toMatchObject({ value: null })
+    expect(of(makePod({ phase: 'Failed', ready: false }), none)).toMatchObject({ value: null })
     expect(of({ ...leaving, metadata: { ...leaving.metadata, deletionTimestamp: new Date() } }, none)).toMatchObject({ value: null })
   })
 
   it('forbids evictions until its controller has processed the latest spec', () => {
-    expect(of(pod(), budget({ healthy: 3, desired: 2, allowed: 1, observed: 0 }))).toMatchObject({
+    expect(of(makePod(), budget({ healthy: 3, desired: 2, allowed: 1, observed: 0 }))).toMatchObject({
       value: expect.stringContaining('has not processed the last change'),
     })
   })
 
   it('ignores pods that it does not select; two budgets for one pod forbid every eviction', () => {
-    expect(of(pod({ labels: { app: 'other' } }), budget({ healthy: 0, desired: 3, allowed: 0 }))).toMatchObject({ value: null })
+    expect(of(makePod({ labels: { app: 'other' } }), budget({ healthy: 0, desired: 3, allowed: 0 }))).toMatchObject({ value: null })
     const fine = { healthy: 3, desired: 2, allowed: 1 }
-    expect(of(pod(), budget(fine), budget({ ...fine, name: 'second' }))).toMatchObject({ value: expect.stringContaining('kafka and second') })
+    expect(of(makePod(), budget(fine), budget({ ...fine, name: 'second' }))).toMatchObject({ value: expect.stringContaining('kafka and second') })
   })
 
   it('is unknown, not absent, if kdr may not read it', () => {
-    expect(disruptionOf(pod(), unknown('not permitted', 'PodDisruptionBudgets'))).toEqual(unknown('not permitted', 'PodDisruptionBudgets'))
+    expect(checkDisruptionBudgets(makePod(), unknown('not permitted', 'PodDisruptionBudgets'))).toEqual(unknown('not permitted', 'PodDisruptionBudgets'))
   })
 })

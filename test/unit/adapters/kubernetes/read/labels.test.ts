@@ -1,8 +1,13 @@
 // Which pods are nodes: by label selectors as in kubectl, and by the labels of operators and charts.
 import { describe, expect, it } from 'vitest'
-import { mainContainer } from '../../../../../src/adapters/kubernetes/read/containers.ts'
-import { roleSelectors, rolesOf } from '../../../../../src/adapters/kubernetes/read/roles.ts'
-import { matches, parseSelector, selects } from '../../../../../src/adapters/kubernetes/read/selectors.ts'
+import { findMainContainer } from '../../../../../src/adapters/kubernetes/read/pods.ts'
+import {
+  getPodRoles,
+  matchesObjectSelector,
+  matchesSelector,
+  parseLabelSelector,
+  parseRoleSelectors,
+} from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 
 const labels = { app: 'kafka', tier: 'data', 'app.kubernetes.io/name': 'kafka' }
@@ -22,23 +27,23 @@ describe('a label selector', () => {
     ['!zone', true],
     ['app.kubernetes.io/name=kafka', true],
   ])('%s: %s', (text, holds) => {
-    expect(matches(labels, parseSelector(text))).toBe(holds)
+    expect(matchesSelector(labels, parseLabelSelector(text))).toBe(holds)
   })
 
   it('is refused as a configuration error if it is invalid', () => {
-    for (const text of ['', 'app kafka', 'tier in data', 'app=a b']) expect(() => parseSelector(text)).toThrow(KdrError)
+    for (const text of ['', 'app kafka', 'tier in data', 'app=a b']) expect(() => parseLabelSelector(text)).toThrow(KdrError)
   })
 
   it('of an object selects everything if it is empty, and nothing if it is missing', () => {
-    expect(selects({}, labels)).toBe(true)
-    expect(selects(undefined, labels)).toBe(false)
-    expect(selects({ matchExpressions: [{ key: 'tier', operator: 'NotIn', values: ['data'] }] }, labels)).toBe(false)
-    expect(selects({ matchLabels: { app: 'kafka' }, matchExpressions: [{ key: 'zone', operator: 'DoesNotExist' }] }, labels)).toBe(true)
+    expect(matchesObjectSelector({}, labels)).toBe(true)
+    expect(matchesObjectSelector(undefined, labels)).toBe(false)
+    expect(matchesObjectSelector({ matchExpressions: [{ key: 'tier', operator: 'NotIn', values: ['data'] }] }, labels)).toBe(false)
+    expect(matchesObjectSelector({ matchLabels: { app: 'kafka' }, matchExpressions: [{ key: 'zone', operator: 'DoesNotExist' }] }, labels)).toBe(true)
   })
 })
 
 describe('the main container of a pod', () => {
-  const of = (names: readonly string[], annotations = {}) => mainContainer({ containers: names.map((name) => ({ name })) }, annotations)?.name
+  const of = (names: readonly string[], annotations = {}) => findMainContainer({ containers: names.map((name) => ({ name })) }, annotations)?.name
 
   it.each([
     [['istio-proxy', 'kafka'], 'kafka'],
@@ -53,8 +58,8 @@ describe('the main container of a pod', () => {
 })
 
 describe('the roles of a pod', () => {
-  const defaults = roleSelectors({})
-  const role = (of: Record<string, string>, container?: Parameters<typeof rolesOf>[1]) => rolesOf(of, container, defaults)
+  const defaults = parseRoleSelectors({})
+  const role = (of: Record<string, string>, container?: Parameters<typeof getPodRoles>[1]) => getPodRoles(of, container, defaults)
   const strimzi = (name: string, more: Record<string, string> = {}) => ({
     'strimzi.io/kind': 'Kafka',
     'strimzi.io/cluster': 'my',
@@ -100,9 +105,9 @@ describe('the roles of a pod', () => {
   })
 
   it('by a configured selector replace the defaults of that role only', () => {
-    const own = roleSelectors({ broker: 'service=stream' })
-    expect(rolesOf({ app: 'kafka' }, undefined, own)).toEqual([])
-    expect(rolesOf({ service: 'stream' }, undefined, own)).toEqual(['broker'])
-    expect(rolesOf({ app: 'zookeeper' }, undefined, own)).toEqual(['zookeeper'])
+    const own = parseRoleSelectors({ broker: 'service=stream' })
+    expect(getPodRoles({ app: 'kafka' }, undefined, own)).toEqual([])
+    expect(getPodRoles({ service: 'stream' }, undefined, own)).toEqual(['broker'])
+    expect(getPodRoles({ app: 'zookeeper' }, undefined, own)).toEqual(['zookeeper'])
   })
 })

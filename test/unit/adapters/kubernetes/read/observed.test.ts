@@ -4,13 +4,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { diskCommand, parseDisks } from '../../../../../src/adapters/kubernetes/disks/disk.ts'
-import { volumesOf } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
-import { addressesOf } from '../../../../../src/adapters/kubernetes/read/addresses.ts'
-import { idInEnvironment, idInLog } from '../../../../../src/adapters/kubernetes/read/ids.ts'
-import { configuredOf } from '../../../../../src/adapters/kubernetes/read/members.ts'
+import { buildDiskCommand, parseDiskScriptOutput } from '../../../../../src/adapters/kubernetes/disks/contents.ts'
+import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
+import { findNodeIdInEnv, findNodeIdInLog } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
+import { getContainerSettings, listPodAddresses } from '../../../../../src/adapters/kubernetes/read/nodes.ts'
 import { known } from '../../../../../src/model/known.ts'
-import { pod, snapshot } from '../../../../helpers/kubernetes-objects.ts'
+import { makePod, makeSnapshot } from '../../../../helpers/kubernetes-objects.ts'
 
 describe('the disk of a node', () => {
   let root = ''
@@ -20,14 +19,14 @@ describe('the disk of a node', () => {
     return at
   }
   const look = (...paths: string[]) => {
-    const [command = '', ...args] = diskCommand(paths)
-    return parseDisks({ stdout: execFileSync(command, args, { encoding: 'utf8' }) })
+    const [command = '', ...args] = buildDiskCommand(paths)
+    return parseDiskScriptOutput({ stdout: execFileSync(command, args, { encoding: 'utf8' }) })
   }
   const volumesAt = (mount: string, roles: ('broker' | 'zookeeper')[]) => {
-    const subject = pod()
+    const subject = makePod()
     const container = { name: 'kafka', volumeMounts: [{ name: 'data', mountPath: mount }] }
-    const entry = { name: 'kafka-2', roles, pod: subject, container, set: null, deployment: null, absent: null }
-    return volumesOf(entry, known(look(mount), 'disks'), snapshot(), 'kafka')
+    const entry = { name: 'kafka-2', roles, pod: subject, container, statefulSet: null, deployment: null, absent: null }
+    return buildPodVolumes(entry, known(look(mount), 'disks'), makeSnapshot(), 'kafka')
   }
   beforeEach(() => {
     root = mkdtempSync(path.join(tmpdir(), 'kdr disk '))
@@ -81,7 +80,7 @@ describe('the disk of a node', () => {
 describe('the configuration of a ZooKeeper pod', () => {
   it.each(['ZOOKEEPER_SERVERS', 'ZOO_SERVERS'])('is read from %s', (name) => {
     const container = { name: 'zookeeper', env: [{ name, value: 'zk-0:2888:3888;zk-1:2888:3888' }] }
-    expect(configuredOf(container, ['zookeeper'])).toMatchObject({ known: true, value: { servers: 'zk-0:2888:3888;zk-1:2888:3888' } })
+    expect(getContainerSettings(container, ['zookeeper'])).toMatchObject({ known: true, value: { servers: 'zk-0:2888:3888;zk-1:2888:3888' } })
   })
 })
 
@@ -100,20 +99,20 @@ describe('the id in a log', () => {
     ['[2026-01-15 03:00:00,000] INFO [Controller id=1, targetBrokerId=2] Node 2 disconnected.', null],
     ['[2026-01-15 03:00:00,000] INFO Registered broker 3 at path /brokers/ids/3', null],
   ])('%s', (line, id) => {
-    expect(idInLog([line], ['broker'])).toBe(id)
+    expect(findNodeIdInLog([line], ['broker'])).toBe(id)
   })
 
   it('is unknown if the log has two', () => {
-    expect(idInLog(['\tbroker.id = 3', '[KafkaServer id=2] starting'], ['broker'])).toBeNull()
+    expect(findNodeIdInLog(['\tbroker.id = 3', '[KafkaServer id=2] starting'], ['broker'])).toBeNull()
   })
 
   it('of ZooKeeper is its myid', () => {
-    expect(idInLog(['2026-01-15 03:00:00,000 [myid:2] - INFO  [main:QuorumPeer@1] - LOOKING'], ['zookeeper'])).toBe(2)
+    expect(findNodeIdInLog(['2026-01-15 03:00:00,000 [myid:2] - INFO  [main:QuorumPeer@1] - LOOKING'], ['zookeeper'])).toBe(2)
   })
 
   it('may also be in the environment', () => {
-    expect(idInEnvironment({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '7' }] }, ['broker'])).toMatchObject({ value: 7 })
-    expect(idInEnvironment({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '-1' }] }, ['broker'])).toMatchObject({ known: false })
+    expect(findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '7' }] }, ['broker'])).toMatchObject({ value: 7 })
+    expect(findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '-1' }] }, ['broker'])).toMatchObject({ known: false })
   })
 })
 
@@ -128,7 +127,7 @@ describe('the addresses of a node', () => {
       { containerPort: 5555 },
     ]
     const container = { name: 'kafka', ports, env: [{ name: 'JMX_PORT', value: '5555' }] }
-    expect(addressesOf(place, ['broker'], container)).toEqual([
+    expect(listPodAddresses(place, ['broker'], container)).toEqual([
       'kafka-2.kafka-headless.kafka.svc.cluster.local:9092',
       'kafka-2.kafka-headless.kafka.svc:9092',
       'kafka-2.kafka-headless.kafka:9092',
@@ -138,7 +137,7 @@ describe('the addresses of a node', () => {
 
   it("do not include ZooKeeper's internal ports", () => {
     const ports = [2181, 2888, 3888].map((containerPort) => ({ containerPort }))
-    expect(addressesOf({ ...place, service: null, ip: null }, ['zookeeper'], { name: 'zookeeper', ports })).toEqual(['kafka-2:2181'])
+    expect(listPodAddresses({ ...place, service: null, ip: null }, ['zookeeper'], { name: 'zookeeper', ports })).toEqual(['kafka-2:2181'])
   })
 
   it.each([
@@ -157,12 +156,12 @@ describe('the addresses of a node', () => {
     ['its only port', { name: 'controller', ports: [{ containerPort: 9094 }] }, 9094],
     ["Kafka's usual port", { name: 'controller' }, 9093],
   ])('of a controller-only node come from %s', (_, container, port) => {
-    expect(addressesOf(place, ['controller'], container)[0]).toBe(`kafka-2.kafka-headless.kafka.svc.cluster.local:${port}`)
+    expect(listPodAddresses(place, ['controller'], container)[0]).toBe(`kafka-2.kafka-headless.kafka.svc.cluster.local:${port}`)
   })
 
   it('start with the IP address if the pod has no DNS name', () => {
     const container = { name: 'registry', ports: [{ name: 'http', containerPort: 8081 }] }
-    expect(addressesOf({ ...place, service: null }, ['schema-registry'], container)).toEqual(['10.0.0.7:8081', 'kafka-2:8081'])
-    expect(addressesOf({ ...place, service: null, ip: 'fd00::7' }, ['schema-registry'], container)[0]).toBe('[fd00::7]:8081')
+    expect(listPodAddresses({ ...place, service: null }, ['schema-registry'], container)).toEqual(['10.0.0.7:8081', 'kafka-2:8081'])
+    expect(listPodAddresses({ ...place, service: null, ip: 'fd00::7' }, ['schema-registry'], container)[0]).toBe('[fd00::7]:8081')
   })
 })

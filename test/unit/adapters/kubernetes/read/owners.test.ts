@@ -1,8 +1,8 @@
 // Which operator or tool manages a node, according to its metadata, and how to ask that tool for a change.
 import { describe, expect, it } from 'vitest'
-import { type Owned, ownerOf } from '../../../../../src/adapters/kubernetes/read/owners.ts'
+import { detectManager, type OwnerChainLink } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 
-const owned = (parts: Partial<Owned> & { readonly kind?: string }): Owned => ({
+const owned = (parts: Partial<OwnerChainLink> & { readonly kind?: string }): OwnerChainLink => ({
   kind: 'Pod',
   name: 'my-kafka-2',
   labels: {},
@@ -10,15 +10,15 @@ const owned = (parts: Partial<Owned> & { readonly kind?: string }): Owned => ({
   controller: null,
   ...parts,
 })
-const set = (parts: Partial<Owned>): Owned => owned({ kind: 'StatefulSet', name: 'kafka', ...parts })
+const set = (parts: Partial<OwnerChainLink>): OwnerChainLink => owned({ kind: 'StatefulSet', name: 'kafka', ...parts })
 
 describe('the owner of a node', () => {
   it('is null without such metadata', () => {
-    expect(ownerOf([owned({ labels: { app: 'kafka' } }), set({ labels: { app: 'kafka' } })], 'kafka')).toBeNull()
+    expect(detectManager([owned({ labels: { app: 'kafka' } }), set({ labels: { app: 'kafka' } })], 'kafka')).toBeNull()
   })
 
   it('is Strimzi, by label', () => {
-    expect(ownerOf([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka')).toEqual({
+    expect(detectManager([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka')).toEqual({
       name: 'Strimzi',
       minds: 'restart',
       instead: 'kubectl -n kafka annotate pod my-kafka-2 strimzi.io/manual-rolling-update="true"',
@@ -30,12 +30,12 @@ describe('the owner of a node', () => {
   it('is Strimzi, by its StrimziPodSet alone', () => {
     const controller = { kind: 'StrimziPodSet', name: 'my-kafka', apiVersion: 'core.strimzi.io/v1beta2' }
     const freeTopics = 'kubectl -n kafka annotate kafkatopics --all strimzi.io/managed="false"'
-    expect(ownerOf([owned({ controller })], 'kafka')).toMatchObject({ name: 'Strimzi', pause: null, freeTopics })
+    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({ name: 'Strimzi', pause: null, freeTopics })
   })
 
   it('is Confluent for Kubernetes, which restarts brokers through its resource only', () => {
     const controller = { kind: 'Kafka', name: 'kafka', apiVersion: 'platform.confluent.io/v1beta1' }
-    const owner = ownerOf([owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })], 'confluent')
+    const owner = detectManager([owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })], 'confluent')
     expect(owner).toMatchObject({ name: 'Confluent for Kubernetes', minds: 'restart' })
     expect(owner?.instead).toContain('kubectl -n confluent patch kafka kafka --type merge')
     expect(owner?.instead).toContain('kafkacluster-manual-roll')
@@ -45,35 +45,35 @@ describe('the owner of a node', () => {
 
   it('is the operator of the custom resource that controls it, even if kdr does not know that operator', () => {
     const controller = { kind: 'KafkaCluster', name: 'events', apiVersion: 'kafka.example.com/v1beta1' }
-    expect(ownerOf([owned({ controller })], 'kafka')).toMatchObject({ name: 'the operator of KafkaCluster events', minds: 'restart' })
+    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({ name: 'the operator of KafkaCluster events', minds: 'restart' })
     const ofSet = { kind: 'StatefulSet', name: 'kafka', apiVersion: 'apps/v1' }
-    expect(ownerOf([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
+    expect(detectManager([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
       minds: 'spec',
       instead: 'change it there: kubectl -n kafka edit kafkacluster.kafka.example.com events',
     })
-    expect(ownerOf([owned({ controller: ofSet }), set({})], 'kafka')).toBeNull()
+    expect(detectManager([owned({ controller: ofSet }), set({})], 'kafka')).toBeNull()
   })
 
   it('is Argo CD, by the label or the tracking id of the StatefulSet', () => {
     const pause = 'argocd app set streaming --sync-policy none'
-    expect(ownerOf([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka')).toMatchObject({
+    expect(detectManager([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka')).toMatchObject({
       name: 'Argo CD',
       minds: 'spec',
       pause,
     })
     const tracked = { 'argocd.argoproj.io/tracking-id': 'streaming:apps/StatefulSet:kafka/kafka' }
-    expect(ownerOf([owned({}), set({ annotations: tracked })], 'kafka')).toMatchObject({ name: 'Argo CD', pause })
+    expect(detectManager([owned({}), set({ annotations: tracked })], 'kafka')).toMatchObject({ name: 'Argo CD', pause })
   })
 
   it('is Flux, by kustomization and by Helm release', () => {
     const kustomize = { 'kustomize.toolkit.fluxcd.io/name': 'streaming', 'kustomize.toolkit.fluxcd.io/namespace': 'gitops' }
-    expect(ownerOf([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
+    expect(detectManager([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
       name: 'Flux',
       minds: 'spec',
       pause: 'flux suspend kustomization streaming -n gitops',
     })
     const release = { 'helm.toolkit.fluxcd.io/name': 'kafka', 'helm.toolkit.fluxcd.io/namespace': 'gitops', 'app.kubernetes.io/managed-by': 'Helm' }
-    expect(ownerOf([owned({}), set({ labels: release })], 'kafka')).toMatchObject({ name: 'Flux', pause: 'flux suspend helmrelease kafka -n gitops' })
+    expect(detectManager([owned({}), set({ labels: release })], 'kafka')).toMatchObject({ name: 'Flux', pause: 'flux suspend helmrelease kafka -n gitops' })
   })
 
   it('is Helm, and the Bitnami chart by its chart label', () => {
@@ -83,16 +83,16 @@ describe('the owner of a node', () => {
       'app.kubernetes.io/instance': 'prod',
       'app.kubernetes.io/component': 'broker',
     }
-    expect(ownerOf([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({ name: 'the Bitnami chart (Helm)', minds: 'spec', pause: null })
+    expect(detectManager([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({ name: 'the Bitnami chart (Helm)', minds: 'spec', pause: null })
     const other = { 'app.kubernetes.io/managed-by': 'Helm' }
     const annotations = { 'meta.helm.sh/release-name': 'prod' }
-    const owner = ownerOf([owned({}), set({ labels: other, annotations })], 'kafka')
+    const owner = detectManager([owned({}), set({ labels: other, annotations })], 'kafka')
     expect(owner).toMatchObject({ name: 'Helm', minds: 'spec' })
     expect(owner?.instead).toContain('helm -n kafka upgrade prod')
   })
 
   it('is the operator that restarts pods, if a GitOps tool manages them too', () => {
     const labels = { 'strimzi.io/cluster': 'my', 'argocd.argoproj.io/instance': 'streaming' }
-    expect(ownerOf([owned({ labels })], 'kafka')?.name).toBe('Strimzi')
+    expect(detectManager([owned({ labels })], 'kafka')?.name).toBe('Strimzi')
   })
 })

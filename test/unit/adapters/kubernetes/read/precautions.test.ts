@@ -4,18 +4,18 @@ import path from 'node:path'
 import type { V1PodDisruptionBudget, V1StatefulSet } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { typing } from '../../../../../src/adapters/kubernetes/commands.ts'
-import { precautionsIn } from '../../../../../src/adapters/kubernetes/read/precautions.ts'
+import { createKubectlFormatter } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
+import { listKubePrecautions } from '../../../../../src/adapters/kubernetes/read/precautions.ts'
 import { known } from '../../../../../src/model/known.ts'
-import type { Precautions } from '../../../../../src/model/precautions.ts'
+import type { NodePrecautions } from '../../../../../src/model/node.ts'
 
 const MANIFESTS = path.join(import.meta.dirname, '..', '..', '..', '..', '..', 'deploy', 'kafka-production-deployment.yaml')
-const kubectl = typing({ namespace: 'kafka', context: null, kubeconfig: null })
+const kubectl = createKubectlFormatter({ namespace: 'kafka', context: null, kubeconfig: null })
 
 type Change = (set: V1StatefulSet, pod: NonNullable<NonNullable<V1StatefulSet['spec']>['template']['spec']>) => void
 
 /** Of kafka-0, as deployed with this change, and without these budgets. */
-const ofKafka = (change: Change = () => {}, budgeted = true): Precautions => {
+const ofKafka = (change: Change = () => {}, budgeted = true): NodePrecautions => {
   const objects = parseAllDocuments(readFileSync(MANIFESTS, 'utf8')).map((document) => document.toJS() as { readonly kind: string })
   const of = <T>(kind: string) => objects.filter((object) => object.kind === kind) as unknown as readonly T[]
   const sets = of<V1StatefulSet>('StatefulSet')
@@ -25,8 +25,8 @@ const ofKafka = (change: Change = () => {}, budgeted = true): Precautions => {
   const status = { expectedPods: 3, desiredHealthy: 2, currentHealthy: 3, disruptionsAllowed: 1 }
   const budgets = budgeted ? of<V1PodDisruptionBudget>('PodDisruptionBudget').map((budget) => ({ ...budget, status })) : []
   const none = known([], 'test')
-  const snapshot = { pods: [], sets: known(sets, 'test'), budgets: known(budgets, 'test'), deployments: none, claims: none, volumes: none, nodes: none }
-  const found = precautionsIn(snapshot, {}, { kubectl, namespace: 'kafka' }).find(({ member }) => member === 'kafka-0')
+  const snapshot = { pods: [], statefulSets: known(sets, 'test'), budgets: known(budgets, 'test'), deployments: none, claims: none, volumes: none, nodes: none }
+  const found = listKubePrecautions(snapshot, {}, { kubectl, namespace: 'kafka' }).find(({ member }) => member === 'kafka-0')
   if (found === undefined) throw new Error('kafka-0 was not found')
   return found
 }
@@ -42,7 +42,7 @@ it('finds that the deployment takes care of everything', () => {
   })
 })
 
-it.each<readonly [string, Partial<Precautions> | object, Change]>([
+it.each<readonly [string, Partial<NodePrecautions> | object, Change]>([
   ['the default grace period', { grace: { value: 30_000 } }, (_, pod) => delete pod.terminationGracePeriodSeconds],
   [
     'a liveness probe',

@@ -1,19 +1,17 @@
 // Which nodes should exist, where a missing pod last ran, and why it is missing now.
 import type { CoreV1Event, V1Deployment, V1PersistentVolume } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
-import { volumesOf } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
-import { nodeTrouble } from '../../../../../src/adapters/kubernetes/read/node-trouble.ts'
-import { roleSelectors } from '../../../../../src/adapters/kubernetes/read/roles.ts'
-import { rosterOf } from '../../../../../src/adapters/kubernetes/read/roster.ts'
-import { nodeOf, type Told, waitsFor } from '../../../../../src/adapters/kubernetes/read/whereabouts.ts'
-import { revivesOf, workloadOf } from '../../../../../src/adapters/kubernetes/read/workloads.ts'
+import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
+import { getEntryWorkload, getRevivalPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
+import { type EventsByObject, explainPodWaiting, findKubeNodeProblem, findPodKubeNode } from '../../../../../src/adapters/kubernetes/read/placement.ts'
+import { buildRoster, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
 import { minutes } from '../../../../../src/units.ts'
-import { claim, node, pod, SINCE, set, snapshot } from '../../../../helpers/kubernetes-objects.ts'
+import { makeKubernetesNode, makePod, makeSnapshot, makeStatefulSet, makeVolumeClaim, STARTED_AT } from '../../../../helpers/kubernetes-objects.ts'
 
-const roles = roleSelectors({})
-const kafka = (ordinal: number, parts: Parameters<typeof pod>[0] = {}) => pod({ name: `kafka-${ordinal}`, ...parts })
-const sets = (...all: ReturnType<typeof set>[]) => known(all, 'StatefulSets')
+const roles = parseRoleSelectors({})
+const kafka = (ordinal: number, parts: Parameters<typeof makePod>[0] = {}) => makePod({ name: `kafka-${ordinal}`, ...parts })
+const sets = (...all: ReturnType<typeof makeStatefulSet>[]) => known(all, 'StatefulSets')
 const NOT_RUNNING = unknown('it does not run', 'disks')
 
 const said = (name: string, kind: string, reason: string, message: string, type = 'Normal', uid = `uid-of-${name}`): CoreV1Event => ({
@@ -22,11 +20,11 @@ const said = (name: string, kind: string, reason: string, message: string, type 
   reason,
   message,
   type,
-  firstTimestamp: SINCE,
-  lastTimestamp: SINCE,
+  firstTimestamp: STARTED_AT,
+  lastTimestamp: STARTED_AT,
 })
 
-const told = (...events: CoreV1Event[]): Told => {
+const told = (...events: CoreV1Event[]): EventsByObject => {
   const names = new Set(events.map(({ involvedObject }) => involvedObject.name ?? ''))
   return new Map(
     [...names].map((name) => [
@@ -39,15 +37,15 @@ const told = (...events: CoreV1Event[]): Told => {
   )
 }
 
-const entryOf = (now: ReturnType<typeof snapshot>, name: string) => {
-  const entry = rosterOf(now, roles).find((candidate) => candidate.name === name)
+const entryOf = (now: ReturnType<typeof makeSnapshot>, name: string) => {
+  const entry = buildRoster(now, roles).find((candidate) => candidate.name === name)
   if (entry === undefined) throw new Error(`${name} is not on the roster`)
   return entry
 }
 
-const waitingOf = (now: ReturnType<typeof snapshot>, name: string, events: Told = new Map(), minutesLater = 1) => {
+const waitingOf = (now: ReturnType<typeof makeSnapshot>, name: string, events: EventsByObject = new Map(), minutesLater = 1) => {
   const entry = entryOf(now, name)
-  return waitsFor(entry, volumesOf(entry, NOT_RUNNING, now, 'kafka'), now, events, SINCE.getTime() + minutes(minutesLater))
+  return explainPodWaiting(entry, buildPodVolumes(entry, NOT_RUNNING, now, 'kafka'), now, events, STARTED_AT.getTime() + minutes(minutesLater))
 }
 
 describe('the list of nodes', () => {
@@ -60,24 +58,26 @@ describe('the list of nodes', () => {
         template: { metadata: { labels: { app: name } }, spec: { containers: [{ name, image: 'confluentinc/cp-schema-registry:7.5.0' }] } },
       },
     })
-    const all = (...list: V1Deployment[]) => snapshot({ deployments: known(list, 'Deployments') })
+    const all = (...list: V1Deployment[]) => makeSnapshot({ deployments: known(list, 'Deployments') })
     const now = all(deployment('schema-registry', 0), deployment('kafka-connect', 0))
-    expect(rosterOf(now, roles)).toMatchObject([{ name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } }])
+    expect(buildRoster(now, roles)).toMatchObject([{ name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } }])
     const entry = entryOf(now, 'schema-registry')
-    expect(revivesOf(entry)).toBe('never')
-    expect(workloadOf(entry, now)).toMatchObject({ value: { kind: 'Deployment', name: 'schema-registry', version: 'uid-of-schema-registry/7', replicas: 0 } })
+    expect(getRevivalPolicy(entry)).toBe('never')
+    expect(getEntryWorkload(entry, now)).toMatchObject({
+      value: { kind: 'Deployment', name: 'schema-registry', version: 'uid-of-schema-registry/7', replicas: 0 },
+    })
     expect(waitingOf(now, 'schema-registry')).toMatchObject({ value: { reason: 'ScaledDown' } })
-    expect(rosterOf(all(deployment('schema-registry', 2)), roles)).toEqual([])
+    expect(buildRoster(all(deployment('schema-registry', 2)), roles)).toEqual([])
   })
 
   it('includes pods by label, not by name, sorted by number', () => {
-    const now = snapshot({ pods: [kafka(10), kafka(2), pod({ name: 'kafka-ui', labels: { app: 'ui' } })] })
-    expect(rosterOf(now, roles).map(({ name }) => name)).toEqual(['kafka-2', 'kafka-10'])
+    const now = makeSnapshot({ pods: [kafka(10), kafka(2), makePod({ name: 'kafka-ui', labels: { app: 'ui' } })] })
+    expect(buildRoster(now, roles).map(({ name }) => name)).toEqual(['kafka-2', 'kafka-10'])
   })
 
   it('includes every ordinal that the StatefulSet wants, from ordinals.start on', () => {
-    const now = snapshot({ pods: [kafka(5)], sets: sets(set({ replicas: 2, ordinals: { start: 5 } })) })
-    expect(rosterOf(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+    const now = makeSnapshot({ pods: [kafka(5)], statefulSets: sets(makeStatefulSet({ replicas: 2, ordinals: { start: 5 } })) })
+    expect(buildRoster(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-5', undefined],
       ['kafka-6', 'NotCreated'],
     ])
@@ -85,8 +85,10 @@ describe('the list of nodes', () => {
 
   it('names the pod that OrderedReady waits for, and none with Parallel', () => {
     const pods = [kafka(0), kafka(1, { ready: false })]
-    expect(entryOf(snapshot({ pods, sets: sets(set()) }), 'kafka-2').absent?.message).toContain('has to wait until kafka-1 is ready')
-    expect(entryOf(snapshot({ pods, sets: sets(set({ podManagementPolicy: 'Parallel' })) }), 'kafka-2').absent?.message).not.toContain('kafka-1 is ready')
+    expect(entryOf(makeSnapshot({ pods, statefulSets: sets(makeStatefulSet()) }), 'kafka-2').absent?.message).toContain('has to wait until kafka-1 is ready')
+    expect(entryOf(makeSnapshot({ pods, statefulSets: sets(makeStatefulSet({ podManagementPolicy: 'Parallel' })) }), 'kafka-2').absent?.message).not.toContain(
+      'kafka-1 is ready',
+    )
   })
 
   it('includes every server of the quorum configuration, even if it is scaled down and its volume claims are gone', () => {
@@ -95,8 +97,11 @@ describe('the list of nodes', () => {
       metadata: { labels: { app: 'zookeeper' } },
       spec: { containers: [{ name: 'zookeeper', env: [{ name: 'ZOOKEEPER_SERVERS', value: peers }] }] },
     }
-    const now = snapshot({ sets: sets(set({ replicas: 0, template })), claims: known([claim('data-kafka-0')], 'PersistentVolumeClaims') })
-    expect(rosterOf(now, roles).map(({ name, absent }) => [name, absent?.message.split('; ')[1]])).toEqual([
+    const now = makeSnapshot({
+      statefulSets: sets(makeStatefulSet({ replicas: 0, template })),
+      claims: known([makeVolumeClaim('data-kafka-0')], 'PersistentVolumeClaims'),
+    })
+    expect(buildRoster(now, roles).map(({ name, absent }) => [name, absent?.message.split('; ')[1]])).toEqual([
       ['kafka-0', 'its volume claims still exist'],
       ['kafka-1', 'its volume claims are gone'],
       ['kafka-2', 'its volume claims are gone'],
@@ -104,53 +109,59 @@ describe('the list of nodes', () => {
   })
 
   it('includes the declared brokers if no pod and no volume claim is left', () => {
-    const lost = set({ replicas: 0 })
+    const lost = makeStatefulSet({ replicas: 0 })
     const declared = { 'kubectl.kubernetes.io/last-applied-configuration': JSON.stringify({ spec: { replicas: 2 } }) }
     const now = (pods: ReturnType<typeof kafka>[]) =>
-      snapshot({ pods, claims: known([], 'PersistentVolumeClaims'), sets: sets({ ...lost, metadata: { ...lost.metadata, annotations: declared } }) })
-    expect(rosterOf(now([]), roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+      makeSnapshot({
+        pods,
+        claims: known([], 'PersistentVolumeClaims'),
+        statefulSets: sets({ ...lost, metadata: { ...lost.metadata, annotations: declared } }),
+      })
+    expect(buildRoster(now([]), roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-0', 'ScaledDown'],
       ['kafka-1', 'ScaledDown'],
     ])
-    expect(rosterOf(now([kafka(7)]), roles).map(({ name }) => name)).toEqual(['kafka-7'])
+    expect(buildRoster(now([kafka(7)]), roles).map(({ name }) => name)).toEqual(['kafka-7'])
   })
 
   it('includes nodes that are scaled down while their volume claims exist', () => {
-    const now = snapshot({
+    const now = makeSnapshot({
       pods: [kafka(0)],
-      sets: sets(set({ replicas: 1 })),
-      claims: known([claim('data-kafka-0'), claim('data-kafka-2')], 'PersistentVolumeClaims'),
+      statefulSets: sets(makeStatefulSet({ replicas: 1 })),
+      claims: known([makeVolumeClaim('data-kafka-0'), makeVolumeClaim('data-kafka-2')], 'PersistentVolumeClaims'),
     })
-    expect(rosterOf(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+    expect(buildRoster(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-0', undefined],
       ['kafka-2', 'ScaledDown'],
     ])
     const gone = entryOf(now, 'kafka-2')
-    expect([revivesOf(gone), revivesOf(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
-    expect(workloadOf(gone, now)).toMatchObject({ value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true } })
-    expect(volumesOf(gone, NOT_RUNNING, now, 'kafka')).toMatchObject([
+    expect([getRevivalPolicy(gone), getRevivalPolicy(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
+    expect(getEntryWorkload(gone, now)).toMatchObject({ value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true } })
+    expect(buildPodVolumes(gone, NOT_RUNNING, now, 'kafka')).toMatchObject([
       { path: '/data', backing: { claim: 'data-kafka-2', phase: 'Bound' }, state: { known: false } },
     ])
   })
 
   it('does not include jobs and evicted pods of a Deployment', () => {
     const ofKind = (kind: string, phase: string) => {
-      const subject = pod({ name: `a-${kind}`.toLowerCase(), phase })
+      const subject = makePod({ name: `a-${kind}`.toLowerCase(), phase })
       return { ...subject, metadata: { ...subject.metadata, ownerReferences: [{ apiVersion: 'v1', kind, name: 'x', uid: 'x', controller: true }] } }
     }
-    expect(rosterOf(snapshot({ pods: [ofKind('Job', 'Running'), ofKind('ReplicaSet', 'Failed'), ofKind('ReplicaSet', 'Running')] }), roles)).toHaveLength(1)
+    expect(
+      buildRoster(makeSnapshot({ pods: [ofKind('Job', 'Running'), ofKind('ReplicaSet', 'Failed'), ofKind('ReplicaSet', 'Running')] }), roles),
+    ).toHaveLength(1)
   })
 
   it('has the ReplicaSet of a pod if kdr may not read its Deployment', () => {
     const subject = kafka(0)
     const owner = { apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'kafka-7f9', uid: 'x', controller: true }
-    const now = snapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, ownerReferences: [owner] } }], deployments: unknown('no', 'Deployments') })
-    expect(workloadOf(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: true, value: { kind: 'ReplicaSet', name: 'kafka-7f9', replicas: 1 } })
+    const now = makeSnapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, ownerReferences: [owner] } }], deployments: unknown('no', 'Deployments') })
+    expect(getEntryWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: true, value: { kind: 'ReplicaSet', name: 'kafka-7f9', replicas: 1 } })
   })
 
   it('has an unknown workload, not none, if kdr may not read StatefulSets', () => {
-    const now = snapshot({ pods: [kafka(0)], sets: unknown('not permitted', 'StatefulSets') })
-    expect(workloadOf(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: false, why: 'not permitted' })
+    const now = makeSnapshot({ pods: [kafka(0)], statefulSets: unknown('not permitted', 'StatefulSets') })
+    expect(getEntryWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: false, why: 'not permitted' })
   })
 })
 
@@ -165,7 +176,8 @@ const released = (name: string, hour: number): V1PersistentVolume => ({
 })
 
 describe('the volumes of a node', () => {
-  const volumes = (now: ReturnType<typeof snapshot>, disks: Parameters<typeof volumesOf>[1]) => volumesOf(entryOf(now, 'kafka-2'), disks, now, 'kafka')
+  const volumes = (now: ReturnType<typeof makeSnapshot>, disks: Parameters<typeof buildPodVolumes>[1]) =>
+    buildPodVolumes(entryOf(now, 'kafka-2'), disks, now, 'kafka')
   const disk = (entries: string[]) => ({
     path: '/data',
     totalBytes: 1,
@@ -178,9 +190,9 @@ describe('the volumes of a node', () => {
     myid: null,
     entries,
   })
-  const bound = snapshot({
+  const bound = makeSnapshot({
     pods: [kafka(2)],
-    claims: known([claim('data-kafka-2')], 'claims'),
+    claims: known([makeVolumeClaim('data-kafka-2')], 'claims'),
     volumes: known([released('pv-7', 9), { ...released('pv-9', 9), spec: { claimRef: { name: 'data-kafka-2', namespace: 'other' } } }], 'volumes'),
   })
 
@@ -192,19 +204,19 @@ describe('the volumes of a node', () => {
   })
 
   it('do not count an older volume as that of a claim that is still pending', () => {
-    const now = { ...bound, claims: known([claim('data-kafka-2', 'Pending')], 'claims') }
+    const now = { ...bound, claims: known([makeVolumeClaim('data-kafka-2', 'Pending')], 'claims') }
     expect(volumes(now, NOT_RUNNING)).toMatchObject([{ state: { why: expect.stringContaining('pv-7') }, backing: { phase: 'Pending', volume: null } }])
   })
 
   it('show that their claim is being deleted', () => {
-    const leaving = claim('data-kafka-2')
-    const claims = known([{ ...leaving, metadata: { ...leaving.metadata, deletionTimestamp: SINCE } }], 'claims')
+    const leaving = makeVolumeClaim('data-kafka-2')
+    const claims = known([{ ...leaving, metadata: { ...leaving.metadata, deletionTimestamp: STARTED_AT } }], 'claims')
     expect(volumes({ ...bound, claims }, NOT_RUNNING)).toMatchObject([{ backing: { phase: 'Terminating' } }])
   })
 
   it('have no backing if they are deleted with the pod', () => {
     const subject = kafka(2)
-    const now = snapshot({ pods: [{ ...subject, spec: { containers: subject.spec?.containers ?? [], volumes: [{ name: 'data', emptyDir: {} }] } }] })
+    const now = makeSnapshot({ pods: [{ ...subject, spec: { containers: subject.spec?.containers ?? [], volumes: [{ name: 'data', emptyDir: {} }] } }] })
     const meta = new Map([['broker.id', '2']])
     expect(volumes(now, known([{ ...disk(['orders-0']), meta }], 'disks'))).toMatchObject([{ state: { value: 'intact' }, backing: null }])
   })
@@ -218,14 +230,17 @@ describe('an unscheduled pod waits for', () => {
   const affinity = "0/2 nodes are available: 2 node(s) didn't match pod anti-affinity rules."
 
   it("a Kubernetes node, with the scheduler's reason and the nodes in trouble", () => {
-    const nodes = known([node('node1'), node('node2', 'Unknown')], 'Nodes')
-    expect(waitingOf(snapshot({ pods: [pending(affinity)], nodes }), 'kafka-2')).toMatchObject({
+    const nodes = known([makeKubernetesNode('node1'), makeKubernetesNode('node2', 'Unknown')], 'Nodes')
+    expect(waitingOf(makeSnapshot({ pods: [pending(affinity)], nodes }), 'kafka-2')).toMatchObject({
       value: { reason: 'Unschedulable', message: `${affinity} (node2: unreachable since 2026-01-15T03:00:00.000Z: Kubelet stopped posting node status.)` },
     })
   })
 
   it("a claim that is not bound, with its storage class and the provisioner's message", () => {
-    const now = snapshot({ pods: [pending('pod has unbound immediate PersistentVolumeClaims')], claims: known([claim('data-kafka-2', 'Pending')], 'claims') })
+    const now = makeSnapshot({
+      pods: [pending('pod has unbound immediate PersistentVolumeClaims')],
+      claims: known([makeVolumeClaim('data-kafka-2', 'Pending')], 'claims'),
+    })
     const events = told(said('data-kafka-2', 'PersistentVolumeClaim', 'ProvisioningFailed', 'storageclass "fast" not found', 'Warning'))
     expect(waitingOf(now, 'kafka-2', events)).toMatchObject({
       value: {
@@ -237,27 +252,27 @@ describe('an unscheduled pod waits for', () => {
 
   it('a volume claim that does not exist, even if its volume does', () => {
     const pods = [pending('persistentvolumeclaim "data-kafka-2" not found')]
-    const now = snapshot({ pods, volumes: known([released('pv-6', 5), released('pv-7', 9), released('pv-8', 7)], 'PersistentVolumes') })
+    const now = makeSnapshot({ pods, volumes: known([released('pv-6', 5), released('pv-7', 9), released('pv-8', 7)], 'PersistentVolumes') })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({
       value: { reason: 'PersistentVolumeClaim', message: expect.stringContaining('its volume pv-7 still exists') },
     })
     const others = '; volume pv-8, Released, still names this claim; volume pv-6, Released, still names this claim'
-    expect(volumesOf(entryOf(now, 'kafka-2'), NOT_RUNNING, now, 'kafka')).toMatchObject([
+    expect(buildPodVolumes(entryOf(now, 'kafka-2'), NOT_RUNNING, now, 'kafka')).toMatchObject([
       {
         state: { known: true, value: 'gone', by: expect.stringContaining(others) },
         backing: { phase: 'Released', volume: 'pv-7', reclaim: 'Retain', node: 'node3' },
       },
     ])
     // An operator has begun to give it back: the volume is reserved for the claim, so it does not prove a loss.
-    const kept = snapshot({ pods, volumes: known([{ ...released('pv-7', 9), status: { phase: 'Available' } }], 'PersistentVolumes') })
-    expect(volumesOf(entryOf(kept, 'kafka-2'), NOT_RUNNING, kept, 'kafka')).toMatchObject([{ backing: { phase: 'Released', volume: 'pv-7' } }])
+    const kept = makeSnapshot({ pods, volumes: known([{ ...released('pv-7', 9), status: { phase: 'Available' } }], 'PersistentVolumes') })
+    expect(buildPodVolumes(entryOf(kept, 'kafka-2'), NOT_RUNNING, kept, 'kafka')).toMatchObject([{ backing: { phase: 'Released', volume: 'pv-7' } }])
     // Without permission to list volumes, kdr cannot tell whether the volume was kept.
-    const unseen = snapshot({ pods, volumes: unknown('not permitted', 'PersistentVolumes') })
-    expect(volumesOf(entryOf(unseen, 'kafka-2'), NOT_RUNNING, unseen, 'kafka')).toMatchObject([
+    const unseen = makeSnapshot({ pods, volumes: unknown('not permitted', 'PersistentVolumes') })
+    expect(buildPodVolumes(entryOf(unseen, 'kafka-2'), NOT_RUNNING, unseen, 'kafka')).toMatchObject([
       { state: { known: false, why: expect.stringContaining('not permitted') }, backing: { phase: 'Missing' } },
     ])
-    const gone = snapshot({ pods })
-    expect(volumesOf(entryOf(gone, 'kafka-2'), NOT_RUNNING, gone, 'kafka')).toMatchObject([
+    const gone = makeSnapshot({ pods })
+    expect(buildPodVolumes(entryOf(gone, 'kafka-2'), NOT_RUNNING, gone, 'kafka')).toMatchObject([
       { state: { known: true, value: 'gone' }, backing: { phase: 'Missing', volume: null } },
     ])
   })
@@ -269,21 +284,21 @@ describe('an unscheduled pod waits for', () => {
         nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node3'] }] }] } },
       },
     }
-    const now = snapshot({ pods: [pending(affinity)], claims: known([claim('data-kafka-2')], 'claims'), volumes: known([local], 'volumes') })
+    const now = makeSnapshot({ pods: [pending(affinity)], claims: known([makeVolumeClaim('data-kafka-2')], 'claims'), volumes: known([local], 'volumes') })
     const entry = entryOf(now, 'kafka-2')
-    const backings = volumesOf(entry, NOT_RUNNING, now, 'kafka').flatMap(({ backing }) => (backing === null ? [] : [backing]))
-    expect(nodeOf(entry, backings, new Map())).toMatchObject({ value: 'node3' })
+    const backings = buildPodVolumes(entry, NOT_RUNNING, now, 'kafka').flatMap(({ backing }) => (backing === null ? [] : [backing]))
+    expect(findPodKubeNode(entry, backings, new Map())).toMatchObject({ value: 'node3' })
     const kubelet = { ...said('kafka-2', 'Pod', 'Killing', 'Stopping container kafka'), source: { host: 'node4' } }
     const events = told(said('kafka-2', 'Pod', 'Scheduled', 'Successfully assigned kafka/kafka-2 to node9', 'Normal', 'a predecessor'), kubelet)
-    const last = nodeOf(entry, [], events)
+    const last = findPodKubeNode(entry, [], events)
     expect(last).toMatchObject({ value: 'node9' })
-    expect(nodeTrouble(last, now.nodes)).toMatchObject({ value: expect.stringContaining('gone') })
-    expect(nodeOf(entry, [], new Map())).toMatchObject({ known: false })
+    expect(findKubeNodeProblem(last, now.nodes)).toMatchObject({ value: expect.stringContaining('gone') })
+    expect(findPodKubeNode(entry, [], new Map())).toMatchObject({ known: false })
   })
 })
 
 describe('a pod that is being created waits for', () => {
-  const creating = snapshot({ pods: [kafka(2, { phase: 'Pending', ready: false, status: { state: { waiting: { reason: 'ContainerCreating' } } } })] })
+  const creating = makeSnapshot({ pods: [kafka(2, { phase: 'Pending', ready: false, status: { state: { waiting: { reason: 'ContainerCreating' } } } })] })
   const warning = (reason: string, message: string, uid?: string) => said('kafka-2', 'Pod', reason, message, 'Warning', uid)
 
   it('the problem in its own events, not in those of an earlier pod with its name', () => {
@@ -304,7 +319,7 @@ describe('a pod that is being created waits for', () => {
   })
 
   it('the error of its own StatefulSet that prevents its creation', () => {
-    const now = snapshot({ sets: sets(set({ replicas: 1 })) })
+    const now = makeSnapshot({ statefulSets: sets(makeStatefulSet({ replicas: 1 })) })
     const failed = (uid: string) => told(said('kafka', 'StatefulSet', 'FailedCreate', 'exceeded quota', 'Warning', uid))
     expect(waitingOf(now, 'kafka-0', failed('uid-of-set'))).toMatchObject({
       value: { reason: 'NotCreated', message: expect.stringContaining('exceeded quota') },
@@ -314,31 +329,31 @@ describe('a pod that is being created waits for', () => {
 
   it('its end, if it is being deleted, even while it runs', () => {
     const subject = kafka(2)
-    const now = snapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, deletionTimestamp: SINCE, deletionGracePeriodSeconds: 120 } }] })
+    const now = makeSnapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, deletionTimestamp: STARTED_AT, deletionGracePeriodSeconds: 120 } }] })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({ value: { reason: 'Terminating' } })
   })
 })
 
 describe('a pod on a lost Kubernetes node', () => {
   it('waits for that node, and does not count as stopped', () => {
-    const now = snapshot({ pods: [kafka(2)], nodes: known([node('node1', 'Unknown')], 'Nodes') })
+    const now = makeSnapshot({ pods: [kafka(2)], nodes: known([makeKubernetesNode('node1', 'Unknown')], 'Nodes') })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({ value: { reason: 'NodeLost', message: expect.stringContaining('node1 is unreachable') } })
   })
 
   it('counts as running if kdr may not read nodes, and the reason is shown', () => {
-    const now = snapshot({ pods: [kafka(2)], nodes: unknown('not permitted', 'Nodes') })
+    const now = makeSnapshot({ pods: [kafka(2)], nodes: unknown('not permitted', 'Nodes') })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({ value: null })
-    expect(nodeTrouble(known('node1', 'spec'), now.nodes)).toEqual(unknown('not permitted', 'Nodes'))
+    expect(findKubeNodeProblem(known('node1', 'spec'), now.nodes)).toEqual(unknown('not permitted', 'Nodes'))
   })
 })
 
 describe('trouble with a Kubernetes node', () => {
   it('names the tool that cordoned it', () => {
     const cordoned = {
-      ...node('node2'),
+      ...makeKubernetesNode('node2'),
       metadata: { name: 'node2', managedFields: [{ manager: 'kubectl', fieldsV1: { 'f:spec': { 'f:unschedulable': {} } } }] },
       spec: { unschedulable: true, taints: [{ key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' }] },
     }
-    expect(nodeTrouble(known('node2', 'spec'), known([cordoned], 'Nodes'))).toMatchObject({ value: 'cordoned by kubectl' })
+    expect(findKubeNodeProblem(known('node2', 'spec'), known([cordoned], 'Nodes'))).toMatchObject({ value: 'cordoned by kubectl' })
   })
 })

@@ -1,6 +1,6 @@
 // The diff that an operator sees: each changed setting, and no secret.
 import { expect, it } from 'vitest'
-import { diffOf } from '../../../../../src/adapters/kubernetes/rebuild/diff.ts'
+import { diffKubeObjects } from '../../../../../src/adapters/kubernetes/rebuild/plan.ts'
 
 const setOf = (replicas: number, env: readonly object[], metadata: object = {}) => ({
   kind: 'StatefulSet',
@@ -10,7 +10,7 @@ const setOf = (replicas: number, env: readonly object[], metadata: object = {}) 
 
 it('the diff shows each setting that differs', () => {
   expect(
-    diffOf(
+    diffKubeObjects(
       setOf(0, [{ name: 'A', value: '1' }]),
       setOf(3, [
         { name: 'B', value: '2' },
@@ -31,14 +31,14 @@ it('the diff ignores fields that the API server, kubectl and kdr add', () => {
     resourceVersion: '7',
     annotations: { 'kubectl.kubernetes.io/last-applied-configuration': '{}', 'kdr.dev/rebuilding': 'true' },
   }
-  expect(diffOf({ ...setOf(3, [], kept), status: { replicas: 3 } }, setOf(3, []))).toEqual([])
+  expect(diffKubeObjects({ ...setOf(3, [], kept), status: { replicas: 3 } }, setOf(3, []))).toEqual([])
 })
 
 it('the diff hides secrets, by the name of the setting or the kind of object', () => {
   const shown = [
-    ...diffOf(setOf(3, [{ name: 'SASL_PASSWORD', value: 'old-secret' }]), setOf(3, [{ name: 'SASL_PASSWORD', value: 'new-secret' }])),
-    ...diffOf({ kind: 'Secret', data: { user: 'b2xkLXNlY3JldA==' } }, { kind: 'Secret', data: { user: 'bmV3LXNlY3JldA==' } }),
-    ...diffOf(
+    ...diffKubeObjects(setOf(3, [{ name: 'SASL_PASSWORD', value: 'old-secret' }]), setOf(3, [{ name: 'SASL_PASSWORD', value: 'new-secret' }])),
+    ...diffKubeObjects({ kind: 'Secret', data: { user: 'b2xkLXNlY3JldA==' } }, { kind: 'Secret', data: { user: 'bmV3LXNlY3JldA==' } }),
+    ...diffKubeObjects(
       { kind: 'ConfigMap', data: { 'app.properties': 'a=1\nsasl.jaas.config=old-secret' } },
       { kind: 'ConfigMap', data: { 'app.properties': 'a=1\nsasl.jaas.config=new-secret' } },
     ),

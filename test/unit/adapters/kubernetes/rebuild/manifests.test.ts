@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { readManifests } from '../../../../../src/adapters/kubernetes/rebuild/manifests.ts'
+import { readKubeManifests } from '../../../../../src/adapters/kubernetes/rebuild/manifests.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-manifests-'))
 afterAll(() => rmSync(folder, { recursive: true }))
@@ -13,7 +13,7 @@ const file = (name: string, text: string): string => {
   return path.join(folder, name)
 }
 const SERVICE = 'apiVersion: v1\nkind: Service\nmetadata: { name: kafka }\n'
-const namesIn = (...paths: readonly string[]) => readManifests(paths, 'prod').map(({ kind, metadata }) => `${metadata.namespace}/${kind}/${metadata.name}`)
+const namesIn = (...paths: readonly string[]) => readKubeManifests(paths, 'prod').map(({ kind, metadata }) => `${metadata.namespace}/${kind}/${metadata.name}`)
 
 it('every document and list item is read, in the namespace of the cluster unless it names another', () => {
   const several = file('a.yaml', `---\n${SERVICE}---\napiVersion: v1\nkind: Namespace\nmetadata: { name: prod }\n---\n`)
@@ -35,14 +35,14 @@ it('an error names the file that is not a manifest, or the command that renders 
 // test/kubernetes/manifests.test.ts compares many more values with kubectl itself.
 it('values are read as kubectl reads them', () => {
   const spec = 'spec: { <<: { merged: 1 }, mode: 0755, on: no, day: 2024-01-15, time: 1:30, bytes: 9223372036854775807 }'
-  expect(readManifests([file('values.yml', `${SERVICE}${spec}`)], 'prod')).toMatchObject([
+  expect(readKubeManifests([file('values.yml', `${SERVICE}${spec}`)], 'prod')).toMatchObject([
     { spec: { merged: 1, mode: 493, true: false, day: '2024-01-15', time: '1:30', bytes: 9223372036854775807n } },
   ])
 })
 
 it('a kind whose name ends with List is an object, and of two manifests for one object the last one counts', () => {
   const twice = file('twice.yml', `${SERVICE}spec: first\n---\n${SERVICE.replace('Service', 'AccessList')}---\n${SERVICE}spec: last\n`)
-  expect(readManifests([twice], 'prod')).toMatchObject([{ kind: 'Service', spec: 'last' }, { kind: 'AccessList' }])
+  expect(readKubeManifests([twice], 'prod')).toMatchObject([{ kind: 'Service', spec: 'last' }, { kind: 'AccessList' }])
 })
 
 it.each([

@@ -1,13 +1,13 @@
 // Which disks belong to an interrupted rebuild, and which to the old cluster.
 import type { V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { isBegun, isBehind, markFor, REBUILDING } from '../../../../../src/adapters/kubernetes/rebuild/mark.ts'
+import { formatRebuildMark, isRebuildMarkStale, isRebuildResumable, REBUILD_ANNOTATION } from '../../../../../src/adapters/kubernetes/rebuild/statefulsets.ts'
 import { hours, type Millis } from '../../../../../src/units.ts'
 
 const NOW = Date.parse('2026-03-01T12:00:00Z')
 
 const setOf = (name: string, mark: string | null): V1StatefulSet => ({
-  metadata: { name, annotations: mark === null ? {} : { [REBUILDING]: mark } },
+  metadata: { name, annotations: mark === null ? {} : { [REBUILD_ANNOTATION]: mark } },
   spec: { selector: {}, serviceName: name, template: {}, volumeClaimTemplates: [{ metadata: { name: 'data' } }] },
 })
 
@@ -19,10 +19,10 @@ const claimOf = (node: string, uid: string, volume = `pvc-${uid}`): V1Persistent
 })
 
 const marked = (name: string, claims: readonly V1PersistentVolumeClaim[], age: Millis = 0): V1StatefulSet =>
-  setOf(name, markFor(setOf(name, null), claims, NOW - age))
+  setOf(name, formatRebuildMark(setOf(name, null), claims, NOW - age))
 
 const begun = (sets: readonly V1StatefulSet[], claims: readonly V1PersistentVolumeClaim[]): boolean =>
-  isBegun(sets, claims, ({ metadata }) => metadata?.name === 'zookeeper', NOW)
+  isRebuildResumable(sets, claims, ({ metadata }) => metadata?.name === 'zookeeper', NOW)
 
 const quorum = claimOf('zookeeper-0', 'a1')
 const broker = claimOf('kafka-0', 'b1')
@@ -43,8 +43,8 @@ it('a rebuild includes disks that a StatefulSet got after kdr was killed, and re
   const found = claimOf('kafka-1', 'd1', 'local-pv-7')
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, claimOf('kafka-1', 'b2')])).toBe(true)
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, found])).toBe(false)
-  expect(isBehind(marked('kafka', [broker]), [broker, found])).toBe(true)
-  expect(isBehind(marked('kafka', [broker, found]), [quorum, broker, found])).toBe(false)
+  expect(isRebuildMarkStale(marked('kafka', [broker]), [broker, found])).toBe(true)
+  expect(isRebuildMarkStale(marked('kafka', [broker, found]), [quorum, broker, found])).toBe(false)
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker, found])], [quorum, broker, found])).toBe(true)
   // Killed right after it started the brokers.
   expect(begun([marked('zookeeper', [quorum], hours(2000)), marked('kafka', [], hours(2000))], [quorum, broker])).toBe(true)

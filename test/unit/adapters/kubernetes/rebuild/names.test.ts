@@ -1,6 +1,6 @@
 // Names of applications, as users write them in the configuration and for kubectl.
 import { expect, it } from 'vitest'
-import { parseName } from '../../../../../src/adapters/kubernetes/rebuild/names.ts'
+import { parseWorkloadName } from '../../../../../src/adapters/kubernetes/rebuild/applications.ts'
 
 it.each([
   ['billing', 'kafka Deployment billing'],
@@ -11,6 +11,6 @@ it.each([
   ['a/b/deployment/c', null],
   ['deployment/', null],
 ])('%s', (text, expected) => {
-  const name = parseName(text, 'kafka')
+  const name = parseWorkloadName(text, 'kafka')
   expect(name === null ? null : `${name.namespace} ${name.kind} ${name.name}`).toBe(expected)
 })

@@ -1,7 +1,7 @@
 // What StatefulSets that are scaled to 0 still tell about their cluster.
 import { expect, it } from 'vitest'
-import { roleSelectors } from '../../../../../src/adapters/kubernetes/read/roles.ts'
-import { wantedSets } from '../../../../../src/adapters/kubernetes/rebuild/sets-left.ts'
+import { parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
+import { planStatefulSetScales } from '../../../../../src/adapters/kubernetes/rebuild/statefulsets.ts'
 
 const setOf = (app: string, replicas: number, { applied, voters }: { readonly applied?: number; readonly voters?: string } = {}) => ({
   metadata: {
@@ -18,7 +18,7 @@ const setOf = (app: string, replicas: number, { applied, voters }: { readonly ap
   },
 })
 const wanted = (...sets: readonly ReturnType<typeof setOf>[]) =>
-  wantedSets(sets as never, roleSelectors({}), 'kafka').map(({ set, replicas }) => `${set.metadata?.name} ${replicas}`)
+  planStatefulSetScales(sets as never, parseRoleSelectors({}), 'kafka').map(({ statefulSet, replicas }) => `${statefulSet.metadata?.name} ${replicas}`)
 
 it('StatefulSets at 0 replicas count their pods by running pods, the last applied manifest and the quorum voters', () => {
   expect(wanted(setOf('kafka', 5, { applied: 3 }))).toEqual(['kafka 5'])

@@ -3,11 +3,11 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../../src/adapters/directory/open-directory.ts'
-import { storeSurvey } from '../../../../../src/backup/surveys/store.ts'
-import { findAgainst } from '../../../../../src/cli/commands/assess/against.ts'
+import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
+import { writeSavedSurvey } from '../../../../../src/backup/saved-surveys.ts'
+import { findAssessBaseline } from '../../../../../src/cli/commands/assess/baseline.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import type { Restored } from '../../../../../src/judgement/assess/types.ts'
+import type { RestoredPartitionReport } from '../../../../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../../../../src/model/saved-survey.ts'
 import { minutes } from '../../../../../src/units.ts'
 
@@ -52,15 +52,15 @@ const invocation = (against?: string): Invocation =>
 
 const recovery = { run: 'r1', path: '/nowhere', began: at(40) }
 const restoredFrom = (sourceTopicId: string, backedUpAt: number, topic = sourceTopicId) =>
-  ({ topic, sourceTopicId, restoredAt: at(45), backedUpAt: at(backedUpAt) }) as unknown as Restored
+  ({ topic, sourceTopicId, restoredAt: at(45), backedUpAt: at(backedUpAt) }) as unknown as RestoredPartitionReport
 const restored = [restoredFrom('old', -45, 'orders')]
-const find = (question: { recovery?: typeof recovery; restored?: readonly Restored[] }, against?: string) =>
-  findAgainst(invocation(against), { now: surveyAt(60), recovery: null, restored: [], ...question })
+const find = (question: { recovery?: typeof recovery; restored?: readonly RestoredPartitionReport[] }, against?: string) =>
+  findAssessBaseline(invocation(against), { now: surveyAt(60), recovery: null, restored: [], ...question })
 const chosen = async (...asked: Parameters<typeof find>) => ((await find(...asked)).survey.takenAt - LOSS) / minutes(1)
 
 beforeAll(async () => {
-  const store = openDirectory({ path: home, create: true })
-  for (let minute = -50; minute <= 60; minute += 1) await storeSurvey(store, surveyAt(minute, minute < 35), signal)
+  const store = openDirectoryStore({ path: home, create: true })
+  for (let minute = -50; minute <= 60; minute += 1) await writeSavedSurvey(store, surveyAt(minute, minute < 35), signal)
 })
 afterAll(() => rmSync(home, { recursive: true, force: true }))
 

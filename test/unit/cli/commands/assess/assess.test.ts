@@ -1,14 +1,14 @@
 // kdr assess on a cluster that does not answer: a server of this test accepts every connection and closes it.
 import { type AddressInfo, createServer } from 'node:net'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type Kdr, kdrIn } from '../../../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
 
 const server = createServer((socket) => socket.destroy())
-let kdr: Kdr
+let kdr: KdrRunner
 let address: string
 
 beforeAll(async () => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening))
   address = `127.0.0.1:${(server.address() as AddressInfo).port}`
 })

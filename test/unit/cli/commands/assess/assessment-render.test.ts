@@ -1,14 +1,14 @@
 // The output of kdr assess and kdr objectives: text, JSON and CSV.
 import { describe, expect, it } from 'vitest'
-import { assessmentCsv, assessmentJson, assessmentLines } from '../../../../../src/cli/commands/assess/output.ts'
-import { objectiveLines } from '../../../../../src/cli/commands/objectives/output.ts'
-import { styleFor, widthOf } from '../../../../../src/cli/output/text.ts'
-import { type Assessment, conclude } from '../../../../../src/judgement/assess/assess.ts'
-import type { JudgedPartition } from '../../../../../src/judgement/assess/types.ts'
+import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from '../../../../../src/cli/commands/assess/output.ts'
+import { formatObjectives } from '../../../../../src/cli/commands/objectives.ts'
+import { loadTextStyle, measureColumns } from '../../../../../src/cli/output/text.ts'
+import { concludeAssessment, type LossAssessment } from '../../../../../src/judgement/loss/assess.ts'
+import type { PartitionAssessment } from '../../../../../src/judgement/loss/partition.ts'
 import type { PlatformCommands } from '../../../../../src/ports/platform.ts'
 
 const AT = Date.UTC(2026, 10, 23, 3)
-const partition = (number: number, more: Partial<JudgedPartition> = {}): JudgedPartition => ({
+const partition = (number: number, more: Partial<PartitionAssessment> = {}): PartitionAssessment => ({
   topic: 'a-team-with-a-long-name.orders.by-region',
   partition: number,
   state: 'expired',
@@ -26,7 +26,7 @@ const truncated = {
   span: { from: AT - 90_000, to: AT },
   because: 'its log ended at "62", and a later leader had it only up to 50',
 } as const
-const assessment: Assessment = conclude({
+const assessment: LossAssessment = concludeAssessment({
   cluster: 'prod',
   against: { kind: 'survey', name: 'survey_20261123_030000123_prod', takenAt: AT },
   alsoAgainst: [],
@@ -40,16 +40,16 @@ const commands = { kafka: (tool: string, args: readonly string[]) => [tool, ...a
 
 describe('an assessment', () => {
   it('fits 80 columns, except for the command to copy', async () => {
-    const lines = assessmentLines(assessment, { because: 'the newest', commands, style: await styleFor({ colour: false, unicode: true }), columns: 80 })
+    const lines = formatAssessment(assessment, { because: 'the newest', commands, style: await loadTextStyle({ colour: false, unicode: true }), columns: 80 })
     const text = lines.join('\n').split('\n')
     expect(text[0]).toBe('✘ 3,000 records lost')
     expect(text.join('\n')).toContain('by-region 0-1,3: truncated, 3,000 lost')
-    for (const line of text.filter((each) => !each.includes('kafka-consumer-groups'))) expect(widthOf(line)).toBeLessThanOrEqual(80)
+    for (const line of text.filter((each) => !each.includes('kafka-consumer-groups'))) expect(measureColumns(line)).toBeLessThanOrEqual(80)
     expect(text.at(-1)).toContain('--reset-offsets --group billing --topic orders:1 --to-offset 50 --execute')
   })
 
   it('has the JSON fields that scripts use', () => {
-    expect(assessmentJson(assessment)).toMatchObject({
+    expect(toAssessmentJson(assessment)).toMatchObject({
       schema: 'kdr/assessment/1',
       window: { from: '2026-11-23T02:58:30.000Z', to: '2026-11-23T03:00:00.000Z', seconds: 90 },
       records: { lost: 3000, sure: true },
@@ -58,7 +58,10 @@ describe('an assessment', () => {
   })
 
   it('is valid CSV, with quoted text and empty cells for unknown values', () => {
-    const rows = assessmentCsv({ ...assessment, partitions: [partition(0, truncated), partition(1, { state: 'offline', lost: null, because: 'no leader' })] })
+    const rows = formatAssessmentCsv({
+      ...assessment,
+      partitions: [partition(0, truncated), partition(1, { state: 'offline', lost: null, because: 'no leader' })],
+    })
     expect(rows).toEqual([
       'topic,partition,state,lost,because',
       'a-team-with-a-long-name.orders.by-region,0,truncated,1000,"its log ended at ""62"", and a later leader had it only up to 50"',
@@ -72,11 +75,11 @@ it('objectives and results fit 80 columns', () => {
   const achieved = { runs: 12, recovered: 11, rtoSeconds: figures, rpoRecords: figures, rpoSeconds: figures }
   const none = { runs: 0, recovered: 0, rtoSeconds: null, rpoRecords: null, rpoSeconds: null }
   const row = { title: '', rtoTargetSeconds: 14_400, runs: achieved, drills: achieved }
-  const lines = objectiveLines([
+  const lines = formatObjectives([
     { ...row, scenario: 'schema-registry', rpoTargetRecords: 0, rpoTargetSeconds: null },
     { ...row, scenario: 'complete-loss', rpoTargetRecords: null, rpoTargetSeconds: 3600, runs: none, drills: none },
   ])
-  for (const line of lines) expect(widthOf(line)).toBeLessThanOrEqual(80)
+  for (const line of lines) expect(measureColumns(line)).toBeLessThanOrEqual(80)
   expect(lines).toContain('schema-registry  4 h     11 of 12 runs    3 h 3 min  3 h 25 min  23 h 53 min')
   expect(lines.filter((line) => line.startsWith('complete-loss'))).toEqual(['complete-loss    4 h     no run yet', 'complete-loss    1 h     no run yet'])
 })

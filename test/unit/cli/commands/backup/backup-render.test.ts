@@ -1,18 +1,18 @@
 // The output of kdr backup: text in 80 columns, and JSON.
 import { describe, expect, it } from 'vitest'
-import { ageWords, type Listed, listLines, restoreLines } from '../../../../../src/cli/commands/backup/output.ts'
-import { restoreReport } from '../../../../../src/cli/commands/backup/restore-run.ts'
-import { widthOf } from '../../../../../src/cli/output/text.ts'
-import { transferWords } from '../../../../../src/cli/output/transfer.ts'
-import { claim } from '../../../../../src/model/evidence.ts'
-import { SOME } from '../../../../helpers/grades.ts'
+import { type BackupListRow, formatBackupAge, formatBackupList, formatRestoreReport } from '../../../../../src/cli/commands/backup/output.ts'
+import { createRestoreReporter } from '../../../../../src/cli/commands/backup/restore/restore.ts'
+import { formatTransferProgress } from '../../../../../src/cli/output/progress.ts'
+import { measureColumns } from '../../../../../src/cli/output/text.ts'
+import { claimGoodNews } from '../../../../../src/model/evidence.ts'
+import { SAMPLE_EVIDENCE } from '../../../../helpers/grades.ts'
 
 const NOW = Date.UTC(2026, 10, 23, 6, 0, 0)
 
-const backup = (given: Partial<Listed>): Listed => ({
+const backup = (given: Partial<BackupListRow>): BackupListRow => ({
   name: 'full_backup_20261120_031500',
   type: 'full',
-  status: claim('complete', SOME),
+  status: claimGoodNews('complete', SAMPLE_EVIDENCE),
   date: '2026-11-20T03:15:00.000Z',
   chain: 'a1b2c3d4',
   sequence: 0,
@@ -32,8 +32,8 @@ const BACKUPS = [
 
 describe('a listing', () => {
   it('fits 80 columns with the longest names', () => {
-    const lines = listLines(BACKUPS, NOW, 80)
-    for (const line of lines) expect(widthOf(line)).toBeLessThanOrEqual(80)
+    const lines = formatBackupList(BACKUPS, NOW, 80)
+    for (const line of lines) expect(measureColumns(line)).toBeLessThanOrEqual(80)
     expect(lines).toMatchInlineSnapshot(`
       [
         "NAME                                STATUS      AGE    CHAIN   SIZE",
@@ -45,11 +45,11 @@ describe('a listing', () => {
   })
 
   it('has type and date on a wide terminal', () => {
-    expect(listLines(BACKUPS, NOW, 120)[2]).toContain('2026-11-20 03:15:00Z')
+    expect(formatBackupList(BACKUPS, NOW, 120)[2]).toContain('2026-11-20 03:15:00Z')
   })
 
   it('shows enough of similar chain ids to tell them apart', () => {
-    const lines = listLines([backup({ chain: 'abcdef01' }), backup({ chain: 'abcdef02' })], NOW, 80)
+    const lines = formatBackupList([backup({ chain: 'abcdef01' }), backup({ chain: 'abcdef02' })], NOW, 80)
     expect(lines[1]).toContain('abcdef01.0')
     expect(lines[2]).toContain('abcdef02.0')
   })
@@ -61,20 +61,20 @@ describe('a listing', () => {
     ['nonsense', '?'],
     [null, '?'],
   ])('%s is %s old', (date, words) => {
-    expect(ageWords(date, NOW)).toBe(words)
+    expect(formatBackupAge(date, NOW)).toBe(words)
   })
 })
 
 describe('progress', () => {
   it('shows share, size, speed and time left', () => {
-    expect(transferWords({ doing: 'reading', bytes: 50 * 1024 ** 2, records: 1000, share: 0.5 }, 10_000)).toBe(
+    expect(formatTransferProgress({ doing: 'reading', bytes: 50 * 1024 ** 2, records: 1000, share: 0.5 }, 10_000)).toBe(
       '50 %, 50 MiB, 5 MiB/s, about 10 s left, reading, 1,000 records',
     )
   })
 
   it('shows no time left before there is enough to estimate it', () => {
-    expect(transferWords({ doing: 'reading', bytes: 10, records: null, share: 0.001 }, 500)).toBe('0 %, 10 B, reading')
-    expect(transferWords({ doing: 'reading', bytes: 2048, records: null, share: null }, 2000)).toBe('2 KiB, 1 KiB/s, reading')
+    expect(formatTransferProgress({ doing: 'reading', bytes: 10, records: null, share: 0.001 }, 500)).toBe('0 %, 10 B, reading')
+    expect(formatTransferProgress({ doing: 'reading', bytes: 2048, records: null, share: null }, 2000)).toBe('2 KiB, 1 KiB/s, reading')
   })
 })
 
@@ -83,7 +83,7 @@ describe('a restore', () => {
   const target = {
     schema: 'kdr/restore/1',
     ...options,
-    status: claim('complete', SOME),
+    status: claimGoodNews('complete', SAMPLE_EVIDENCE),
     topics: 2,
     records: 1234,
     offsets: 'preserved',
@@ -94,16 +94,16 @@ describe('a restore', () => {
   } as const
 
   it('reports the result of its last step', () => {
-    const report = restoreReport(options, 80)
+    const report = createRestoreReporter(options, 80)
     expect(report.json({ run: 'r', exitCode: 5 })).toMatchObject({ schema: 'kdr/restore/1', name: options.name, records: null, exitCode: 5 })
     report.sink({ type: 'step.settled', at: '', step: 'report-restore', key: 'report-restore', effect: 'read', target, detail: '', seconds: 1, proves: null })
     expect(report.json({ run: 'r', exitCode: 0 })).toMatchObject({ schema: 'kdr/restore/1', topics: 2, records: 1234, offsets: 'preserved', exitCode: 0 })
-    expect(report.lines()).toEqual(restoreLines(target, 80))
+    expect(report.lines()).toEqual(formatRestoreReport(target, 80))
   })
 
   it('names everything that was not restored', () => {
-    const lines = restoreLines(target, 80)
+    const lines = formatRestoreReport(target, 80)
     expect(lines.join('\n')).toContain('- user alice: Kafka gives no SCRAM secret away')
-    for (const line of lines.join('\n').split('\n')) expect(widthOf(line)).toBeLessThanOrEqual(80)
+    for (const line of lines.join('\n').split('\n')) expect(measureColumns(line)).toBeLessThanOrEqual(80)
   })
 })

@@ -5,25 +5,25 @@ import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../../src/adapters/directory/open-directory.ts'
-import { openSealer } from '../../../../../src/backup/format/encryption.ts'
-import { STORE_LOCK } from '../../../../../src/backup/write/store-lock.ts'
-import { type Kdr, kdrIn } from '../../../../helpers/kdr.ts'
-import { writeSample } from '../../../../helpers/sample-archive.ts'
+import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
+import { createArchiveEncrypter } from '../../../../../src/backup/format/encryption.ts'
+import { BACKUP_STORE_LOCK_KEY } from '../../../../../src/backup/write/store-lock.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
+import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 
 const FULL = 'full_backup_20261123_031500'
 const INCREMENTAL = 'incremental_backup_20261124_031500'
 const LEGACY = 'full_backup_20250102_030405'
 
-let kdr: Kdr
+let kdr: KdrRunner
 let folder = ''
 beforeEach(async () => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   folder = join(kdr.home, 'backups')
-  const store = openDirectory({ path: folder, create: true })
-  const { sidecar } = await writeSample({ store, name: FULL })
+  const store = openDirectoryStore({ path: folder, create: true })
+  const { sidecar } = await writeSampleArchive({ store, name: FULL })
   const parent = { name: FULL, sha256: sidecar.manifest.sha256 }
-  await writeSample({ store, name: INCREMENTAL, chain: { id: 'chain', sequence: 1, parent }, start: 20n })
+  await writeSampleArchive({ store, name: INCREMENTAL, chain: { id: 'chain', sequence: 1, parent }, start: 20n })
 })
 afterEach(() => kdr.remove())
 
@@ -48,8 +48,8 @@ const legacy = (): void => {
 const UNFINISHED = 'full_backup_20261120_000000'
 /** Writes the files of a backup that was killed before its last file. */
 const unfinished = async (): Promise<readonly string[]> => {
-  const store = openDirectory({ path: folder })
-  await writeSample({ store: { ...store, partLimit: 6000 }, name: UNFINISHED, payload: 4000, inTurn: true })
+  const store = openDirectoryStore({ path: folder })
+  await writeSampleArchive({ store: { ...store, partLimit: 6000 }, name: UNFINISHED, payload: 4000, inTurn: true })
   const files = [`${UNFINISHED}.tar.gz`, `${UNFINISHED}.part-2.tar.gz`]
   for (const name of readdirSync(folder).filter((file) => file.startsWith(UNFINISHED))) if (!files.includes(name)) rmSync(join(folder, name))
   return files
@@ -148,8 +148,8 @@ describe('verify', () => {
 
   it('warns that it could not check encrypted contents without a key; --level record needs the key, exit 22', async () => {
     const key = await generateX25519Identity()
-    const sealer = await openSealer({ recipients: [await identityToRecipient(key)], passphrase: null })
-    await writeSample({ store: openDirectory({ path: folder }), name: 'full_backup_20270101_000000', sealer, date: '2027-01-01T00:00:00Z' })
+    const sealer = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
+    await writeSampleArchive({ store: openDirectoryStore({ path: folder }), name: 'full_backup_20270101_000000', sealer, date: '2027-01-01T00:00:00Z' })
     const sealed = await json('verify', 'full_backup_20270101_000000', '--store', folder)
     expect(sealed).toMatchObject({ code: 0, document: { outcome: 'intact', warnings: [{ what: expect.stringContaining('kdr has no key') }] } })
     expect(await json('verify', 'full_backup_20270101_000000', '--store', folder, '--level', 'record')).toMatchObject({
@@ -212,9 +212,9 @@ describe('show', () => {
 describe('prune', () => {
   const LATER = 'full_backup_20261123_211500'
   const names = () => readdirSync(folder).filter((name) => name.endsWith('.manifest.json'))
-  const store = () => openDirectory({ path: folder })
+  const store = () => openDirectoryStore({ path: folder })
   beforeEach(async () => {
-    await writeSample({ store: store(), name: LATER, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
+    await writeSampleArchive({ store: store(), name: LATER, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
   })
   const granted = () => ['prune', '--store', folder, '--keep-full', '1', '--non-interactive', '--allow', 'delete', '--confirm', folder]
 
@@ -250,7 +250,7 @@ describe('prune', () => {
   })
 
   it('keeps the only copy of a topic until --forget-topic names it', async () => {
-    await writeSample({
+    await writeSampleArchive({
       store: store(),
       name: 'full_backup_20200101_000000',
       topic: 'old',
@@ -310,7 +310,7 @@ describe('prune', () => {
 
   it('--forget-topic names the copies that it deletes, and refuses a topic that no backup has, exit 2', async () => {
     const old = 'full_backup_20200101_000000'
-    await writeSample({ store: store(), name: old, topic: 'old', chain: { id: 'o', sequence: 0, parent: null }, date: '2020-01-01T00:00:00Z' })
+    await writeSampleArchive({ store: store(), name: old, topic: 'old', chain: { id: 'o', sequence: 0, parent: null }, date: '2020-01-01T00:00:00Z' })
     const shown = await kdr(['backup', 'prune', '--store', folder, '--keep-full', '1', '--forget-topic', 'ol?', '--dry-run'])
     expect(shown.out).toContain('forget old: kdr deletes its ONLY copy')
     const asked = await kdr(['backup', 'prune', '--store', folder, '--keep-full', '1', '--forget-topic', 'ol?'])
@@ -324,7 +324,7 @@ describe('prune', () => {
   })
 
   it('deletes nothing while a backup is running, exit 8', async () => {
-    const held = await store().lock(STORE_LOCK, 'backup create by ann', new AbortController().signal)
+    const held = await store().lock(BACKUP_STORE_LOCK_KEY, 'backup create by ann', new AbortController().signal)
     expect(await json(...granted())).toMatchObject({ code: 8 })
     expect(names()).toHaveLength(3)
     await held.release()

@@ -3,10 +3,10 @@
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
 import type { RestoreOptions } from '../../../../../src/backup/restore/options.ts'
-import { leftBehind, leftToPods } from '../../../../../src/cli/commands/backup/interrupted-restore.ts'
-import { encode } from '../../../../../src/engine/codec.ts'
+import { findDetachedRestore, findKilledRestore } from '../../../../../src/cli/commands/backup/restore/restore.ts'
+import { encodeJournalValue } from '../../../../../src/engine/journal-values.ts'
 import type { LockHolder } from '../../../../../src/ports/run-store.ts'
-import { finished, keepRun, started } from '../../../../helpers/runs.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
 
 const OPTIONS: RestoreOptions = {
   store: '/backups',
@@ -37,13 +37,13 @@ const stage = ({
   const simulation = createSimulation({ seed: 1, mode: 'kraft' })
   const { store, clock, ports } = simulation
   const entries = [
-    ...(began ? [started(RUN, { scenario, platform: 'simulated', identity: 'lab', options: encode(options), mode: 'scripted' })] : []),
-    ...(ended ? [finished(RUN)] : []),
+    ...(began ? [makeRunStarted(RUN, { scenario, platform: 'simulated', identity: 'lab', options: encodeJournalValue(options), mode: 'scripted' })] : []),
+    ...(ended ? [makeRunFinished(RUN)] : []),
   ]
-  keepRun(store, RUN, entries, clock)
+  writeRunJournal(store, RUN, entries, clock)
   const holder: LockHolder = { run, user: 'root', host: 'here', pid: 1, processStart: '1', since: 0, fence: 1 }
   const lock = { covers: 'a test', acquire: () => Promise.reject(new Error('this test acquires no lock')), inspect: async () => ({ holder, alive }) }
-  return leftBehind({ lock, ports }, { store, actor: { user, host: 'here', pid: 2 } }, OPTIONS, never)
+  return findKilledRestore({ lock, ports }, { store, actor: { user, host: 'here', pid: 2 } }, OPTIONS, never)
 }
 
 describe('the lock of a dead process', () => {
@@ -77,10 +77,15 @@ describe('the lock of a dead process', () => {
 it('a restore whose pods went on is resumed, unless a kdr still leads it', async () => {
   const { store, clock, ports } = createSimulation({ seed: 1, mode: 'kraft' })
   const { identity } = await ports.platform.identity(never)
-  keepRun(store, RUN, [started(RUN, { scenario: 'restore-backup', platform: 'kubernetes', identity, options: encode(OPTIONS) })], clock)
+  writeRunJournal(
+    store,
+    RUN,
+    [makeRunStarted(RUN, { scenario: 'restore-backup', platform: 'kubernetes', identity, options: encodeJournalValue(OPTIONS) })],
+    clock,
+  )
   const found = (holder: LockHolder | null) => {
     const lock = { covers: '', acquire: () => Promise.reject(new Error('')), inspect: async () => holder && { holder, alive: true } }
-    return leftToPods({ lock, ports }, { store }, OPTIONS, async () => true, never)
+    return findDetachedRestore({ lock, ports }, { store }, OPTIONS, async () => true, never)
   }
   expect(await found(null)).toMatchObject({ run: RUN })
   expect(await found({ run: RUN, user: 'root', host: 'here', pid: 1, processStart: '1', since: 0, fence: 1 })).toBeNull()

@@ -2,17 +2,17 @@
 // and after a second Ctrl-C.
 import { describe, expect, it } from 'vitest'
 import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
-import { holdingsOf } from '../../../../../src/backup/prune/holdings.ts'
+import { readStoreInventory } from '../../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../../src/backup/prune/plan.ts'
-import { type RemovalRecord, removalsOf, remove } from '../../../../../src/backup/prune/remove.ts'
-import { beginPruneRun, endOf } from '../../../../../src/cli/commands/backup/prune-run.ts'
+import { listBackupRemovals, type RemovalJournal, removeBackups } from '../../../../../src/backup/prune/remove.ts'
+import { openPruneJournal, summarisePrune } from '../../../../../src/cli/commands/backup/prune/journal.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { listenForSignals } from '../../../../../src/cli/signals.ts'
 import { readJournal } from '../../../../../src/engine/journal.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { BackupStore } from '../../../../../src/ports/backup-store.ts'
-import { memoryStore } from '../../../../helpers/memory-store.ts'
-import { never, writeSample } from '../../../../helpers/sample-archive.ts'
+import { createMemoryStore } from '../../../../helpers/memory-store.ts'
+import { NO_ABORT, writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 
 const A = 'full_backup_20250101_000000'
 const B = 'full_backup_20250102_000000'
@@ -21,12 +21,12 @@ const D = 'full_backup_20250104_000000'
 
 const stage = async () => {
   const { store: runs, clock } = createSimulation({ seed: 1, mode: 'kraft' })
-  const store = memoryStore()
+  const store = createMemoryStore()
   for (const name of [A, B, C, D]) {
     const date = `${name.slice(12, 16)}-${name.slice(16, 18)}-${name.slice(18, 20)}T00:00:00Z`
-    await writeSample({ store, name, date, chain: { id: name, sequence: 0, parent: null } })
+    await writeSampleArchive({ store, name, date, chain: { id: name, sequence: 0, parent: null } })
   }
-  const plan = planPrune(await holdingsOf(store, never), { keepFull: 1 }, Date.parse('2026-01-01'))
+  const plan = planPrune(await readStoreInventory(store, NO_ABORT), { keepFull: 1 }, Date.parse('2026-01-01'))
   const said: string[] = []
   const exits: number[] = []
   const interruption = listenForSignals({ on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process, (text) => said.push(text))
@@ -38,7 +38,7 @@ const stage = async () => {
     env: {},
     args: [],
   } as unknown as Invocation
-  const run = beginPruneRun(invocation, { store: runs, clock, actor: { user: 'ann', host: 'here', pid: 1 } }, store.where, plan, {
+  const run = openPruneJournal(invocation, { store: runs, clock, actor: { user: 'ann', host: 'here', pid: 1 } }, store.location, plan, {
     keepFull: 1,
   })
   return { store, plan, run, said, exits, interruption, lines: () => readJournal(runs.find(run.id)).lines }
@@ -57,14 +57,14 @@ const failing = (store: BackupStore, name: string): BackupStore => ({
 const thrownBy = (work: Promise<unknown>): Promise<unknown> =>
   work.then(
     () => null,
-    (thrown: unknown) => thrown,
+    (error: unknown) => error,
   )
 
 describe('a prune that does not finish', () => {
   it('counts the deletions made and left, and names the backup that may be partly deleted', async () => {
     const { store, plan, run, lines } = await stage()
-    const thrown = await thrownBy(remove(failing(store, B), removalsOf(plan), run.record, never))
-    const told = run.failed(thrown)
+    const error = await thrownBy(removeBackups(failing(store, B), listBackupRemovals(plan), run.record, NO_ABORT))
+    const told = run.failed(error)
     expect(told).toMatchObject({
       code: 'store-unreachable',
       exit: 'failed',
@@ -84,15 +84,15 @@ describe('a prune that does not finish', () => {
 
   it('reports an interruption and suggests a new plan, not kdr runs resume', async () => {
     const { store, plan, run, said, exits, interruption } = await stage()
-    const record: RemovalRecord = {
+    const record: RemovalJournal = {
       ...run.record,
       announce: (removal) => {
         if (removal.name === B) interruption.raise('SIGINT')
         run.record.announce(removal)
       },
     }
-    const pruned = await remove(store, removalsOf(plan), record, interruption.signal)
-    expect(endOf(plan, pruned, 'interrupted')).toEqual({ exit: 'stopped', why: '2 deletions made, then interrupted; 1 left' })
+    const pruned = await removeBackups(store, listBackupRemovals(plan), record, interruption.signal)
+    expect(summarisePrune(plan, pruned, 'interrupted')).toEqual({ exit: 'stopped', why: '2 deletions made, then interrupted; 1 left' })
     interruption.raise('SIGINT')
     expect(said.join('\n')).toContain('kdr backup prune --store memory makes a new plan')
     expect(said.join('\n')).not.toContain('runs resume')

@@ -1,18 +1,18 @@
 // The exit code of a restore: 20 if it is incomplete, even if it also missed an objective.
 import { describe, expect, it } from 'vitest'
 import type { RestoreReport } from '../../../../../src/backup/restore/options.ts'
-import { ended } from '../../../../../src/cli/commands/backup/restore-run.ts'
+import { applyRestoreStatus } from '../../../../../src/cli/commands/backup/restore/restore.ts'
 import type { RunResult } from '../../../../../src/engine/interaction.ts'
-import type { Exit } from '../../../../../src/errors.ts'
-import { claim } from '../../../../../src/model/evidence.ts'
-import { SOME } from '../../../../helpers/grades.ts'
-import { recoveredBy } from '../../../../helpers/runs.ts'
+import type { ExitName } from '../../../../../src/errors.ts'
+import { claimGoodNews } from '../../../../../src/model/evidence.ts'
+import { SAMPLE_EVIDENCE } from '../../../../helpers/grades.ts'
+import { makeRecoveredOutcome } from '../../../../helpers/runs.ts'
 
-const COMPLETE = claim('complete', SOME)
+const COMPLETE = claimGoodNews('complete', SAMPLE_EVIDENCE)
 
-const result = (exit: Exit): RunResult => ({
+const result = (exit: ExitName): RunResult => ({
   run: 'r',
-  outcome: recoveredBy('log end offsets'),
+  outcome: makeRecoveredOutcome('log end offsets'),
   exit,
   why: '',
   hint: null,
@@ -39,7 +39,7 @@ const report = (status: RestoreReport['status']): RestoreReport => ({
 })
 
 describe('the exit of a restore', () => {
-  it.each<[Exit, RestoreReport['status'] | null, Exit]>([
+  it.each<[ExitName, RestoreReport['status'] | null, ExitName]>([
     ['ok', COMPLETE, 'ok'],
     ['ok', 'incomplete', 'backupIncomplete'],
     ['breached', 'incomplete', 'backupIncomplete'],
@@ -47,6 +47,6 @@ describe('the exit of a restore', () => {
     ['failed', 'incomplete', 'failed'],
     ['ok', null, 'ok'],
   ])('%s, with a report that is %s, becomes %s', (exit, status, wanted) => {
-    expect(ended(result(exit), status === null ? null : report(status)).exit).toBe(wanted)
+    expect(applyRestoreStatus(result(exit), status === null ? null : report(status)).exit).toBe(wanted)
   })
 })

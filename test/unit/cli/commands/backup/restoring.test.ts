@@ -1,9 +1,9 @@
 // The backups that unfinished restores of this machine still read. kdr backup prune must not delete them.
 import { expect, it } from 'vitest'
 import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
-import { restoredFrom } from '../../../../../src/cli/commands/backup/running-restores.ts'
-import { encode } from '../../../../../src/engine/codec.ts'
-import { finished, keepRun, started } from '../../../../helpers/runs.ts'
+import { listBackupsInUse } from '../../../../../src/cli/commands/backup/prune/journal.ts'
+import { encodeJournalValue } from '../../../../../src/engine/journal-values.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
 
 const DAY = 86_400_000
 const NAME = 'full_backup_20261123_031500'
@@ -21,14 +21,14 @@ const stage = () => {
       const { scenario = 'restore-backup', mode = 'scripted', acted = true, ended } = how
       runs += 1
       const run = `20261123-031500-${scenario}-00000${runs}`
-      const options = encode(scenario === 'complete-loss' ? { rebuild: { backup: { store: where, name: NAME } } } : { store: where, name: NAME })
+      const options = encodeJournalValue(scenario === 'complete-loss' ? { rebuild: { backup: { store: where, name: NAME } } } : { store: where, name: NAME })
       const preview = { sentence: 'Create topics', changes: [], commands: [] }
       const entries = [
-        started(run, { scenario, platform: 'process', identity: 'lab', options, mode }),
+        makeRunStarted(run, { scenario, platform: 'process', identity: 'lab', options, mode }),
         ...(acted ? [{ type: 'step.intent', step: 's', key: 's', effect: 'change', target: null, preview } as const] : []),
-        ...(ended === undefined ? [] : [finished(run, { outcome: ended })]),
+        ...(ended === undefined ? [] : [makeRunFinished(run, { outcome: ended })]),
       ]
-      keepRun(store, run, entries, clock)
+      writeRunJournal(store, run, entries, clock)
       return run
     },
   }
@@ -42,7 +42,7 @@ it('finds the backups of restores and complete-loss recoveries that are running,
   begin('/b', { mode: 'dry-run' })
   begin('/b', { scenario: 'single-broker' })
   begin('/elsewhere')
-  expect(restoredFrom(store, '/b', now())).toEqual(expect.arrayContaining(open.map((run) => ({ backup: NAME, run }))))
-  expect(restoredFrom(store, '/b', now())).toHaveLength(3)
-  expect(restoredFrom(store, '/b', now() + 8 * DAY)).toEqual([])
+  expect(listBackupsInUse(store, '/b', now())).toEqual(expect.arrayContaining(open.map((run) => ({ backup: NAME, run }))))
+  expect(listBackupsInUse(store, '/b', now())).toHaveLength(3)
+  expect(listBackupsInUse(store, '/b', now() + 8 * DAY)).toEqual([])
 })

@@ -2,16 +2,16 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { openDirectory } from '../../../../../src/adapters/directory/open-directory.ts'
-import { type Kdr, kdrIn } from '../../../../helpers/kdr.ts'
-import { writeSample } from '../../../../helpers/sample-archive.ts'
+import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
+import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 
-let kdr: Kdr
+let kdr: KdrRunner
 let folder = ''
 beforeEach(async () => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   folder = join(kdr.home, 'backups')
-  await writeSample({ store: openDirectory({ path: folder, create: true }) })
+  await writeSampleArchive({ store: openDirectoryStore({ path: folder, create: true }) })
 })
 afterEach(() => kdr.remove())
 

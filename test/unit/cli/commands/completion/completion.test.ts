@@ -3,22 +3,22 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openDirectory } from '../../../../../src/adapters/directory/open-directory.ts'
-import { complete, type Names } from '../../../../../src/cli/commands/completion/complete.ts'
-import { buildTree } from '../../../../../src/cli/tree.ts'
-import { type Kdr, kdrIn } from '../../../../helpers/kdr.ts'
-import { writeSample } from '../../../../helpers/sample-archive.ts'
+import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
+import { type CompletionNameSource, completeCommandLine } from '../../../../../src/cli/commands/completion.ts'
+import { buildCommandTree } from '../../../../../src/cli/tree.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
+import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 
-const program = buildTree('0', async () => {})
+const program = buildCommandTree('0', async () => {})
 const FOUND: Readonly<Record<string, readonly string[]>> = {
   clusters: ['prod', 'lab'],
   backups: ['latest', 'full_2'],
   runs: ['run-1'],
   faults: ['kill-broker'],
 }
-const names: Names = async (lookup) => (FOUND[lookup] ?? ['single-broker', 'restart', 'change']).map((word) => ({ word }))
+const names: CompletionNameSource = async (lookup) => (FOUND[lookup] ?? ['single-broker', 'restart', 'change']).map((word) => ({ word }))
 const offered = async (line: string) => {
-  const { words, files } = await complete(program, line.split(' ').slice(1), names)
+  const { words, files } = await completeCommandLine(program, line.split(' ').slice(1), names)
   return [...words.map(({ word }) => word), ...(files ? [':files'] : [])]
 }
 
@@ -49,13 +49,13 @@ it.each([
 ])('%s', async (line, words) => expect(await offered(line)).toEqual(words))
 
 describe('Tab', () => {
-  let kdr: Kdr
+  let kdr: KdrRunner
   let env: Readonly<Record<string, string>>
   let folder = ''
   const SCENARIO = 'single-broker'
 
   beforeAll(async () => {
-    kdr = kdrIn()
+    kdr = createKdrRunner()
     folder = path.join(kdr.home, 'shells')
     mkdirSync(folder)
     for (const shell of ['bash', 'zsh', 'fish']) writeFileSync(path.join(folder, shell), (await kdr(['completion', shell])).out)
@@ -116,11 +116,11 @@ zpty -r z said '*RAN*]*'; print -r -- "$said"`
 })
 
 it('names the backups of the store on the line, newest first', async () => {
-  const kdr = kdrIn()
+  const kdr = createKdrRunner()
   try {
-    const store = openDirectory({ path: path.join(kdr.home, 'backups'), create: true })
-    await writeSample({ store, name: 'full_backup_20261123_031500' })
-    await writeSample({ store, name: 'full_backup_20261125_031500' })
+    const store = openDirectoryStore({ path: path.join(kdr.home, 'backups'), create: true })
+    await writeSampleArchive({ store, name: 'full_backup_20261123_031500' })
+    await writeSampleArchive({ store, name: 'full_backup_20261125_031500' })
     writeFileSync(path.join(kdr.home, 'backups', 'full_backup_20261126_031500.tar.gz'), 'unfinished')
     // Scripts that an older kdr printed ask this way.
     const { out } = await kdr(['completion', 'backups', '--', 'backup', 'show', '--store', 'backups'])

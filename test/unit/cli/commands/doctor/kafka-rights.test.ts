@@ -1,17 +1,17 @@
 // Doctor's findings on Kafka permissions, with the commands that grant the missing ones.
 import { expect, it } from 'vitest'
+import type { SimAuthorizer } from '../../../../../src/adapters/simulated/cluster.ts'
 import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
-import type { May } from '../../../../../src/adapters/simulated/rights.ts'
-import { kafkaRights } from '../../../../../src/cli/commands/doctor/kafka-permissions.ts'
-import type { World } from '../../../../../src/cli/wiring/open-world.ts'
+import { checkRecoveryAcls } from '../../../../../src/cli/commands/doctor/permissions.ts'
+import type { World } from '../../../../../src/cli/wiring/world.ts'
 import { KdrError } from '../../../../../src/errors.ts'
-import { observer } from '../../../../../src/survey/observe.ts'
+import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
 
 const never = new AbortController().signal
 const PLAIN = { mechanism: 'plain', username: 'kdr', password: 'x' }
 
 const asked = async (
-  may: May,
+  may: SimAuthorizer,
   {
     mode = 'zookeeper' as 'kraft' | 'zookeeper',
     sasl = null as unknown,
@@ -21,13 +21,13 @@ const asked = async (
   } = {},
 ) => {
   const { ports, endpoints, zookeeperServers } = createSimulation({ seed: 1, mode, rights: { acls: [], may } })
-  const survey = await observer(ports, { endpoints, zookeeper: zookeeperServers, deadline: 6000 })(['partitions', 'coordination'], null, never)
+  const survey = await createSurveyTaker(ports, { endpoints, zookeeper: zookeeperServers, deadline: 6000 })(['partitions', 'coordination'], null, never)
   const backup = { ...ports.backup, ...(permits === undefined ? {} : { permits }), ...(judgeTopics === undefined ? {} : { judgeTopics }) }
   const world = {
     ports: { ...ports, backup },
     settings: { schemaRegistry: { urls, topic: '_schemas', group: 'schema-registry' }, tls: null, sasl, bootstrap: [] },
   } as unknown as World
-  return kafkaRights(world, survey, never)
+  return checkRecoveryAcls(world, survey, never)
 }
 
 it('passes if kdr has all permissions', async () => {
@@ -50,13 +50,13 @@ it('prints commands with a login for a secured cluster', async () => {
 })
 
 it('requires CLUSTER_ACTION only with KRaft controllers', async () => {
-  const butOne: May = (_, __, operation) => operation !== 'CLUSTER_ACTION'
+  const butOne: SimAuthorizer = (_, __, operation) => operation !== 'CLUSTER_ACTION'
   expect(await asked(butOne)).toMatchObject({ result: 'PASS' })
   expect(await asked(butOne, { mode: 'kraft' })).toMatchObject({ result: 'FAIL', detail: 'missing: CLUSTER_ACTION on the cluster' })
 })
 
 it('requires DESCRIBE on the group of the Schema Registry, which shows its leader', async () => {
-  const butOne: May = (resource, name) => !(resource === 'GROUP' && name === 'schema-registry')
+  const butOne: SimAuthorizer = (resource, name) => !(resource === 'GROUP' && name === 'schema-registry')
   expect(await asked(butOne)).toMatchObject({ result: 'PASS' })
   const { detail, fix } = await asked(butOne, { urls: ['http://registry:8081'] })
   expect(detail).toBe('missing: DESCRIBE on group schema-registry')
@@ -72,7 +72,7 @@ it('names a policy for new topics that would refuse the topic for the checks', a
 })
 
 it('fails if the permission is missing on a single topic', async () => {
-  const butOne: May = (resource, name, operation) => !(resource === 'TOPIC' && name === 'orders' && operation === 'ALTER_CONFIGS')
+  const butOne: SimAuthorizer = (resource, name, operation) => !(resource === 'TOPIC' && name === 'orders' && operation === 'ALTER_CONFIGS')
   expect(await asked(butOne)).toMatchObject({ result: 'FAIL', detail: 'missing: ALTER_CONFIGS on all topics' })
 })
 

@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type Kdr, kdrIn } from '../../../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
 
 const heard: { readonly url: string | undefined; readonly body: string }[] = []
 const server = createServer(async (request, response) => {
@@ -16,10 +16,10 @@ const server = createServer(async (request, response) => {
   if (request.url === '/v2/enqueue' && isFirst) response.writeHead(429, { 'retry-after': '1' }).end()
   else response.writeHead(request.url === '/broken' ? 404 : 204).end()
 })
-let kdr: Kdr
+let kdr: KdrRunner
 
 beforeAll(async () => {
-  kdr = kdrIn()
+  kdr = createKdrRunner()
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const levels = [

@@ -2,9 +2,9 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeEach, describe, expect, it } from 'vitest'
-import { kdrIn } from '../../../../helpers/kdr.ts'
+import { createKdrRunner } from '../../../../helpers/kdr.ts'
 
-const kdr = kdrIn()
+const kdr = createKdrRunner()
 afterAll(() => kdr.remove())
 const labs = join(kdr.home, 'state', 'kdr', 'labs')
 /** Writes a lab without processes and with a damaged state file: kdr can still name and remove it. */

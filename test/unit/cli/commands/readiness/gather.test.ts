@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { drillsOf } from '../../../../../src/cli/commands/readiness/gather.ts'
+import { readDrillFacts } from '../../../../../src/cli/commands/readiness/readiness.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
 
 it('does not take a store that it cannot read for one without drills', async () => {
@@ -12,7 +12,7 @@ it('does not take a store that it cannot read for one without drills', async () 
   const drills = (options: Invocation['options']) => {
     const env = { HOME: home, XDG_STATE_HOME: home, XDG_CONFIG_HOME: home }
     const interruption = { signal: new AbortController().signal }
-    return drillsOf({ options, globals: {}, env, interruption, terminal: { learn: () => {} } } as unknown as Invocation)
+    return readDrillFacts({ options, globals: {}, env, interruption, terminal: { learn: () => {} } } as unknown as Invocation)
   }
   expect((await drills({ store: join(home, 'gone') })).drillsUnseen).toContain('gone')
   expect(await drills({ store: home })).not.toHaveProperty('drillsUnseen')

@@ -1,12 +1,15 @@
 // Every field of the printed manifests is one that Kubernetes has, with its type: the API server ignores a mistyped one.
 import * as kubernetes from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { backupRights, LABELS, manifestsOf } from '../../../../../src/cli/commands/readiness/install/cronjobs.ts'
-import { drillRights } from '../../../../../src/cli/commands/readiness/install/drills.ts'
-import { jobsOf } from '../../../../../src/cli/commands/readiness/install/jobs.ts'
-import { metricsPod } from '../../../../../src/cli/commands/readiness/install/metrics-pod.ts'
-import { jobOf } from '../../../../../src/cli/run/pods/job.ts'
-import type { PodSetting } from '../../../../../src/cli/run/pods/pod.ts'
+import {
+  buildBackupRbac,
+  buildCronJobManifests,
+  buildDrillRbac,
+  buildMetricsManifests,
+  INSTALL_LABELS,
+} from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { listScheduledJobs } from '../../../../../src/cli/commands/readiness/install/schedule.ts'
+import { buildJobManifest, type KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
 
 type Model = { readonly attributeTypeMap?: readonly { readonly baseName: string; readonly type: string }[] }
 const models = kubernetes as unknown as Readonly<Record<string, Model | undefined>>
@@ -24,7 +27,7 @@ const misfits = (value: unknown, type: string, path: string): readonly string[] 
   })
 }
 
-const setting: PodSetting = {
+const setting: KdrPodSettings = {
   namespace: 'kafka',
   account: 'kdr',
   image: 'kdr',
@@ -36,16 +39,20 @@ const setting: PodSetting = {
 }
 
 it.each([
-  ['backups', backupRights('kdr', 'kafka')],
-  ['drills', drillRights('kdr', 'kafka', LABELS)],
+  ['backups', buildBackupRbac('kdr', 'kafka')],
+  ['drills', buildDrillRbac('kdr', 'kafka', INSTALL_LABELS)],
 ])('of %s', (_, rights) => {
-  const jobs = jobsOf({ store: '/backups', keepsByConfiguration: false, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] })
-  const all = [...manifestsOf(jobs, setting, rights), ...manifestsOf(jobs, { ...setting, folder: null }, rights), ...metricsPod(setting, false)]
+  const jobs = listScheduledJobs({ store: '/backups', keepsByConfiguration: false, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] })
+  const all = [
+    ...buildCronJobManifests(jobs, setting, rights),
+    ...buildCronJobManifests(jobs, { ...setting, folder: null }, rights),
+    ...buildMetricsManifests(setting, false),
+  ]
   expect(all.length).toBeGreaterThan(20)
   expect(all.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind'])))).toEqual([])
-  const shared = jobsOf({ store: 's3://b', keepsByConfiguration: false, storeFlags: [], workers: 4, lab: null })
-  const job = jobOf('kdr-backup', { args: [], looks: true, workers: 4 }, setting, { user: 'ada', host: 'laptop' })
-  const indexed = [...manifestsOf(shared, { ...setting, folder: null }, rights), job]
+  const shared = listScheduledJobs({ store: 's3://b', keepsByConfiguration: false, storeFlags: [], workers: 4, lab: null })
+  const job = buildJobManifest('kdr-backup', { args: [], needsCluster: true, workers: 4 }, setting, { user: 'ada', host: 'laptop' })
+  const indexed = [...buildCronJobManifests(shared, { ...setting, folder: null }, rights), job]
   expect(indexed.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind'])))).toEqual([])
   expect(misfits({ spec: { shedule: '' } }, 'V1CronJob', 'CronJob')).toEqual(['CronJob.spec.shedule'])
 })

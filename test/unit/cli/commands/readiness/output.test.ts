@@ -1,14 +1,14 @@
 // The findings at 80 columns: nothing is wider except what has to be copied, and one cause is told once.
 import { expect, it } from 'vitest'
-import { readinessLines } from '../../../../../src/cli/commands/readiness/output.ts'
-import { styleFor } from '../../../../../src/cli/output/text.ts'
-import { judgeReadiness } from '../../../../../src/judgement/readiness/readiness.ts'
+import { formatReadiness } from '../../../../../src/cli/commands/readiness/readiness.ts'
+import { loadTextStyle } from '../../../../../src/cli/output/text.ts'
+import { checkReadiness } from '../../../../../src/judgement/readiness/readiness.ts'
 import { unknown } from '../../../../../src/model/known.ts'
-import { readyFacts } from '../../../../helpers/readiness.ts'
-import { seen, spread, table, topic } from '../../../../helpers/survey.ts'
+import { makeReadyFacts } from '../../../../helpers/readiness.ts'
+import { asKnown, makeRoundRobinRows, makeTable, makeTopic } from '../../../../helpers/survey.ts'
 
-const linesOf = async (facts = readyFacts(), accepted: readonly string[] = []) =>
-  readinessLines('prod', judgeReadiness(facts, accepted), await styleFor({ colour: false, unicode: true }), 80, false)
+const linesOf = async (facts = makeReadyFacts(), accepted: readonly string[] = []) =>
+  formatReadiness('prod', checkReadiness(facts, accepted), await loadTextStyle({ colour: false, unicode: true }), 80, false)
 
 it('says that nothing was found in one line', async () => {
   expect(await linesOf()).toEqual(['prod: 0 findings, 17 checks passed.'])
@@ -16,10 +16,10 @@ it('says that nothing was found in one line', async () => {
 
 it('shows three commands of many, whole, and everything else within 80 columns', async () => {
   const names = ['one', 'two', 'three', 'four', 'five']
-  const facts = readyFacts()
-  const weak = table(
-    names.map((name) => topic(name, { uncleanElection: seen(true) })),
-    names.flatMap((name) => spread(name, 1, 3)),
+  const facts = makeReadyFacts()
+  const weak = makeTable(
+    names.map((name) => makeTopic(name, { uncleanElection: asKnown(true) })),
+    names.flatMap((name) => makeRoundRobinRows(name, 1, 3)),
   )
   const lines = await linesOf({ ...facts, survey: { ...facts.survey, partitions: weak } })
   const commands = lines.filter((line) => line.startsWith('  kafka-configs'))
@@ -29,13 +29,13 @@ it('shows three commands of many, whole, and everything else within 80 columns',
 })
 
 it('tells one cause once, however much it hides', async () => {
-  const facts = readyFacts()
+  const facts = makeReadyFacts()
   const lines = await linesOf({ ...facts, survey: { ...facts.survey, partitions: unknown('no broker answered', 'test') } })
   expect(lines.filter((line) => line.includes('no broker answered'))).toHaveLength(1)
   expect(lines[0]).toContain('replication-factor, internal-topics, unclean-election')
 })
 
 it('names what the configuration accepts', async () => {
-  const facts = readyFacts({ backups: seen({ last: null, verified: null }) })
+  const facts = makeReadyFacts({ backups: asKnown({ last: null, verified: null }) })
   expect(await linesOf(facts, ['backup'])).toEqual(['Accepted by the configuration: backup.', 'prod: 0 findings, 15 checks passed.'])
 })

@@ -4,26 +4,25 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { verbsFor } from '../../../../../src/adapters/kubernetes/permissions.ts'
-import { exposition } from '../../../../../src/cli/commands/readiness/exposition.ts'
-import { RULES } from '../../../../../src/cli/commands/readiness/install/cronjobs.ts'
-import { jobsOf } from '../../../../../src/cli/commands/readiness/install/jobs.ts'
-import { crontabLines, type Schedule, timerScript } from '../../../../../src/cli/commands/readiness/install/timers.ts'
-import { podConfig } from '../../../../../src/cli/run/pods/pod-config.ts'
+import { listRequiredRbacVerbs } from '../../../../../src/adapters/kubernetes/permissions.ts'
+import { BACKUP_ROLE_RULES } from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { formatCrontab, formatSystemdScript, type HostSchedule, listScheduledJobs } from '../../../../../src/cli/commands/readiness/install/schedule.ts'
+import { formatPrometheusText } from '../../../../../src/cli/commands/readiness/metrics.ts'
+import { buildPodConfig } from '../../../../../src/cli/jobs/job-spec.ts'
 import { createRedactor } from '../../../../../src/engine/redact.ts'
 
 const ODD = `a "b" \\ $HOME 100% 'c' {{ x }} é`
 
 describe('metrics', () => {
   it('escape what would end a label', () => {
-    const lines = exposition([{ name: 'lag', help: 'Lag.', samples: [{ labels: { group: 'a"b\\c\nd\u001b' }, value: 3 }] }])
+    const lines = formatPrometheusText([{ name: 'lag', help: 'Lag.', samples: [{ labels: { group: 'a"b\\c\nd\u001b' }, value: 3 }] }])
     expect(lines).toEqual(['# HELP lag Lag.', '# TYPE lag gauge', 'lag{group="a\\"b\\\\c\\\\u000ad\\\\u001b"} 3'])
   })
 
   it('have each series once, and no metric without one', () => {
     const samples = [1, 2].map((value) => ({ labels: {}, value }))
     expect(
-      exposition([
+      formatPrometheusText([
         { name: 'one', help: 'One.', samples },
         { name: 'none', help: 'None.', samples: [] },
       ]),
@@ -32,11 +31,18 @@ describe('metrics', () => {
 })
 
 describe('schedules', () => {
-  const jobs = jobsOf({ store: ODD, keepsByConfiguration: false, storeFlags: [], workers: null, lab: null })
-  const plan = (kdr: readonly string[], more: Partial<Schedule> = {}): Schedule => ({ jobs, kdr, selector: [], cluster: 'prod', variables: [], ...more })
+  const jobs = listScheduledJobs({ store: ODD, keepsByConfiguration: false, storeFlags: [], workers: null, lab: null })
+  const plan = (kdr: readonly string[], more: Partial<HostSchedule> = {}): HostSchedule => ({
+    jobs,
+    kdr,
+    selector: [],
+    cluster: 'prod',
+    variables: [],
+    ...more,
+  })
 
   it('in a crontab hand over each argument as it is', () => {
-    const line = crontabLines(plan(['printf', '%s\\n'])).find((each) => each.includes('prune')) ?? ''
+    const line = formatCrontab(plan(['printf', '%s\\n'])).find((each) => each.includes('prune')) ?? ''
     // As cron does: a percent sign without a backslash ends the command, and the backslash goes.
     const command = line.split(' ').slice(5).join(' ')
     expect(command).not.toMatch(/(?<!\\)%/)
@@ -45,7 +51,7 @@ describe('schedules', () => {
   })
 
   it('for systemd escape what systemd would replace', () => {
-    const script = timerScript(plan(['/usr/bin/kdr']), 'kdr').join('\n')
+    const script = formatSystemdScript(plan(['/usr/bin/kdr']), 'kdr').join('\n')
     expect(script).toContain(`"--confirm" "a \\"b\\" \\\\ $$HOME 100%% 'c' {{ x }} é"`)
     expect(script).toContain('OnCalendar=*-*-* *:5,35:00')
     expect(script).toContain('OnCalendar=Mon *-*-* 4:15:00')
@@ -60,19 +66,19 @@ describe('schedules', () => {
   it('load the variables that a login needs, and name them', () => {
     const home = folder()
     const secret = plan(['sh', '-c', 'echo "$KDR_PASSWORD"'], { variables: ['KDR_PASSWORD'] })
-    const [note = '', line = ''] = crontabLines(secret)
+    const [note = '', line = ''] = formatCrontab(secret)
     expect(note).toMatch(/^# kdr: the jobs fail without KDR_PASSWORD\. Put each into \/etc\/kdr\/prod\.env/)
     writeFileSync(join(home, 'prod.env'), "KDR_PASSWORD='two words'\n")
     const command = line.split(' ').slice(5).join(' ').replace('/etc/kdr', home)
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe('two words\n')
-    expect(timerScript(secret, 'kdr').filter((each) => each === 'EnvironmentFile=/etc/kdr/prod.env')).toHaveLength(jobs.length)
+    expect(formatSystemdScript(secret, 'kdr').filter((each) => each === 'EnvironmentFile=/etc/kdr/prod.env')).toHaveLength(jobs.length)
   })
 
   it('for systemd keep the units of the first cluster, and give another cluster its own', () => {
     const units = folder()
     const install = (cluster: string): string => {
       const selector = ['--config', "/etc/it's 100%.yaml", '--cluster', cluster]
-      const script = timerScript(plan(['/usr/bin/kdr', ...selector], { cluster, selector }), 'kdr').join('\n')
+      const script = formatSystemdScript(plan(['/usr/bin/kdr', ...selector], { cluster, selector }), 'kdr').join('\n')
       const harmless = script.replaceAll('/etc/systemd/system', units).replaceAll(/^systemctl /gm, 'echo ')
       return execFileSync('sh', ['-e'], { input: harmless, encoding: 'utf8' })
     }
@@ -85,12 +91,12 @@ describe('schedules', () => {
   })
 
   it('refuse a line end, which no crontab can hold', () => {
-    expect(() => crontabLines(plan(['kdr\nrm']))).toThrow('control character')
+    expect(() => formatCrontab(plan(['kdr\nrm']))).toThrow('control character')
   })
 
   it('drill only with a lab, every scenario once a month', () => {
     expect(jobs.filter(({ name }) => name.startsWith('drill'))).toEqual([])
-    const drills = jobsOf({ store: '/b', keepsByConfiguration: true, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] }).filter(({ name }) =>
+    const drills = listScheduledJobs({ store: '/b', keepsByConfiguration: true, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] }).filter(({ name }) =>
       name.startsWith('drill'),
     )
     expect(new Set(drills.map(({ at }) => at[2])).size).toBe(drills.length)
@@ -105,7 +111,7 @@ describe('the configuration in a pod', () => {
     schemaRegistry: { urls: ['https://r:8081'], ca: 'registry/ca.pem', auth: { username: 'kdr', password: { file: '~/my secret' } } },
     notes: 'not needed there',
   }
-  const { settings, variables, options } = podConfig('prod', cluster, {
+  const { settings, variables, options } = buildPodConfig('prod', cluster, {
     platform: { kubernetes: { namespace: 'kafka' } },
     backup: { store: 's3://b' },
     base: '/etc/kdr',
@@ -138,12 +144,12 @@ describe('the configuration in a pod', () => {
 })
 
 it('gives pods exactly the permissions to look, without a port-forward, and to see who leads a restore', () => {
-  const granted = RULES.flatMap(({ apiGroups: [group = ''], resources, verbs }) =>
+  const granted = BACKUP_ROLE_RULES.flatMap(({ apiGroups: [group = ''], resources, verbs }) =>
     resources.flatMap((resource) => {
       const [name = '', ...rest] = resource.split('/')
       return verbs.map((verb) => `${verb} ${[group === '' ? name : `${name}.${group}`, ...rest].join('/')}`)
     }),
   )
-  const needed = verbsFor('look').filter(({ scope, resource }) => scope === 'namespace' && resource !== 'pods/portforward')
+  const needed = listRequiredRbacVerbs('look').filter(({ scope, resource }) => scope === 'namespace' && resource !== 'pods/portforward')
   expect(granted.sort()).toEqual([...needed.map(({ verb, resource }) => `${verb} ${resource}`), 'get leases.coordination.k8s.io'].sort())
 })

@@ -1,18 +1,18 @@
 // Metrics for a Prometheus that has no node exporter: always the last look, however the next one ends.
 import { afterEach, expect, it } from 'vitest'
 import { systemClock } from '../../../../../src/adapters/system/clock.ts'
-import { serveMetrics } from '../../../../../src/cli/commands/readiness/serve.ts'
+import { serveMetrics } from '../../../../../src/cli/commands/readiness/metrics.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { closedAddress } from '../../../../helpers/closed.ts'
+import { findClosedAddress } from '../../../../helpers/closed-address.ts'
 
 const ended = new AbortController()
 afterEach(() => ended.abort())
 
 it('serves the last look, also when kdr cannot look any more', async () => {
-  const address = await closedAddress()
+  const address = await findClosedAddress()
   const said: string[] = []
   const invocation = { terminal: { err: (line: string) => said.push(line) }, interruption: { signal: ended.signal } } as unknown as Invocation
-  const clock = { ...systemClock(), sleep: async (_: number, signal?: AbortSignal) => systemClock().sleep(20, signal) }
+  const clock = { ...systemClock, sleep: async (_: number, signal?: AbortSignal) => systemClock.sleep(20, signal) }
   let answer = (_: string): void => {}
   let look = () =>
     new Promise<string>((resolve) => {

@@ -1,21 +1,22 @@
 // A recovery of a cluster of which kdr reaches only Kafka: steps for a person, and no change.
 import { expect, it } from 'vitest'
-import { byHand } from '../../../../../src/cli/commands/recover/by-hand.ts'
+import { printManualRecovery } from '../../../../../src/cli/commands/show.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { openNoPlatform, seenByKafka } from '../../../../../src/cli/wiring/no-platform.ts'
-import { openSimulation, type World } from '../../../../../src/cli/wiring/open-world.ts'
+import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
+import { openNoPlatform, withKafkaNodeList } from '../../../../../src/cli/wiring/no-platform.ts'
+import type { World } from '../../../../../src/cli/wiring/world.ts'
 import { SCENARIOS } from '../../../../../src/scenarios/index.ts'
-import { observer } from '../../../../../src/survey/observe.ts'
+import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
 
 const reach = async (broken: boolean): Promise<World> => {
-  const { world, faults } = await openSimulation({ seed: 1, mode: 'kraft', cluster: 'far:9092' })
+  const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'far:9092' })
   const signal = AbortSignal.timeout(10_000)
   if (broken) await faults.inject('kill-broker', { broker: 3 }, signal)
   const { endpoints, settings } = world
   await world.ports.clock.sleep(30_000, signal)
-  const platform = seenByKafka({ ...openNoPlatform('far:9092', endpoints), dial: world.ports.platform.dial }, world.ports.kafka)
+  const platform = withKafkaNodeList({ ...openNoPlatform('far:9092', endpoints), dial: world.ports.platform.dial }, world.ports.kafka)
   const ports = { ...world.ports, platform, coordination: null }
-  const observe = observer(ports, { endpoints, zookeeper: [], deadline: 8000 })
+  const observe = createSurveyTaker(ports, { endpoints, zookeeper: [], deadline: 8000 })
   return { ...world, ports, observe, settings: { ...settings, platform: { kind: 'none' } }, flags: ['--bootstrap', 'far:9092'] }
 }
 
@@ -24,7 +25,7 @@ it.each(SCENARIOS)('$id: prints the steps, then says what kdr cannot do', async 
   const terminal = { format: 'text', out: (...more: string[]) => lines.push(...more), err: () => {}, redact: (text: string) => text }
   const interruption = { signal: new AbortController().signal, cause: () => null }
   const invocation = { args: [entry.id], options: {}, globals: {}, env: { HOME: '/nonexistent' }, terminal, interruption } as unknown as Invocation
-  await expect(byHand(invocation, await reach(true), entry)).rejects.toMatchObject({
+  await expect(printManualRecovery(invocation, await reach(true), entry)).rejects.toMatchObject({
     code: 'no-platform',
     exit: 'refused',
     hint: expect.stringContaining('kdr diagnose --bootstrap far:9092'),

@@ -3,12 +3,12 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, it } from 'vitest'
-import { fileRunStore } from '../../../../../src/adapters/system/run-store.ts'
+import { createFileRunStore } from '../../../../../src/adapters/system/run-store.ts'
 import { run as list } from '../../../../../src/cli/commands/runs/list.ts'
-import { run as show } from '../../../../../src/cli/commands/runs/show.ts'
+import { run } from '../../../../../src/cli/commands/runs/show.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { standsDamage } from '../../../../helpers/damaged.ts'
-import { finished, keepRun, started } from '../../../../helpers/runs.ts'
+import { fuzzParser } from '../../../../helpers/fuzz.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
 
 const home = fs.mkdtempSync(join(tmpdir(), 'kdr-damaged-'))
 afterAll(() => fs.rmSync(home, { recursive: true }))
@@ -16,19 +16,19 @@ afterAll(() => fs.rmSync(home, { recursive: true }))
 const RUN = '20261218-151130-single-broker-e63796'
 
 const ENTRIES = [
-  started(RUN, { pastRunsSeconds: [12] }),
+  makeRunStarted(RUN, { pastRunsSeconds: [12] }),
   { type: 'guard.refused', step: 'a', key: 'a', guard: 'G1', because: 'b', protects: ['orders-0'], forced: false },
-  finished(RUN),
+  makeRunFinished(RUN),
 ] as const
 
 it('a damaged journal causes no error', async () => {
-  const path = join(keepRun(fileRunStore(join(home, 'kdr')), RUN, ENTRIES), 'journal.ndjson')
+  const path = join(writeRunJournal(createFileRunStore(join(home, 'kdr')), RUN, ENTRIES), 'journal.ndjson')
   const terminal = { format: 'text', columns: 80, colour: false, unicode: true, out: () => {}, err: () => {}, json: () => {} }
   const invocation = { args: [RUN], options: {}, env: { XDG_STATE_HOME: home }, terminal } as unknown as Invocation
   const parse = async (bytes: Buffer) => {
     fs.writeFileSync(path, bytes)
-    await show(invocation)
+    await run(invocation)
     await list(invocation)
   }
-  await standsDamage(fs.readFileSync(path), parse, () => false)
+  await fuzzParser(fs.readFileSync(path), parse, () => false)
 })

@@ -3,19 +3,19 @@ import { mkdirSync } from 'node:fs'
 import path from 'node:path'
 import { afterEach, expect, it } from 'vitest'
 import { systemClock } from '../../../../../src/adapters/system/clock.ts'
-import { fileRunStore } from '../../../../../src/adapters/system/run-store.ts'
+import { createFileRunStore } from '../../../../../src/adapters/system/run-store.ts'
 import { Journal } from '../../../../../src/engine/journal.ts'
-import { kdrIn } from '../../../../helpers/kdr.ts'
-import { recoveredBy } from '../../../../helpers/runs.ts'
+import { createKdrRunner } from '../../../../helpers/kdr.ts'
+import { makeRecoveredOutcome } from '../../../../helpers/runs.ts'
 
-const kdr = kdrIn()
+const kdr = createKdrRunner()
 afterEach(() => kdr.remove())
 
 const begun = (run: string) => {
   const root = path.join(kdr.home, 'state', 'kdr')
   mkdirSync(root, { recursive: true })
-  const folder = fileRunStore(root).create(run)
-  const journal = new Journal(folder, { clock: systemClock(), events: () => {}, redact: (text) => text, check: () => {} })
+  const folder = createFileRunStore(root).create(run)
+  const journal = new Journal(folder, { clock: systemClock, events: () => {}, redact: (text) => text, check: () => {} })
   const actor = { user: 'ops', host: 'desk', pid: 1 }
   journal.record({
     ...{ type: 'run.started', schema: 'kdr/events/1', run, scenario: 'single-broker', title: 'Single broker failure', cluster: 'prod', platform: 'docker' },
@@ -34,7 +34,7 @@ it('a run is named by the end of its id, and followed until it ends', async () =
   await new Promise((resolve) => setTimeout(resolve, 1500))
   journal.record({ type: 'note', text: 'written while somebody watches' })
   const loss = { rtoSeconds: 60, rpoRecords: 0, rpoSeconds: null, lossAccepted: [] }
-  journal.record({ type: 'run.finished', run, outcome: recoveredBy('brokers'), exitCode: 0, ...loss, why: 'verified', hint: null })
+  journal.record({ type: 'run.finished', run, outcome: makeRecoveredOutcome('brokers'), exitCode: 0, ...loss, why: 'verified', hint: null })
   journal.close()
   const { code, out } = await followed
   expect(code).toBe(0)

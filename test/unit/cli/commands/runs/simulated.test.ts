@@ -1,8 +1,8 @@
 // A new user tries a simulated drill first, then its report. Such a run stays a trial: it says nothing about real clusters.
 import { afterAll, expect, it } from 'vitest'
-import { kdrIn } from '../../../../helpers/kdr.ts'
+import { createKdrRunner } from '../../../../helpers/kdr.ts'
 
-const kdr = kdrIn()
+const kdr = createKdrRunner()
 afterAll(() => kdr.remove())
 
 it('a simulated drill has a report, and is no figure to compare with', async () => {

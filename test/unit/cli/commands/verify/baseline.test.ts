@@ -3,30 +3,30 @@ import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { type Baseline, readBaseline, writeBaseline } from '../../../../../src/cli/commands/verify/baseline.ts'
+import { readVerifyBaseline, type VerifyBaseline, writeVerifyBaseline } from '../../../../../src/cli/commands/verify/verify.ts'
 
 const home = mkdtempSync(path.join(tmpdir(), 'kdr-baseline-'))
 afterAll(() => rmSync(home, { recursive: true }))
 const env = { XDG_STATE_HOME: home }
 const target = { platform: 'process', cluster: 'gke/prod kafka', identity: 'lab:1' } as const
-const baseline: Baseline = {
+const baseline: VerifyBaseline = {
   load: { at: Date.parse('2026-11-23T03:15:00Z'), bytesPerSecond: 1_000_000, p99: 12.5 },
   schemas: [{ subject: 'orders-value', version: 1, id: 7, deleted: false }],
   connectors: ['sink'],
 }
 
 it('is read as it was written, for this cluster alone', () => {
-  expect(readBaseline(env, target)).toBeNull()
-  const file = writeBaseline(env, target, baseline)
-  expect(readBaseline(env, target)).toEqual(baseline)
+  expect(readVerifyBaseline(env, target)).toBeNull()
+  const file = writeVerifyBaseline(env, target, baseline)
+  expect(readVerifyBaseline(env, target)).toEqual(baseline)
   expect(statSync(file).mode & 0o777).toBe(0o600)
-  expect(readBaseline(env, { ...target, identity: 'lab:2' })).toBeNull()
-  writeBaseline(env, target, { ...baseline, schemas: null })
-  expect(readBaseline(env, target)?.schemas).toBeNull()
+  expect(readVerifyBaseline(env, { ...target, identity: 'lab:2' })).toBeNull()
+  writeVerifyBaseline(env, target, { ...baseline, schemas: null })
+  expect(readVerifyBaseline(env, target)?.schemas).toBeNull()
   expect(readdirSync(path.dirname(file))).toHaveLength(1)
 })
 
 it('is refused when it is damaged', () => {
-  writeFileSync(writeBaseline(env, target, baseline), '{"schema":"kdr/baseline/1","bytesPerSecond":0}')
-  expect(() => readBaseline(env, target)).toThrow(expect.objectContaining({ code: 'bad-baseline', hint: expect.stringContaining('--save-baseline') }))
+  writeFileSync(writeVerifyBaseline(env, target, baseline), '{"schema":"kdr/baseline/1","bytesPerSecond":0}')
+  expect(() => readVerifyBaseline(env, target)).toThrow(expect.objectContaining({ code: 'bad-baseline', hint: expect.stringContaining('--save-baseline') }))
 })

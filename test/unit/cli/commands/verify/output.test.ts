@@ -1,29 +1,28 @@
 // A verification as people, scripts and CI read it.
-
 import { describe, expect, it } from 'vitest'
 import {
-  screenLines,
+  computeVerificationKey,
+  formatVerification,
+  formatVerificationLogLine,
+  formatVerificationScreen,
+  toVerificationJson,
+  toVerificationJunit,
   type VerificationView,
-  verificationJson,
-  verificationJunit,
-  verificationKey,
-  verificationLine,
-  verificationLines,
 } from '../../../../../src/cli/commands/verify/output.ts'
-import { styleFor } from '../../../../../src/cli/output/text.ts'
-import type { Plain } from '../../../../../src/model/evidence.ts'
-import type { Judged, PartReport } from '../../../../../src/scenarios/verify/options.ts'
-import { graded } from '../../../../helpers/grades.ts'
+import { loadTextStyle } from '../../../../../src/cli/output/text.ts'
+import type { PlainWord } from '../../../../../src/model/evidence.ts'
+import type { ReportedCheck, VerifyPartReport } from '../../../../../src/scenarios/verify/report.ts'
+import { toGrade } from '../../../../helpers/grades.ts'
 
-const check = (id: string, result: Plain<Judged['result']>, detail: string): Judged => ({
+const check = (id: string, result: PlainWord<ReportedCheck['result']>, detail: string): ReportedCheck => ({
   id,
   title: `Check ${id}`,
-  result: graded(result),
+  result: toGrade(result),
   detail,
   source: 'test',
   commands: [`look at ${id}`],
 })
-const part = (checks: readonly Judged[], more: Partial<PartReport> = {}): PartReport => ({
+const part = (checks: readonly ReportedCheck[], more: Partial<VerifyPartReport> = {}): VerifyPartReport => ({
   part: 'system',
   checks,
   notChecked: [{ what: 'Kafka Connect', why: 'the cluster has none' }],
@@ -32,7 +31,7 @@ const part = (checks: readonly Judged[], more: Partial<PartReport> = {}): PartRe
   load: null,
   ...more,
 })
-const view = (...checks: readonly Judged[]): VerificationView => ({
+const view = (...checks: readonly ReportedCheck[]): VerificationView => ({
   run: 'run-1',
   cluster: 'prod',
   at: 0,
@@ -45,8 +44,8 @@ const MIXED = view(check('one', 'PASS', 'well'), check('two', 'FAIL', 'orders-3 
 
 describe('a verification', () => {
   it('shows each result with its evidence, and the command for what has failed', async () => {
-    const style = await styleFor({ colour: false, unicode: true })
-    expect(verificationLines(MIXED, style, 80, false)).toEqual([
+    const style = await loadTextStyle({ colour: false, unicode: true })
+    expect(formatVerification(MIXED, style, 80, false)).toEqual([
       'System',
       'PASS          Check one: well',
       'FAIL          Check two: orders-3 <b> & more',
@@ -57,21 +56,23 @@ describe('a verification', () => {
       'FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks',
       'Next: kdr diagnose --cluster prod',
     ])
-    expect(verificationLines(MIXED, style, 80, true).filter((line) => line.includes('$'))).toHaveLength(3)
-    expect(screenLines(MIXED, style, 80)[0]).toMatch(/^FAIL/)
-    expect(screenLines(MIXED, style, 80).join()).not.toContain('Check one')
+    expect(formatVerification(MIXED, style, 80, true).filter((line) => line.includes('$'))).toHaveLength(3)
+    expect(formatVerificationScreen(MIXED, style, 80)[0]).toMatch(/^FAIL/)
+    expect(formatVerificationScreen(MIXED, style, 80).join()).not.toContain('Check one')
   })
 
   it('is one line in a log, and changes only with a result', () => {
-    expect(verificationLine(MIXED)).toBe('1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; FAIL Check two: orders-3 <b> & more')
-    expect(verificationKey(view(check('one', 'PASS', 'a')))).toBe(verificationKey(view(check('one', 'PASS', 'b'))))
-    expect(verificationKey(view(check('one', 'PASS', 'a')))).not.toBe(verificationKey(view(check('one', 'UNKNOWN', 'a'))))
+    expect(formatVerificationLogLine(MIXED)).toBe(
+      '1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; FAIL Check two: orders-3 <b> & more',
+    )
+    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).toBe(computeVerificationKey(view(check('one', 'PASS', 'b'))))
+    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).not.toBe(computeVerificationKey(view(check('one', 'UNKNOWN', 'a'))))
   })
 
   it('is a document', () => {
     const groups = [{ group: 'billing', state: 'Stable', behind: 5, trend: 'shrinks', caughtUpIn: 1500 }] as const
     const parts = [part([check('one', 'UNKNOWN', 'not seen')], { groups, load: { at: 0, bytesPerSecond: 7, p99: 3 } })]
-    expect(verificationJson({ ...MIXED, parts })).toMatchObject({
+    expect(toVerificationJson({ ...MIXED, parts })).toMatchObject({
       schema: 'kdr/verification/1',
       result: 'UNKNOWN',
       checks: [{ part: 'system', id: 'one', result: 'UNKNOWN', commands: ['look at one'] }],
@@ -81,7 +82,7 @@ describe('a verification', () => {
   })
 
   it('is a JUnit report, in which text stays text', () => {
-    const xml = verificationJunit(MIXED.parts)
+    const xml = toVerificationJunit(MIXED.parts)
     expect(xml).toContain('tests="3" failures="1" errors="0" skipped="1"')
     expect(xml).toContain('<failure message="orders-3 &lt;b&gt; &amp; more"/>')
   })

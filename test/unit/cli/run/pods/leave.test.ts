@@ -2,7 +2,7 @@
 import { PassThrough } from 'node:stream'
 import { expect, it } from 'vitest'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { leave } from '../../../../../src/cli/run/pods/leave.ts'
+import { detachOrDeleteJob } from '../../../../../src/cli/jobs/follow-job.ts'
 import { listenForSignals } from '../../../../../src/cli/signals.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { JobRunner } from '../../../../../src/ports/workers.ts'
@@ -18,7 +18,7 @@ it('says that a Job is still there, and how to delete it', async () => {
     remove: () => Promise.reject(new KdrError('Job one still has pods 90 s after kdr deleted it', { code: 'not-removed' })),
     commands: { remove: (job: string) => `kubectl delete job ${job}` },
   } as unknown as JobRunner
-  const errand = { stepAside: () => {}, loses: '', tidy: async () => '' }
-  expect(await leave({ terminal, interruption } as unknown as Invocation, jobs, 'one', errand, 'kdr runs resume', host)).toBe(false)
+  const errand = { clearProgress: () => {}, deleteWarning: '', cleanUp: async () => '' }
+  expect(await detachOrDeleteJob({ terminal, interruption } as unknown as Invocation, jobs, 'one', errand, 'kdr runs resume', host)).toBe(false)
   expect(said.at(-1)).toBe('kdr could not remove Job one: Job one still has pods 90 s after kdr deleted it; remove it: kubectl delete job one')
 })

@@ -1,15 +1,15 @@
 // The pods of a restore as kdr starts and removes them: nothing is left behind, and a damaged backup does not pass.
 import { expect, it } from 'vitest'
-import { Life } from '../../../../../src/adapters/simulated/life.ts'
-import { createLock, LockTable } from '../../../../../src/adapters/simulated/lock.ts'
+import { ProcessLife } from '../../../../../src/adapters/simulated/clock.ts'
+import { createSimLock, SimLockTable } from '../../../../../src/adapters/simulated/run-store.ts'
+import { RestoreJobRunner } from '../../../../../src/cli/commands/backup/restore/in-cluster.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { Lead } from '../../../../../src/cli/run/pods/lead.ts'
-import type { PodSetting } from '../../../../../src/cli/run/pods/pod.ts'
-import { PodLoaders } from '../../../../../src/cli/run/pods/pod-loaders.ts'
+import { CoordinatorLock } from '../../../../../src/cli/jobs/follow-job.ts'
+import type { KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { JobRunner, JobState } from '../../../../../src/ports/workers.ts'
 import { hours } from '../../../../../src/units.ts'
-import { memoryStore } from '../../../../helpers/memory-store.ts'
+import { createMemoryStore } from '../../../../helpers/memory-store.ts'
 
 const BACKUP = 'full_backup_20261123_031500'
 const RUN = '20261124-031500-restore-backup-a1b2c3'
@@ -23,7 +23,7 @@ const traced = (hoursAgo: number, outcome: string): string =>
 
 /** Pods that say these lines. */
 const stage = (traces: readonly string[], lines: readonly object[], more: Partial<JobRunner> = {}, guard: (jobs: JobRunner) => JobRunner = (jobs) => jobs) => {
-  const store = memoryStore()
+  const store = createMemoryStore()
   for (const name of traces) store.objects.set(name, Buffer.from('{}'))
   const there = new Map<string, JobState>()
   const created: string[] = []
@@ -43,9 +43,9 @@ const stage = (traces: readonly string[], lines: readonly object[], more: Partia
     commands: { list: '', remove: (job: string) => `kubectl delete job ${job}` },
     ...more,
   } as unknown as JobRunner
-  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as PodSetting
+  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings
   const place = { jobs: guard(jobs), setting, store, clock: { now: () => NOW }, actor: { user: 'ada', host: 'here' }, backup: BACKUP, workers: 1 }
-  return { there, created, notes, loaders: new PodLoaders({ ...place, note: (text) => void notes.push(text) }) }
+  return { there, created, notes, loaders: new RestoreJobRunner({ ...place, note: (text) => void notes.push(text) }) }
 }
 
 it('reads a backup again if a result of the last day says that it is damaged', async () => {
@@ -90,16 +90,16 @@ it('removes pods that ended while no kdr led them', async () => {
 
 /** A kdr that leads the run, and another one that can take it over. `seen` is called before kdr sees who has the lock. */
 const led = async (seen = () => {}) => {
-  const table = new LockTable()
+  const table = new SimLockTable()
   const target = { platform: 'kubernetes', cluster: 'prod', identity: 'prod' } as const
-  const lock = createLock(table, new Life(1), () => 0)
+  const lock = createSimLock(table, new ProcessLife(1), () => 0)
   const inspect: typeof lock.inspect = async (of) => {
     seen()
     return lock.inspect(of)
   }
-  const lead = new Lead({ ...lock, inspect })
+  const lead = new CoordinatorLock({ ...lock, inspect })
   const held = await lead.acquire(target, RUN, null)
-  const takeOver = () => createLock(table, new Life(2), () => 0).acquire(target, RUN, RUN)
+  const takeOver = () => createSimLock(table, new ProcessLife(2), () => 0).acquire(target, RUN, RUN)
   const all = stage([traced(1, 'intact')], [{ type: 'restore.worker' }], {}, (jobs) => lead.guard(jobs))
   await all.loaders.start(RUN, () => {}, never)
   return { ...all, held, takeOver }

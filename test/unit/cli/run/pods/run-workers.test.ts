@@ -3,21 +3,19 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { run as resume } from '../../../../../src/cli/commands/runs/resume.ts'
+import { run } from '../../../../../src/cli/commands/runs/resume.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import type { Errand } from '../../../../../src/cli/run/pods/errand.ts'
-import { follow } from '../../../../../src/cli/run/pods/follow-job.ts'
-import { jobsLeft } from '../../../../../src/cli/run/pods/job-run.ts'
-import type { PodSetting } from '../../../../../src/cli/run/pods/pod.ts'
-import { runWorkers, workIn } from '../../../../../src/cli/run/pods/run-workers.ts'
-import type { ChosenCluster } from '../../../../../src/cli/wiring/choose-cluster.ts'
-import { openKeeping } from '../../../../../src/cli/wiring/open-world.ts'
+import { followJobToResult, type JobTask } from '../../../../../src/cli/jobs/follow-job.ts'
+import type { KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
+import { listLeftoverJobs, runInClusterJob, startAndFollowJob } from '../../../../../src/cli/jobs/run-job.ts'
+import type { ChosenCluster } from '../../../../../src/cli/wiring/cluster-names.ts'
+import { openLocalState } from '../../../../../src/cli/wiring/world.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { JobRunner } from '../../../../../src/ports/workers.ts'
 
 const never = new AbortController().signal
-const errand = { words: ['backup', 'create'], hear: () => null, note: () => {} } as unknown as Errand<string>
-const followed = (runner: JobRunner['follow']) => follow({ follow: runner }, 'job', errand, 'kdr … --follow job', never)
+const errand = { words: ['backup', 'create'], hear: () => null, note: () => {} } as unknown as JobTask<string>
+const followed = (runner: JobRunner['follow']) => followJobToResult({ follow: runner }, 'job', errand, 'kdr … --follow job', never)
 
 it('a kdr that may no longer look says nothing about the Job', async () => {
   const forbidden = new KdrError('cannot list pods: the API server does not accept the credentials', { code: 'forbidden' })
@@ -37,14 +35,14 @@ it('a Job that cannot begin has ended, and so has one whose worker gave up', asy
 
 it('follows no Job that does something else, because it removes a Job at its end', async () => {
   const invocation = { options: { follow: 'nightly-etl' }, interruption: { signal: never } } as unknown as Invocation
-  await expect(runWorkers(invocation, errand)).rejects.toMatchObject({ exit: 'usage', message: 'nightly-etl is no Job of kdr backup create' })
+  await expect(runInClusterJob(invocation, errand)).rejects.toMatchObject({ exit: 'usage', message: 'nightly-etl is no Job of kdr backup create' })
 })
 
 it('a Job that a killed kdr has left is in the journal before it exists, and the next kdr names it', async () => {
   const home = mkdtempSync(join(tmpdir(), 'kdr-jobs-'))
   onTestFinished(() => rmSync(home, { recursive: true, force: true }))
   const env = { XDG_STATE_HOME: home }
-  const keeping = await openKeeping(env)
+  const localState = await openLocalState(env)
   const there = new Set<string>()
   const jobs = {
     state: async (job: string) => (there.has(job) ? 'at-work' : null),
@@ -55,31 +53,32 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
   const interruption = { signal: never, goesOn: () => {}, watch: () => {} }
   const invocation = { options: {}, globals: {}, interruption, terminal: { interactive: false, redact: (text: string) => text } } as unknown as Invocation
   const chosen = { name: 'prod' } as ChosenCluster
-  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as PodSetting
+  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings
   const notes: string[] = []
-  const working: Errand<string> = {
+  const working: JobTask<string> = {
     ...errand,
     args: [],
     workers: 2,
-    looks: true,
-    hear: () => 'done',
+    needsCluster: true,
+    onMessage: () => 'done',
     note: (text) => void notes.push(text),
-    tidy: async () => '',
+    cleanUp: async () => '',
   }
-  const work = (job: string, more: Partial<JobRunner>) => workIn(invocation, { job, jobs: { ...jobs, ...more }, keeping, chosen, setting }, working)
+  const work = (job: string, more: Partial<JobRunner>) =>
+    startAndFollowJob(invocation, { job, jobs: { ...jobs, ...more }, localState, chosen, setting }, working)
 
   const command = 'kdr backup create --cluster prod --in-cluster --follow kdr-backup-create-one'
   const killed = new Promise<void>((resolve) => {
     const start = async (): Promise<void> => {
       there.add('kdr-backup-create-one')
-      expect(jobsLeft(keeping.store, 'prod')).toEqual([{ job: 'kdr-backup-create-one', follow: command }])
+      expect(listLeftoverJobs(localState.store, 'prod')).toEqual([{ job: 'kdr-backup-create-one', follow: command }])
       resolve()
       await new Promise(() => {})
     }
     void work('kdr-backup-create-one', { start })
   })
   await killed
-  await expect(resume({ ...invocation, env, args: keeping.store.list() })).rejects.toMatchObject({ code: 'not-resumable', hint: command })
+  await expect(run({ ...invocation, env, args: localState.store.list() })).rejects.toMatchObject({ code: 'not-resumable', hint: command })
   const said = JSON.stringify({ schema: 'kdr/backup/1' })
   const ending: Partial<JobRunner> = {
     start: async (manifest) => void there.add((manifest as { metadata: { name: string } }).metadata.name),
@@ -94,5 +93,5 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
     `Job kdr-backup-create-one, which kdr started earlier, is still in the cluster; to follow it: ${command}`,
     `Job kdr-backup-create-far, which ada@laptop started, does the same work; to follow it: ${command.replace('one', 'far')}`,
   ])
-  expect(jobsLeft(keeping.store, 'prod').map(({ job }) => job)).toEqual(['kdr-backup-create-one'])
+  expect(listLeftoverJobs(localState.store, 'prod').map(({ job }) => job)).toEqual(['kdr-backup-create-one'])
 })

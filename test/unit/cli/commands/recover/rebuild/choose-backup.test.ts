@@ -1,14 +1,14 @@
 // Chooses the backup for a lost cluster: the newest complete one, and never silently an older one.
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
-import { openOpener, openSealer } from '../../../../../../src/backup/format/encryption.ts'
-import type { Sidecar } from '../../../../../../src/backup/format/manifest.ts'
-import { chooseBackup, lossOf, NoGoodBackup } from '../../../../../../src/cli/commands/recover/rebuild/choose-backup.ts'
-import { candidateLines } from '../../../../../../src/cli/commands/recover/rebuild/output.ts'
-import type { Wanted } from '../../../../../../src/cli/commands/recover/rebuild/own-backups.ts'
+import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../../src/backup/format/encryption.ts'
+import type { BackupManifest } from '../../../../../../src/backup/format/manifest.ts'
+import type { BackupCriteria } from '../../../../../../src/cli/commands/recover/backup-candidates.ts'
+import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../../../../src/cli/commands/recover/choose-backup.ts'
+import { formatCandidateTable } from '../../../../../../src/cli/commands/recover/rebuild-options.ts'
 import { hours, minutes } from '../../../../../../src/units.ts'
-import { type MemoryStore, memoryStore } from '../../../../../helpers/memory-store.ts'
-import { never, type SampleOptions, writeSample } from '../../../../../helpers/sample-archive.ts'
+import { createMemoryStore, type MemoryStore } from '../../../../../helpers/memory-store.ts'
+import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../../../helpers/sample-archive.ts'
 
 const FULL = 'full_backup_20261123_031500'
 const FIRST = 'incremental_backup_20261123_041500'
@@ -17,54 +17,61 @@ const NOW = Date.parse('2026-11-23T05:45:00Z')
 
 const KEY = await generateX25519Identity()
 
-const wanted: Wanted = { name: null, toTime: null, endpoints: ['localhost:9092'], answering: null, now: NOW, command: (name) => `recover --backup ${name}` }
+const wanted: BackupCriteria = {
+  name: null,
+  toTime: null,
+  endpoints: ['localhost:9092'],
+  answering: null,
+  now: NOW,
+  command: (name) => `recover --backup ${name}`,
+}
 
-const linkTo = ({ name, manifest, chain }: Sidecar): SampleOptions['chain'] => ({
+const linkTo = ({ name, manifest, chain }: BackupManifest): SampleArchiveOptions['chain'] => ({
   id: chain.id,
   sequence: chain.sequence + 1,
   parent: { name, sha256: manifest.sha256 },
 })
 
 /** Writes a full backup and two incremental ones, an hour apart. `last` changes the last one. */
-const chain = async (store: MemoryStore, last: Partial<SampleOptions> = {}): Promise<void> => {
-  const full = await writeSample({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
-  const first = await writeSample({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, chain: linkTo(full.sidecar) as never })
-  await writeSample({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, chain: linkTo(first.sidecar) as never, ...last })
+const chain = async (store: MemoryStore, last: Partial<SampleArchiveOptions> = {}): Promise<void> => {
+  const full = await writeSampleArchive({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
+  const first = await writeSampleArchive({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, chain: linkTo(full.sidecar) as never })
+  await writeSampleArchive({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, chain: linkTo(first.sidecar) as never, ...last })
 }
 
-const choose = (store: MemoryStore, more: Partial<Wanted> = {}) => chooseBackup(store, { ...wanted, ...more }, null, never)
+const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) => chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
 
-const refused = async (work: Promise<unknown>): Promise<NoGoodBackup> => {
-  const thrown: unknown = await work.then(
+const refused = async (work: Promise<unknown>): Promise<UnusableBackupError> => {
+  const error: unknown = await work.then(
     () => null,
     (error: unknown) => error,
   )
-  if (thrown instanceof NoGoodBackup) return thrown
-  throw thrown
+  if (error instanceof UnusableBackupError) return error
+  throw error
 }
 
 describe('the newest backup', () => {
   it('is chosen with its chain, and lacks the records written since it began', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     const { taken, all } = await choose(store)
     expect(taken?.name).toBe(SECOND)
     expect(all.map(({ name }) => name)).toEqual([SECOND, FIRST, FULL])
-    expect(all.map((each) => lossOf(each, wanted))).toEqual([minutes(30), minutes(90), minutes(150)])
+    expect(all.map((each) => computeBackupLossWindow(each, wanted))).toEqual([minutes(30), minutes(90), minutes(150)])
   })
 
   it('does not exist in an empty store', async () => {
-    expect(await choose(memoryStore())).toEqual({ taken: null, all: [] })
+    expect(await choose(createMemoryStore())).toEqual({ taken: null, all: [] })
   })
 
   it.each([
     ['incomplete', { change: (manifest: never) => Object.assign({}, manifest, { status: 'incomplete', incomplete: ['a gap'] }) }, 'backupIncomplete'],
     ['encrypted without a key that fits', {}, 'wrongKey'],
   ] as const)('is refused if it is %s, with the next best backup and its loss', async (kind, last, exit) => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(
       store,
-      kind === 'incomplete' ? (last as never) : { sealer: await openSealer({ recipients: [await identityToRecipient(KEY)], passphrase: null }) },
+      kind === 'incomplete' ? (last as never) : { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }) },
     )
     const error = await refused(choose(store))
     expect(error.exit).toBe(exit)
@@ -74,14 +81,14 @@ describe('the newest backup', () => {
   })
 
   it('is chosen if the key fits', async () => {
-    const store = memoryStore()
-    await chain(store, { sealer: await openSealer({ recipients: [await identityToRecipient(KEY)], passphrase: null }) })
-    const opener = await openOpener({ identities: [KEY], passphrases: [] })
-    expect((await chooseBackup(store, wanted, opener, never)).taken?.name).toBe(SECOND)
+    const store = createMemoryStore()
+    await chain(store, { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }) })
+    const opener = await createArchiveKeyring({ identities: [KEY], passphrases: [] })
+    expect((await chooseRebuildBackup(store, wanted, opener, NO_ABORT)).taken?.name).toBe(SECOND)
   })
 
   it('is damaged if an earlier backup of its chain was cut off', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     const file = `${FIRST}.tar.gz`
     store.objects.set(file, store.objects.get(file)?.subarray(0, 500) as Buffer)
@@ -89,7 +96,7 @@ describe('the newest backup', () => {
     expect(error.exit).toBe('corrupt')
     expect(error.message).toContain(`it continues ${FIRST}, which is damaged`)
     expect(error.hint).toBe(`recover --backup ${FULL}`)
-    expect(candidateLines(error.all, null, (each) => lossOf(each, wanted), 80).slice(0, 4)).toEqual([
+    expect(formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), 80).slice(0, 4)).toEqual([
       'BACKUP                              DATE (UTC)        LOSES       STATE',
       'incremental_backup_20261123_051500  2026-11-23 05:15  30 min      DAMAGED',
       'incremental_backup_20261123_041500  2026-11-23 04:15  1 h 30 min  DAMAGED',
@@ -98,7 +105,7 @@ describe('the newest backup', () => {
   })
 
   it('may be damaged if an older backup has everything up to --to-time', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     store.objects.delete(`${SECOND}.tar.gz`)
     expect((await choose(store, { toTime: Date.parse('2026-11-23T04:00:00Z') })).taken?.name).toBe(FIRST)
@@ -111,27 +118,27 @@ describe('backups with another key', () => {
     const date = new Date(NOW - hours(hour)).toISOString()
     return { name: `full_backup_${date.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '_')}`, date }
   }
-  const sealed = async () => openSealer({ recipients: [await identityToRecipient(KEY)], passphrase: null })
+  const sealed = async () => createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null })
 
   it('do not hide an older good backup, however long their chain is', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     const good = at(24)
-    await writeSample({ store, ...good, chain: { id: 'yesterday', sequence: 0, parent: null } })
-    let last = await writeSample({ store, ...at(14), sealer: await sealed() })
+    await writeSampleArchive({ store, ...good, chain: { id: 'yesterday', sequence: 0, parent: null } })
+    let last = await writeSampleArchive({ store, ...at(14), sealer: await sealed() })
     for (let hour = 13; hour > 0; hour -= 1) {
       const { name, date } = at(hour)
       const link = { name: name.replace('full', 'incremental'), date, start: BigInt(20 * (14 - hour)), chain: linkTo(last.sidecar) as never }
-      last = await writeSample({ store, ...link, sealer: await sealed() })
+      last = await writeSampleArchive({ store, ...link, sealer: await sealed() })
     }
     const error = await refused(choose(store))
     expect(error).toMatchObject({ exit: 'wrongKey', hint: `recover --backup ${good.name}` })
-    expect(error.all[1]?.fault).toMatchObject({ kind: 'wrong-key', why: expect.stringContaining(`it continues ${at(14).name}`) })
+    expect(error.all[1]?.defect).toMatchObject({ kind: 'wrong-key', why: expect.stringContaining(`it continues ${at(14).name}`) })
   })
 
   it('end the search after 12 chains, and the error says so', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     for (let hour = 1; hour <= 15; hour += 1)
-      await writeSample({ store, ...at(hour), chain: { id: `${hour}`, sequence: 0, parent: null }, ...(hour > 13 ? {} : { sealer: await sealed() }) })
+      await writeSampleArchive({ store, ...at(hour), chain: { id: `${hour}`, sequence: 0, parent: null }, ...(hour > 13 ? {} : { sealer: await sealed() }) })
     const error = await refused(choose(store))
     expect(error.message).toContain('none of the newest 12 can be used; kdr stopped there and did not check 3 older ones')
     expect(error.hint).toBe(`to check ${at(13).name}: recover --backup ${at(13).name}`)
@@ -146,7 +153,7 @@ describe('a backup of some topics only', () => {
     { topic: '__consumer_offsets', why: 'bookkeeping of Kafka itself, which must never be replayed' },
   ]
   const audit = (store: MemoryStore) =>
-    writeSample({
+    writeSampleArchive({
       store,
       name: AUDIT,
       topic: 'audit',
@@ -156,18 +163,18 @@ describe('a backup of some topics only', () => {
     })
 
   it('is skipped for an older backup with every topic, and the table says why', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, left_out: left.slice(1) }) })
     await audit(store)
     const { taken, all } = await choose(store)
     expect(taken?.name).toBe(SECOND)
-    const lines = candidateLines(all, taken, (each) => lossOf(each, wanted), 80)
+    const lines = formatCandidateTable(all, taken, (each) => computeBackupLossWindow(each, wanted), 80)
     expect(lines[1]).toMatch(new RegExp(`^${AUDIT} .* PARTIAL$`))
     expect(lines).toContain(`  ${AUDIT}: it leaves out 1 topic: orders`)
   })
 
   it('is chosen only by its name, even if there is no other', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await audit(store)
     expect(await refused(choose(store))).toMatchObject({ exit: 'backupIncomplete', hint: `to use ${AUDIT} despite that: recover --backup ${AUDIT}` })
     const { taken, all } = await choose(store, { name: AUDIT })
@@ -178,14 +185,14 @@ describe('a backup of some topics only', () => {
 
 describe('a named backup', () => {
   it('is chosen even if it has gaps or a newer one exists', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }) })
     expect((await choose(store, { name: FULL })).taken?.name).toBe(FULL)
     expect((await choose(store, { name: SECOND })).taken).toMatchObject({ name: SECOND, fault: { kind: 'incomplete' } })
   })
 
   it('is refused if it is damaged', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     store.objects.delete(`${SECOND}.tar.gz`)
     expect(await refused(choose(store, { name: SECOND }))).toMatchObject({ exit: 'corrupt', hint: `recover --backup ${FIRST}` })
@@ -194,6 +201,6 @@ describe('a named backup', () => {
 })
 
 it('the loss counts from --to-time', () => {
-  expect(lossOf({ at: NOW - hours(1) }, { now: NOW, toTime: NOW - hours(3) })).toBe(hours(3))
-  expect(lossOf({ at: NOW - hours(3) }, { now: NOW, toTime: NOW - hours(1) })).toBe(hours(3))
+  expect(computeBackupLossWindow({ at: NOW - hours(1) }, { now: NOW, toTime: NOW - hours(3) })).toBe(hours(3))
+  expect(computeBackupLossWindow({ at: NOW - hours(3) }, { now: NOW, toTime: NOW - hours(1) })).toBe(hours(3))
 })

@@ -1,27 +1,26 @@
 // The options of a recovery from complete loss: from the flags and the configuration, with the exact name of the backup.
-
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { openDirectory } from '../../../../../../src/adapters/directory/open-directory.ts'
-import type { Manifest } from '../../../../../../src/backup/format/manifest.ts'
-import { lossFindings } from '../../../../../../src/cli/commands/doctor/complete-loss.ts'
-import { withNextBest } from '../../../../../../src/cli/commands/recover/rebuild/next-best.ts'
-import { rebuildOptions } from '../../../../../../src/cli/commands/recover/rebuild/options.ts'
+import { openDirectoryStore } from '../../../../../../src/adapters/directory/open-directory.ts'
+import type { ArchiveManifest } from '../../../../../../src/backup/format/manifest.ts'
+import { checkRebuildInputs } from '../../../../../../src/cli/commands/doctor/backups.ts'
+import { withNextBestBackupHint } from '../../../../../../src/cli/commands/recover/choose-backup.ts'
+import { buildRebuildOptions } from '../../../../../../src/cli/commands/recover/rebuild-options.ts'
 import type { Invocation } from '../../../../../../src/cli/invocation.ts'
-import { archivesOf } from '../../../../../../src/cli/wiring/archives.ts'
-import { openSimulation } from '../../../../../../src/cli/wiring/open-world.ts'
+import { createLazyArchiveSource } from '../../../../../../src/cli/wiring/backup-store.ts'
+import { openSimulatedWorld } from '../../../../../../src/cli/wiring/labs.ts'
 import { known, unknown } from '../../../../../../src/model/known.ts'
-import { writeSample } from '../../../../../helpers/sample-archive.ts'
+import { writeSampleArchive } from '../../../../../helpers/sample-archive.ts'
 
 const OLDER = 'full_backup_20260114_010000'
 const NEWER = 'full_backup_20260115_010000'
 const never = new AbortController().signal
 
-const { endpoints } = (await openSimulation({ seed: 1, mode: 'kraft', cluster: 'prod' })).world
-const change = (manifest: Manifest): Manifest => ({ ...manifest, kafka_brokers: endpoints.join(',') })
+const { endpoints } = (await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })).world
+const change = (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, kafka_brokers: endpoints.join(',') })
 
 let folder = ''
 let said: string[] = []
@@ -29,12 +28,12 @@ let said: string[] = []
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'kdr-rebuild-'))
   said = []
-  const store = openDirectory({ path: folder })
+  const store = openDirectoryStore({ path: folder })
   for (const [name, date] of [
     [OLDER, '2026-01-14T01:00:00Z'],
     [NEWER, '2026-01-15T01:00:00Z'],
   ] as const)
-    await writeSample({ store, name, date, chain: { id: name, sequence: 0, parent: null }, change })
+    await writeSampleArchive({ store, name, date, chain: { id: name, sequence: 0, parent: null }, change })
 })
 afterEach(() => rmSync(folder, { recursive: true }))
 
@@ -46,13 +45,21 @@ const invoked = (options: Invocation['options']): Invocation => {
     globals: { color: false, quiet: false, verbose: false },
     terminal: terminal as unknown as Invocation['terminal'],
     env: { HOME: folder },
-    interruption: { signal: never, cause: () => null, raise: () => {}, watch: () => {}, acted: () => false, goesOn: () => {}, onFirst: () => {} },
+    interruption: {
+      signal: never,
+      cause: () => null,
+      raise: () => {},
+      watch: () => {},
+      acted: () => false,
+      setBackgroundWork: () => {},
+      onFirstSignal: () => {},
+    },
     program: new Command(),
   }
 }
 
 const lostWorld = async () => {
-  const { world, faults } = await openSimulation({ seed: 1, mode: 'kraft', cluster: 'prod' })
+  const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })
   await faults.inject('lose-everything', {}, never)
   return world
 }
@@ -60,7 +67,7 @@ const lostWorld = async () => {
 it('names the newest backup exactly, and shows the loss of the others', async () => {
   writeFileSync(join(folder, 'kafka.yaml'), '')
   const options = { backup: join(folder, 'latest'), gone: [3, 'zk-1'], deployment: [join(folder, 'kafka.yaml')], toTime: Date.parse('2026-01-15T00:30:00Z') }
-  expect(await rebuildOptions(invoked(options), await lostWorld())).toMatchObject({
+  expect(await buildRebuildOptions(invoked(options), await lostWorld())).toMatchObject({
     backup: { store: folder, name: NEWER, what: 'all', toTime: options.toTime, existing: 'refuse', acceptLossy: false },
     deployment: options.deployment,
     applications: [],
@@ -72,11 +79,11 @@ it('names the newest backup exactly, and shows the loss of the others', async ()
 })
 
 it('has no backup without a store', async () => {
-  expect(await rebuildOptions(invoked({}), await lostWorld())).toMatchObject({ backup: null, deployment: [] })
+  expect(await buildRebuildOptions(invoked({}), await lostWorld())).toMatchObject({ backup: null, deployment: [] })
 })
 
 it('kdr doctor reports the records that a complete loss would cost now', async () => {
-  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
+  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
     {
       id: 'loss-backup',
       result: 'FAIL',
@@ -85,17 +92,17 @@ it('kdr doctor reports the records that a complete loss would cost now', async (
       fix: expect.stringContaining('at least every 1 h'),
     },
   ])
-  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test'))).toMatchObject([
+  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test'))).toMatchObject([
     { result: 'FAIL', detail: expect.stringContaining('but this cluster has rebuilt'), fix: 'kdr backup create' },
   ])
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  expect(await lossFindings(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
+  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
     { result: 'FAIL', detail: expect.stringContaining('its part') },
   ])
 })
 
 it('rejects a deployment that does not exist', async () => {
-  await expect(rebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld())).rejects.toMatchObject({
+  await expect(buildRebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld())).rejects.toMatchObject({
     code: 'no-deployment',
     exit: 'usage',
   })
@@ -103,29 +110,29 @@ it('rejects a deployment that does not exist', async () => {
 
 it('names the next best backup and its command if the newest is cut off', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  const error = await rebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch((thrown: unknown) => thrown)
+  const error = await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch((error: unknown) => error)
   expect(error).toMatchObject({ exit: 'corrupt', hint: `kdr recover complete-loss --cluster prod --backup ${folder}/${OLDER}` })
   expect(said.join('\n')).toContain('DAMAGED')
 })
 
 it('does not stop a run because of a bad backup or store while data may still exist', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  const { world } = await openSimulation({ seed: 1, mode: 'kraft', cluster: 'prod' })
-  expect((await rebuildOptions(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
+  const { world } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })
+  expect((await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
   expect(said).toEqual([expect.stringMatching(new RegExp(`^note: kdr chose no backup: the newest backup, ${NEWER}, is not good`))])
-  expect((await rebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), world)).backup).toBeNull()
-  await expect(rebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld())).rejects.toMatchObject({ exit: 'noSuchStore' })
+  expect((await buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), world)).backup).toBeNull()
+  await expect(buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld())).rejects.toMatchObject({ exit: 'noSuchStore' })
 })
 
 it('names the next best backup if a run finds the damage only while it reads', async () => {
   const world = await lostWorld()
   const invocation = invoked({ backup: join(folder, 'latest') })
-  const { backup } = await rebuildOptions(invocation, world)
+  const { backup } = await buildRebuildOptions(invocation, world)
   if (backup === null) throw new Error('none was chosen')
-  const archives = archivesOf(invocation, backup.store)
-  const source = withNextBest(archives, invocation, world, backup)
+  const archives = createLazyArchiveSource(invocation, backup.store)
+  const source = withNextBestBackupHint(archives, invocation, world, backup)
   expect((await source.open(NEWER, () => {}, never)).archives).toHaveLength(1)
-  const file = openDirectory({ path: folder })
+  const file = openDirectoryStore({ path: folder })
   const whole = await file.read(`${NEWER}.tar.gz`, { start: 0, end: (await file.head(`${NEWER}.tar.gz`, never))?.bytes ?? 0 }, never)
   whole.writeUInt8(whole.readUInt8(3000) ^ 0xff, 3000)
   writeFileSync(join(folder, `${NEWER}.tar.gz`), whole)

@@ -1,35 +1,42 @@
 // In a store that several clusters share, kdr chooses and suggests only backups of the lost cluster.
 import { describe, expect, it } from 'vitest'
-import type { Sidecar } from '../../../../../../src/backup/format/manifest.ts'
-import { chooseBackup } from '../../../../../../src/cli/commands/recover/rebuild/choose-backup.ts'
-import type { Wanted } from '../../../../../../src/cli/commands/recover/rebuild/own-backups.ts'
+import type { BackupManifest } from '../../../../../../src/backup/format/manifest.ts'
+import type { BackupCriteria } from '../../../../../../src/cli/commands/recover/backup-candidates.ts'
+import { chooseRebuildBackup } from '../../../../../../src/cli/commands/recover/choose-backup.ts'
 import { minutes } from '../../../../../../src/units.ts'
-import { type MemoryStore, memoryStore } from '../../../../../helpers/memory-store.ts'
-import { never, type SampleOptions, writeSample } from '../../../../../helpers/sample-archive.ts'
+import { createMemoryStore, type MemoryStore } from '../../../../../helpers/memory-store.ts'
+import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../../../helpers/sample-archive.ts'
 
 const FULL = 'full_backup_20261123_031500'
 const FIRST = 'incremental_backup_20261123_041500'
 const SECOND = 'incremental_backup_20261123_051500'
 const NOW = Date.parse('2026-11-23T05:45:00Z')
 
-const wanted: Wanted = { name: null, toTime: null, endpoints: ['localhost:9092'], answering: null, now: NOW, command: (name) => `recover --backup ${name}` }
+const wanted: BackupCriteria = {
+  name: null,
+  toTime: null,
+  endpoints: ['localhost:9092'],
+  answering: null,
+  now: NOW,
+  command: (name) => `recover --backup ${name}`,
+}
 
-const linkTo = ({ name, manifest, chain }: Sidecar): Pick<SampleOptions, 'chain'> => ({
+const linkTo = ({ name, manifest, chain }: BackupManifest): Pick<SampleArchiveOptions, 'chain'> => ({
   chain: { id: chain.id, sequence: chain.sequence + 1, parent: { name, sha256: manifest.sha256 } },
 })
 
 /** Writes a full backup and two incremental ones, an hour apart. */
 const chain = async (store: MemoryStore): Promise<void> => {
-  const full = await writeSample({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
-  const first = await writeSample({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, ...linkTo(full.sidecar) })
-  await writeSample({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, ...linkTo(first.sidecar) })
+  const full = await writeSampleArchive({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
+  const first = await writeSampleArchive({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, ...linkTo(full.sidecar) })
+  await writeSampleArchive({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, ...linkTo(first.sidecar) })
 }
 
-const choose = (store: MemoryStore, more: Partial<Wanted> = {}) => chooseBackup(store, { ...wanted, ...more }, null, never)
+const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) => chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
 
 describe('with backups of several clusters, kdr', () => {
   const other = (store: MemoryStore, name: string, date: string, brokers: string) =>
-    writeSample({
+    writeSampleArchive({
       store,
       name,
       date,
@@ -38,7 +45,7 @@ describe('with backups of several clusters, kdr', () => {
     })
 
   it('finds those of this cluster by its broker addresses', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
     const { taken, all } = await choose(store)
@@ -46,7 +53,7 @@ describe('with backups of several clusters, kdr', () => {
   })
 
   it('suggests none of another cluster if a damaged backup has no cluster id', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
     store.objects.set(`${SECOND}.manifest.json`, Buffer.from('{'))
@@ -54,7 +61,7 @@ describe('with backups of several clusters, kdr', () => {
   })
 
   it('chooses none if all are from another cluster, unless the operator names one', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await other(store, FULL, '2026-11-23T03:15:00Z', 'staging:9092')
     await expect(choose(store)).rejects.toMatchObject({
       code: 'several-clusters',
@@ -65,14 +72,14 @@ describe('with backups of several clusters, kdr', () => {
   })
 
   it('chooses the newest one after the cluster was rebuilt', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
     expect((await choose(store)).taken?.name).toBe('full_backup_20261123_053000')
   })
 
   it('chooses none of a partly restored cluster, unless there is no other', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     expect((await choose(store, { answering: { id: 'cluster', since: NOW } })).taken?.name).toBe(SECOND)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
@@ -80,24 +87,29 @@ describe('with backups of several clusters, kdr', () => {
   })
 
   it('finds those of a cluster that was rebuilt with the same id', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
     expect((await choose(store, { answering: { id: 'cluster', since: NOW - minutes(5) } })).taken?.name).toBe(SECOND)
   })
 
   it('chooses none if the cluster that answers may be the lost one or a later one', async () => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
     await expect(choose(store, { answering: { id: 'other', since: NOW } })).rejects.toMatchObject({ code: 'several-clusters' })
   })
 
   it.each(['2026-11-23T05:30:00Z', '2026-11-23T02:00:00Z'])('suggests none of another cluster, made at %s, if all of its own are damaged', async (date) => {
-    const store = memoryStore()
-    await writeSample({ store, name: FULL, date: '2026-11-23T03:15:00Z', change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }) })
+    const store = createMemoryStore()
+    await writeSampleArchive({
+      store,
+      name: FULL,
+      date: '2026-11-23T03:15:00Z',
+      change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }),
+    })
     await other(store, 'full_backup_20261123_000000', date, 'staging:9092')
-    const error: unknown = await choose(store).catch((thrown: unknown) => thrown)
+    const error: unknown = await choose(store).catch((error: unknown) => error)
     expect(error).toMatchObject({
       exit: 'backupIncomplete',
       message: expect.stringContaining('there is no complete backup'),
@@ -109,7 +121,7 @@ describe('with backups of several clusters, kdr', () => {
     ['no cluster has its addresses', ['gone:9092']],
     ['two clusters have its addresses and ran at the same time', ['localhost:9092']],
   ])('chooses none if %s', async (_, endpoints) => {
-    const store = memoryStore()
+    const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_043000', '2026-11-23T04:30:00Z', 'localhost:9092')
     await expect(choose(store, { endpoints })).rejects.toMatchObject({ code: 'several-clusters', exit: 'usage' })

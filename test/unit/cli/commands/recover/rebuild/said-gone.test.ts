@@ -3,16 +3,16 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, expect, it } from 'vitest'
 import { openProcess } from '../../../../../../src/adapters/process/open-process.ts'
-import { readState } from '../../../../../../src/adapters/process/state-file.ts'
+import { readProcessState } from '../../../../../../src/adapters/process/state-file.ts'
 import { systemClock } from '../../../../../../src/adapters/system/clock.ts'
-import { saidGone } from '../../../../../../src/cli/commands/recover/rebuild/options.ts'
+import { expandGoneFlag } from '../../../../../../src/cli/commands/recover/rebuild-options.ts'
 import type { Invocation } from '../../../../../../src/cli/invocation.ts'
-import { buildTree } from '../../../../../../src/cli/tree.ts'
-import type { World } from '../../../../../../src/cli/wiring/open-world.ts'
-import { judgeLoss } from '../../../../../../src/judgement/diagnosis/complete-loss.ts'
-import { shellWord } from '../../../../../../src/model/shell-word.ts'
-import { type ClusterFixture, clusterFixture } from '../../../../../helpers/cluster-fixture.ts'
-import { blind, healthy, seen } from '../../../../../helpers/survey.ts'
+import { buildCommandTree } from '../../../../../../src/cli/tree.ts'
+import type { World } from '../../../../../../src/cli/wiring/world.ts'
+import { classifyCompleteLoss } from '../../../../../../src/judgement/loss/complete-loss.ts'
+import { shellQuote } from '../../../../../../src/model/escaping.ts'
+import { type ClusterFixture, createClusterFixture } from '../../../../../helpers/cluster-fixture.ts'
+import { asKnown, makeHealthySurvey, UNKNOWN_VALUE } from '../../../../../helpers/survey.ts'
 
 const never = new AbortController().signal
 let one: ClusterFixture
@@ -20,15 +20,15 @@ afterEach(() => one.remove())
 
 /** A cluster of processes, not a lab, without any of its data directories. */
 const unmounted = () => {
-  one = clusterFixture('kraft')
-  const { disks: _, ...state } = readState(one.stateFile)
+  one = createClusterFixture('kraft')
+  const { disks: _, ...state } = readProcessState(one.stateFile)
   writeFileSync(one.stateFile, JSON.stringify({ ...state, tools: '/opt/kafka/bin' }))
   return openProcess(one.stateFile)
 }
 
 const typed = async (words: string): Promise<unknown> => {
   let gone: unknown
-  const program = buildTree('0', async (_, command) => {
+  const program = buildCommandTree('0', async (_, command) => {
     gone = command.opts()['gone']
   })
   await program.parseAsync(['recover', 'complete-loss', '--gone', words], { from: 'user' })
@@ -40,11 +40,18 @@ const asShellTakes = (word: string): string => word.replace(/^'(.*)'$/, '$1').re
 
 const judged = async (platform: ReturnType<typeof openProcess>, words: readonly string[]) => {
   const options = words.length === 0 ? {} : { gone: await typed(words.join(',')) }
-  const world = { ports: { platform, clock: systemClock() } } as unknown as World
-  const given = await saidGone({ options, interruption: { signal: never } } as unknown as Invocation, world)
-  const volumes = seen((await platform.rebuild?.looseVolumes(never)) ?? [])
-  const lost = { ...healthy('kraft'), brokers: blind, quorum: blind, partitions: blind, members: seen(await platform.members(never)), volumes }
-  return judgeLoss({ ...lost, deployment: seen({ source: '', digest: '', changes: [] }) }, given)
+  const world = { ports: { platform, clock: systemClock } } as unknown as World
+  const given = await expandGoneFlag({ options, interruption: { signal: never } } as unknown as Invocation, world)
+  const volumes = asKnown((await platform.rebuild?.looseVolumes(never)) ?? [])
+  const lost = {
+    ...makeHealthySurvey('kraft'),
+    brokers: UNKNOWN_VALUE,
+    quorum: UNKNOWN_VALUE,
+    partitions: UNKNOWN_VALUE,
+    members: asKnown(await platform.members(never)),
+    volumes,
+  }
+  return classifyCompleteLoss({ ...lost, deployment: asKnown({ source: '', digest: '', changes: [] }) }, given)
 }
 
 it('accepts the words that kdr prints, until no question is left', async () => {
@@ -63,7 +70,7 @@ it('accepts the words that kdr prints, until no question is left', async () => {
 it('an id or a name stands for the data directories of its node only', async () => {
   const platform = unmounted()
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'lost' })
-  expect(await judged(platform, ['ctl1', 'ctl2', '2'])).toMatchObject({ state: 'unseen', instead: expect.stringContaining(shellWord(one.data('kafka2'))) })
+  expect(await judged(platform, ['ctl1', 'ctl2', '2'])).toMatchObject({ state: 'unseen', instead: expect.stringContaining(shellQuote(one.data('kafka2'))) })
   mkdirSync(join(one.data('kafka2'), 'orders-0'), { recursive: true })
   writeFileSync(join(one.data('kafka2'), 'meta.properties'), 'node.id=3\n')
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'kept' })

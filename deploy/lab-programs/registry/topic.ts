@@ -1,0 +1,177 @@
+// The `_schemas` topic. The registry creates it if missing, refuses settings that would lose schemas, reads it from
+// its beginning as long as it runs, and writes one record at a time (storage/KafkaStore, KafkaStoreReaderThread).
+import { listPartitionOffsets } from '../../../src/adapters/kafka/admin/offsets.ts'
+import { createCanaryTopic } from '../../../src/adapters/kafka/admin/topics.ts'
+import type { ClusterClient } from '../../../src/adapters/kafka/connection/cluster.ts'
+import { sleepUnlessAborted } from '../../../src/adapters/kafka/connection/timeouts.ts'
+import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from '../../../src/adapters/kafka/data/records.ts'
+import { DescribeConfigs } from '../../../src/adapters/kafka/messages/configs.ts'
+import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
+import { errorMessage, KdrError } from '../../../src/errors.ts'
+import type { Millis } from '../../../src/units.ts'
+import type { LabRegistrySettings } from './settings.ts'
+import { decodeStoreEntry, encodeStoreEntry, type StoreEntry } from './store.ts'
+
+const CLEANUP_POLICY_KEY = 'cleanup.policy'
+const FETCH_LIMITS = { maxBytes: 1 << 20, maxWait: 500 }
+const RETRY_BACKOFF_MS: Millis = 500
+/** How long kdr's own requests wait for one answer. */
+const PRODUCE_TIMEOUT_MS: Millis = 3000
+
+type RegistryLog = (line: string) => void
+
+interface SchemasTopicDependencies {
+  readonly cluster: ClusterClient
+  readonly settings: LabRegistrySettings
+  readonly apply: (entry: StoreEntry) => void
+  readonly log: RegistryLog
+}
+
+/**
+ * Throws `schemas-topic-unfit`, for which Confluent's registry also refuses to start: retention would
+ * delete schemas, and their order needs one partition.
+ */
+const verifyTopic = async ({ cluster, settings: { topic, replicationFactor }, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<boolean> => {
+  const { answer, by } = await cluster.freshest([topic], signal)
+  const found = answer.topics.find((each) => each.name === topic && each.partitions.length > 0)
+  if (found === undefined) return false
+  const unfit = (why: string) => new KdrError(why, { code: 'schemas-topic-unfit' })
+  if (found.partitions.length !== 1) throw unfit(`The schema topic ${topic} should have only 1 partition but has ${found.partitions.length}`)
+  const replicas = found.partitions[0]?.replicas.length ?? 0
+  if (replicas < replicationFactor) log(`WARN The replication factor of ${topic} is ${replicas}, less than ${replicationFactor}`)
+  const [configs] = await cluster.ask(by, 'configs', DescribeConfigs, { type: 'topic', names: [topic], keys: [CLEANUP_POLICY_KEY] }, signal)
+  throwOnKafkaError(`DescribeConfigs of ${topic}`, configs?.error ?? -1, configs?.message ?? null)
+  const policy = configs?.values.get(CLEANUP_POLICY_KEY)
+  if (policy !== 'compact')
+    throw unfit(`The retention policy of the schema topic ${topic} is incorrect: ${CLEANUP_POLICY_KEY} is ${policy} and must be compact`)
+  return true
+}
+
+const createTopic = async ({ cluster, settings, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<void> => {
+  const ids = [...(await cluster.registered(signal)).keys()].sort((a, b) => a - b)
+  const replicas = ids.slice(0, settings.replicationFactor)
+  if (replicas.length < settings.replicationFactor) throw new KdrError(`only ${ids.length} brokers are registered`, { code: 'too-few-brokers' })
+  log(`INFO Creating schemas topic ${settings.topic}`)
+  await createCanaryTopic(cluster, settings.topic, [replicas], { [CLEANUP_POLICY_KEY]: 'compact', 'min.insync.replicas': String(settings.minInSync) }, signal)
+}
+
+export class SchemasTopicClient {
+  readonly #parts: SchemasTopicDependencies
+  readonly #leaders: RecordLeaderCache
+  /** The next offset to read. */
+  #next = 0n
+  /** Offset of this registry's last write; null: another instance may have written since. */
+  #written: bigint | null = null
+  #waiting: { readonly offset: bigint; readonly resolve: () => void }[] = []
+
+  constructor(dependencies: SchemasTopicDependencies) {
+    this.#parts = dependencies
+    this.#leaders = new RecordLeaderCache(dependencies.cluster)
+  }
+
+  get #at() {
+    return { topic: this.#parts.settings.topic, partition: 0 }
+  }
+
+  /** Throws `schemas-topic-unfit`, or Kafka's last error when the time is up. */
+  async ready(signal: AbortSignal): Promise<void> {
+    const deadline = performance.now() + this.#parts.settings.initTimeout
+    for (;;) {
+      try {
+        if (!(await verifyTopic(this.#parts, signal))) await createTopic(this.#parts, signal)
+        return
+      } catch (error) {
+        signal.throwIfAborted()
+        if ((error instanceof KdrError && error.code === 'schemas-topic-unfit') || performance.now() > deadline) throw error
+        await sleepUnlessAborted(RETRY_BACKOFF_MS, signal)
+      }
+    }
+  }
+
+  /** Applies every record in order until the signal aborts. After any error, it tries again. */
+  follow(signal: AbortSignal): void {
+    this.#read(signal).catch((error) => this.#parts.log(`ERROR Reading ${this.#at.topic} has ended: ${errorMessage(error)}`))
+  }
+
+  async #read(signal: AbortSignal): Promise<void> {
+    let lastMessage = ''
+    while (!signal.aborted) {
+      try {
+        const { records, next } = await fetchCommittedRecords(this.#parts.cluster, this.#leaders, this.#at, this.#next, FETCH_LIMITS, signal)
+        for (const record of records) this.#apply(record)
+        this.#next = next
+        for (const each of this.#waiting.filter(({ offset }) => offset < next)) each.resolve()
+        this.#waiting = this.#waiting.filter(({ offset }) => offset >= next)
+        lastMessage = ''
+      } catch (error) {
+        if (signal.aborted) return
+        const message = errorMessage(error)
+        if (message !== lastMessage) this.#parts.log(`WARN Reading ${this.#at.topic}: ${message}`)
+        lastMessage = message
+        if (error instanceof KdrError && error.code === 'kafka-offset-out-of-range') await this.#restart(signal)
+        await sleepUnlessAborted(RETRY_BACKOFF_MS, signal).catch(() => {})
+      }
+    }
+  }
+
+  #apply(record: Parameters<typeof decodeStoreEntry>[0]): void {
+    const entry = decodeStoreEntry(record)
+    if (entry !== null) this.#parts.apply(entry)
+  }
+
+  /** Like `auto.offset.reset=earliest`: the topic was deleted and recreated. The store keeps its schemas. */
+  async #restart(signal: AbortSignal): Promise<void> {
+    const [start] = await listPartitionOffsets(this.#parts.cluster, { ask: 'log-start' }, [this.#at], signal).catch(() => [])
+    if (start?.offset.known) this.#next = start.offset.value
+  }
+
+  /** Another instance may have written, so the registry must read everything before its next write. */
+  markStale(): void {
+    this.#written = null
+  }
+
+  /** Reads up to the end of the topic, which it marks with a NOOP. Throws what `put` throws. */
+  async sync(limit: Millis, signal: AbortSignal): Promise<void> {
+    if (this.#written === null) await this.put({ type: 'noop' }, limit, signal)
+  }
+
+  /** Writes with acks=all and waits until the record is read back, within `limit`. Throws `store-timeout`. */
+  async put(entry: StoreEntry, limit: Millis, signal: AbortSignal): Promise<void> {
+    const deadline = performance.now() + limit
+    this.#written = null
+    const base = await this.#produce(entry, deadline, signal)
+    await this.#until(base, deadline, signal)
+    this.#written = base
+  }
+
+  /** If the answer to a successful write is lost, the record is written twice, which changes nothing. */
+  async #produce(entry: StoreEntry, deadline: number, signal: AbortSignal): Promise<bigint> {
+    for (;;) {
+      try {
+        return await produceRecords(this.#parts.cluster, this.#leaders, this.#at, [encodeStoreEntry(entry)], PRODUCE_TIMEOUT_MS, signal)
+      } catch (error) {
+        signal.throwIfAborted()
+        if (performance.now() > deadline) throw new KdrError(`Kafka did not confirm the write: ${errorMessage(error)}`, { code: 'store-timeout', cause: error })
+        await sleepUnlessAborted(200, signal)
+      }
+    }
+  }
+
+  async #until(offset: bigint, deadline: number, signal: AbortSignal): Promise<void> {
+    if (offset < this.#next) return
+    const timeoutController = new AbortController()
+    const timer = setTimeout(
+      () => timeoutController.abort(new KdrError(`the registry did not read offset ${offset} back in time`, { code: 'store-timeout' })),
+      Math.max(1000, deadline - performance.now()),
+    )
+    const combinedSignal = AbortSignal.any([signal, timeoutController.signal])
+    try {
+      await new Promise<void>((resolve, reject) => {
+        combinedSignal.addEventListener('abort', () => reject(combinedSignal.reason), { once: true })
+        this.#waiting.push({ offset, resolve })
+      })
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+}

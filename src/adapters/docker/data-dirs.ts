@@ -1,0 +1,144 @@
+// Operations on a container's data directories: copy them, list their replicas, place ZooKeeper files, free disk
+// space. kdr uses files where the volumes are on this machine, else the engine's archives, which also work for a
+// stopped container.
+import { uptime } from 'node:os'
+import { addAbortSignal, pipeline, type Readable } from 'node:stream'
+import { createGzip } from 'node:zlib'
+import { KdrError } from '../../errors.ts'
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import type { ZooKeeperFile } from '../../model/zookeeper-data.ts'
+import type { DataDirArchive, DiskSpaceWriter, DiskUsageReader } from '../../ports/platform.ts'
+import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
+import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
+import { HIGH_WATERMARK_FILE, readLogDirReplicas, readTarReplicas } from '../log-dir/replicas.ts'
+import { installZkData, type ZkFileOwner } from '../zookeeper/install-data.ts'
+import { type DockerContainer, execInContainer } from './containers.ts'
+import { recheckContainer } from './control.ts'
+import type { DockerEngine } from './engine.ts'
+import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
+
+async function* streamArchive(engine: DockerEngine, { id, name }: DockerContainer, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const stream = await engine.call(`copy ${path} of ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).getArchive({ path, abortSignal }))
+  const gzip = createGzip({ level: 1 })
+  // When an archive breaks off, pipeline destroys gzip with its error, and the loop below throws it.
+  pipeline(stream, gzip, () => undefined)
+  for await (const chunk of gzip) yield chunk as Uint8Array
+}
+
+export const copyContainerData = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): readonly DataDirArchive[] =>
+  listContainerDataPaths(container).map((path) => ({ path, tar: streamArchive(engine, container, path, signal) }))
+
+/** For a bind mount, an engine on another machine, and a user that may not enter the volumes. */
+const readReplicasFromArchive = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<readonly ReplicaOnDisk[]> => {
+  const checkpoint = await (await openContainerReader(engine, container, path, signal)).text(`${path}/${HIGH_WATERMARK_FILE}`)
+  const { reachesContainers: ownHost } = await engine.info(signal)
+  const { id, name } = container
+  const stream = await engine.call(`read ${path} of ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).getArchive({ path, abortSignal }))
+  return readTarReplicas(addAbortSignal(signal, stream as Readable), checkpoint, ownHost ? Date.now() - uptime() * 1000 : null)
+}
+
+/** Throws `data-unreachable`, and what the engine refuses. */
+export const readContainerReplicas = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
+  const read = async (path: string): Promise<readonly ReplicaOnDisk[]> => {
+    const folder = await resolveVolumeHostPath(engine, container, path, signal).catch((error: unknown) => {
+      if (error instanceof KdrError && error.code === 'data-unreachable') return null
+      throw error
+    })
+    return folder === null ? readReplicasFromArchive(engine, container, path, signal) : readLogDirReplicas(folder)
+  }
+  return (await Promise.all(listContainerDataPaths(container).map(read))).flat()
+}
+
+/** Images with a separate folder for ZooKeeper's transaction logs give it a name that ends in `log`. */
+const isLogFolder = (path: string): boolean => /log$/.test(path)
+
+const PASSWD_PATH = '/etc/passwd'
+
+/**
+ * The user that the image runs as, by number or from the image's /etc/passwd. null for root, whose start
+ * script changes the owner itself, and where the user is unknown.
+ */
+const findImageUser = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<ZkFileOwner | null> => {
+  const [user = '', group = ''] = (container.inspected.Config.User ?? '').split(':')
+  if (['', '0', 'root'].includes(user)) return null
+  const isNumber = (text: string | undefined): boolean => /^\d+$/.test(text ?? '')
+  if (isNumber(user) && isNumber(group)) return { uid: Number(user), gid: Number(group) }
+  const list = (await (await openContainerReader(engine, container, PASSWD_PATH, signal)).text(PASSWD_PATH)) ?? ''
+  const [, , uid, gid] =
+    list
+      .split('\n')
+      .map((line) => line.split(':'))
+      .find(([name, , id]) => name === user || id === user) ?? []
+  if (isNumber(uid) && isNumber(gid)) return { uid: Number(uid), gid: isNumber(group) ? Number(group) : Number(gid) }
+  return isNumber(user) ? { uid: Number(user), gid: 0 } : null
+}
+
+/** Throws `data-unreachable`. */
+export const placeFilesInContainer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  files: readonly ZooKeeperFile[],
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const paths = listContainerDataPaths(container)
+  const data = paths.find((path) => !isLogFolder(path)) ?? ''
+  const log = paths.find(isLogFolder) ?? data
+  const places = { data: await resolveVolumeHostPath(engine, container, data, signal), log: await resolveVolumeHostPath(engine, container, log, signal) }
+  return installZkData(places, files, await findImageUser(engine, container, signal))
+}
+
+// Disk usage of a container, and the leftovers that Kafka would delete itself. kdr reads volumes on this machine directly; elsewhere it needs a running
+// container.
+
+const resolveHostPaths = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly string[]> =>
+  Promise.all(listContainerDataPaths(container).map((path) => resolveVolumeHostPath(engine, container, path, signal)))
+
+/** `find` returns the container of this name, or null if it does not exist. */
+export const openDockerDiskSpace = (
+  engine: DockerEngine,
+  find: (name: string, signal: AbortSignal) => Promise<DockerContainer | null>,
+): { readonly disks: DiskUsageReader; readonly diskSpace: DiskSpaceWriter } => {
+  const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
+    const container = await find(name, signal)
+    if (container !== null) return container
+    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
+  }
+  return {
+    disks: {
+      usage: async (name, all, signal) => {
+        const container = await requireContainer(name, signal)
+        const paths = listContainerDataPaths(container)
+        try {
+          const folders = await resolveHostPaths(engine, container, signal)
+          const { partitions, leftovers, ...more } = await measureDiskUsage(folders, all, signal)
+          // The survey calls log directories by their paths in the container.
+          const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({ ...each, path: paths[folders.indexOf(each.path)] ?? each.path })
+          return { ...more, partitions: partitions.map(withContainerPath), leftovers: leftovers.map(withContainerPath) }
+        } catch (error) {
+          signal.throwIfAborted()
+          if (container.status !== 'running') throw error
+          return measureDiskUsageByShell(async (argv) => {
+            const { code, stdout, stderr } = await execInContainer(engine, container, argv, signal)
+            return { code, stdout: Buffer.from(stdout), stderr }
+          }, paths)
+        }
+      },
+      claim: null,
+      canClearUninspected: false,
+    },
+    diskSpace: {
+      clear: async (name, signal) => {
+        const container = await recheckContainer(engine, { name, uid: null }, await requireContainer(name, signal), signal)
+        return container === null ? { bytes: 0, enough: null } : deleteLogDirLeftovers(await resolveHostPaths(engine, container, signal), signal)
+      },
+      grow: async () => {
+        throw new KdrError('a volume of Docker has no size that kdr could change', { code: 'not-on-this-platform', exit: 'usage' })
+      },
+    },
+  }
+}

@@ -1,0 +1,336 @@
+// Describes the nodes of a compose project, from its containers and its compose files: their state, their disks, and
+// the settings that Docker runs them with.
+import { errorMessage } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import {
+  type ClusterNode,
+  type ManagingTool,
+  type NodeExitStatus,
+  type NodePrecautions,
+  type NodeSettings,
+  type NodeState,
+  type NodeVolume,
+  readContainerSettings,
+} from '../../model/node.ts'
+import { type Instant, type Millis, seconds } from '../../units.ts'
+import { type DataFolder, measureFolderSpace, readDataFolder, resolveNodeId, toNodeVolumes } from '../nodes/data-folders.ts'
+import { detectNodeRoles, findZooKeeperConnect, isLoopbackHost, listNodeAddresses, listNodeDataPaths, resolveMaxHeapBytes } from '../nodes/environment.ts'
+import type { ComposeService } from './compose.ts'
+import { type DockerContainer, getContainerUid, hasProcess, isContainerFrozen, isCutOffFromPeers, listContainerNetworks } from './containers.ts'
+import { type DockerEngine, getEngineStatus } from './engine.ts'
+import { findPreviousExit, toContainerExitStatus } from './logs.ts'
+import { type ContainerDisk, isInsideMountPath, openVolumeReader } from './volumes.ts'
+
+// Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So a broker that starts soon after others
+// have stopped can get the address of one of them. A controller that looks for that one then reaches the wrong broker and stays connected to it, and the right
+// one never joins.
+
+/** networkaddress.cache.ttl of Java. */
+const JAVA_DNS_TTL_MS: Millis = seconds(30)
+
+/** The address is in the compose file, or it is that of the machine. */
+const hasFixedAddress = ({ inspected }: DockerContainer): boolean =>
+  Object.entries(inspected.NetworkSettings.Networks ?? {}).every(
+    ([name, { IPAMConfig }]) => name === 'host' || Boolean((IPAMConfig as { readonly IPv4Address?: string } | null)?.IPv4Address),
+  )
+
+/** If this container starts now, how long a node may still look for one broker at the address of another. */
+export const computeStaleDnsWindow = (container: DockerContainer, all: readonly DockerContainer[], now: Instant): Millis => {
+  if (hasFixedAddress(container)) return 0
+  const own = listContainerNetworks(container)
+  const others = all.filter((other) => other.id !== container.id && listContainerNetworks(other).some((name) => own.includes(name)))
+  const ended = container.finishedAt
+  const ends = [
+    // This container may get the address of a stopped one.
+    ...others.filter((other) => !hasProcess(other)).map(({ finishedAt }) => finishedAt),
+    // A container that started later may have got the address of this one.
+    ...(ended !== null && others.some(({ startedAt }) => startedAt !== null && startedAt > ended) ? [ended] : []),
+  ]
+  const remaining = ends.map((end) => (end === null ? 0 : end + JAVA_DNS_TTL_MS - now))
+  // The engine's clock may differ from this machine's.
+  return Math.min(JAVA_DNS_TTL_MS, Math.max(0, ...remaining))
+}
+
+// Services without a container: it was removed, or never created. kdr knows only their definition and their volumes.
+
+/** The same for every node of a project. */
+type SharedNodeFields = Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'>
+
+const COMPOSE_CONFIG_SOURCE = 'docker compose config'
+const VOLUME_INSPECT_SOURCE = 'docker volume inspect'
+
+/** Docker's restart policies restart a container that crashed, not one that was stopped on purpose. */
+const toRestartBehavior = (policy: string | undefined): ClusterNode['revives'] =>
+  policy === undefined || policy === '' || policy === 'no' ? 'never' : 'crashes'
+
+/** Services of the files that have no container. */
+export const findAbsentServices = (services: Known<readonly ComposeService[]>, all: readonly DockerContainer[]): readonly ComposeService[] =>
+  services.known ? services.value.filter(({ service }) => !all.some((container) => container.service === service)) : []
+
+type ServiceVolumeMount = ComposeService['volumes'][number]
+type AbsentServiceVolume = NodeVolume & DataFolder
+
+/** Compose recreates its own volumes, empty. It never creates an `external` volume, so such a volume has no backing. */
+const buildLostVolume = ({ volume, external }: ServiceVolumeMount, path: string): AbsentServiceVolume => {
+  const by = `${VOLUME_INSPECT_SOURCE}: there is no ${volume}`
+  const space = unknown<number>('there is no such volume', VOLUME_INSPECT_SOURCE)
+  const backing = external ? null : { claim: volume, phase: 'Lost', volume: null, reclaim: null, node: null }
+  return { name: volume, path, state: known('gone', by), clusterId: known(null, by), usableBytes: space, totalBytes: space, backing, id: null }
+}
+
+/** A volume that outlived its container. Where this machine cannot read it, its state is unknown until a container mounts it. */
+const readAbsentVolume = async (
+  engine: DockerEngine,
+  definition: ComposeService,
+  mounted: ServiceVolumeMount,
+  path: string,
+  node: string,
+  signal: AbortSignal,
+): Promise<AbsentServiceVolume> => {
+  const { volume } = mounted
+  const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node }
+  try {
+    const reader = await openVolumeReader(engine, volume, mounted.path, signal)
+    if (reader !== null) {
+      const named = { name: definition.name, roles: detectNodeRoles(definition.env) }
+      const [folder, { usable, total }] = await Promise.all([
+        readDataFolder(Promise.resolve(reader), named, { path, own: true }, signal),
+        measureFolderSpace(reader, path, definition.name, signal),
+      ])
+      return { ...folder, name: volume, usableBytes: usable, totalBytes: total, backing }
+    }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (getEngineStatus(error) === 404) return buildLostVolume(mounted, path)
+    return buildUnreadVolume(mounted, path, errorMessage(error), backing)
+  }
+  return buildUnreadVolume(mounted, path, 'its container is gone: kdr can read this volume once a container mounts it again', backing)
+}
+
+const buildUnreadVolume = ({ volume }: ServiceVolumeMount, path: string, why: string, backing: AbsentServiceVolume['backing']): AbsentServiceVolume => {
+  const space = unknown<number>('no container has it mounted', VOLUME_INSPECT_SOURCE)
+  return {
+    name: volume,
+    path,
+    state: unknown(why, VOLUME_INSPECT_SOURCE),
+    clusterId: unknown(why, VOLUME_INSPECT_SOURCE),
+    usableBytes: space,
+    totalBytes: space,
+    backing,
+    id: null,
+  }
+}
+
+const readAbsentVolumes = (engine: DockerEngine, definition: ComposeService, node: string, signal: AbortSignal): Promise<readonly AbsentServiceVolume[]> => {
+  const { configured, defaults } = listNodeDataPaths(definition.env, detectNodeRoles(definition.env))
+  const mountedAt = (path: string) => definition.volumes.find((volume) => isInsideMountPath(path, volume.path))
+  const paths = configured.length > 0 ? configured : defaults
+  return Promise.all(
+    paths.flatMap((path) => {
+      const mounted = mountedAt(path)
+      return mounted === undefined ? [] : [readAbsentVolume(engine, definition, mounted, path, node, signal)]
+    }),
+  )
+}
+
+const readAbsentNode = async (engine: DockerEngine, definition: ComposeService, common: SharedNodeFields, signal: AbortSignal): Promise<ClusterNode> => {
+  const { name, service, env } = definition
+  const roles = detectNodeRoles(env)
+  const volumes = await readAbsentVolumes(engine, definition, common.node.known ? (common.node.value ?? '') : '', signal)
+  const gone = 'its container is gone'
+  return {
+    ...common,
+    name,
+    roles,
+    id: resolveNodeId({ name, env, roles }, volumes, gone),
+    uid: known(null, COMPOSE_CONFIG_SOURCE),
+    state: known('stopped', `${COMPOSE_CONFIG_SOURCE}: ${service} has no container`),
+    startedAt: known(null, COMPOSE_CONFIG_SOURCE),
+    restarts: unknown(gone, COMPOSE_CONFIG_SOURCE),
+    lastExit: unknown(gone, COMPOSE_CONFIG_SOURCE),
+    waiting: known({ reason: 'NoContainer', message: `${service} has no container` }, COMPOSE_CONFIG_SOURCE),
+    revives: toRestartBehavior(definition.restart),
+    addresses: listNodeAddresses(env, roles, service),
+    volumes: toNodeVolumes({ name, roles, env }, volumes),
+    owner: known(null, COMPOSE_CONFIG_SOURCE),
+  }
+}
+
+const INSPECT_SOURCE = 'docker inspect'
+
+/** `created` was never started; `restarting` waits for its policy's next try; `removing` and `dead` are being removed. */
+const STATE_BY_STATUS: Readonly<Record<string, NodeState>> = {
+  running: 'running',
+  paused: 'paused',
+  restarting: 'pending',
+  created: 'stopped',
+  exited: 'stopped',
+  dead: 'stopped',
+  removing: 'pending',
+}
+
+/** The health check is shown but does not decide: some deployments' checks call healthy brokers unhealthy. */
+const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeState> => {
+  const health = hasProcess(container) ? container.inspected.State.Health?.Status : undefined
+  const by = health === undefined ? INSPECT_SOURCE : `${INSPECT_SOURCE} (its health check says ${health})`
+  if (frozen && container.status === 'running') return known('paused', `process ${container.inspected.State.Pid} is stopped (SIGSTOP)`)
+  const state = STATE_BY_STATUS[container.status]
+  return state === undefined ? unknown(`the engine calls it ${container.status}`, by) : known(state, by)
+}
+
+const getWaitingReason = (container: DockerContainer, all: readonly DockerContainer[]): ClusterNode['waiting'] => {
+  const { State: state, RestartCount: restarts } = container.inspected
+  if (container.status === 'restarting')
+    return known({ reason: 'Restarting', message: `it exited with ${state.ExitCode}; ${restarts} restarts so far` }, INSPECT_SOURCE)
+  if (container.status === 'removing') return known({ reason: 'Removing', message: 'its container is being removed' }, INSPECT_SOURCE)
+  if (hasProcess(container) && isCutOffFromPeers(container, all)) {
+    const own = listContainerNetworks(container)
+    const message = own.length === 0 ? 'it is on no network' : `it is on ${own.join(', ')}, but its peers are on other networks`
+    return known({ reason: 'NoNetwork', message }, INSPECT_SOURCE)
+  }
+  return known(!hasProcess(container) && state.Error !== '' ? { reason: 'StartError', message: state.Error } : null, INSPECT_SOURCE)
+}
+
+/** For a container that runs again, the engine keeps only the time of its last end; its exit code is at most in the events. */
+const readLastExit = async ({ engine, exits }: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<Known<NodeExitStatus | null>> => {
+  const { State: state } = container.inspected
+  if (container.finishedAt === null) return known(null, `${INSPECT_SOURCE}: it never ended`)
+  if (!hasProcess(container)) return known(toContainerExitStatus(state.ExitCode, state.OOMKilled), INSPECT_SOURCE)
+  const uid = getContainerUid(container) ?? ''
+  const exit = exits.get(uid) ?? (await findPreviousExit(engine, container, signal))
+  if (exit === null) return unknown('the engine no longer remembers how its last run ended', 'docker events')
+  exits.set(uid, exit)
+  return known(exit, 'docker events')
+}
+
+const SWARM_SERVICE_LABEL = 'com.docker.swarm.service.name'
+
+const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
+  const service = labels[SWARM_SERVICE_LABEL]
+  return service === undefined ? null : { name: 'Docker Swarm', minds: 'restart', instead: `docker service update --force ${shellQuote(service)}`, pause: null }
+}
+
+export interface ComposeSnapshot {
+  readonly engine: DockerEngine
+  readonly all: readonly DockerContainer[]
+  readonly wanted: Known<readonly ComposeService[]>
+  readonly node: { readonly name: string; readonly reachesContainers: boolean }
+  readonly disk: (container: DockerContainer, node: string, signal: AbortSignal) => Promise<ContainerDisk>
+  /** How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes. */
+  readonly exits: Map<string, NodeExitStatus>
+}
+
+/** Where kdr can reach only published ports, the addresses advertised for them come first. */
+const listAddresses = ({ env, roles, service }: DockerContainer, reachesContainers: boolean): readonly string[] => {
+  const all = listNodeAddresses(env, roles, service)
+  const isPublished = (address: string) => isLoopbackHost(address.slice(0, address.lastIndexOf(':')))
+  return reachesContainers ? all : [...all.filter(isPublished), ...all.filter((address) => !isPublished(address))]
+}
+
+const getWorkload = ({ wanted }: ComposeSnapshot): ClusterNode['workload'] =>
+  wanted.known ? known(null, 'Docker has none') : unknown(`kdr cannot see services without a container: ${wanted.why}`, wanted.by)
+
+const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Known<NodeSettings> =>
+  readContainerSettings(roles, {
+    variable: (name) => env.get(name),
+    mounts: (inspected.Mounts ?? []).map(({ Destination }) => Destination),
+    args: [inspected.Path, ...inspected.Args],
+    unread: [],
+  })
+
+const getZooKeeperConnect = ({ env, roles, inspected }: DockerContainer): Pick<ClusterNode, 'zookeeperConnect'> => {
+  const found = roles.includes('broker') ? findZooKeeperConnect(env, inspected.Args) : null
+  return found === null ? {} : { zookeeperConnect: found }
+}
+
+const buildSharedFields = (snapshot: ComposeSnapshot): SharedNodeFields => ({
+  node: known(snapshot.node.name, 'docker info'),
+  nodeTrouble: known(null, 'the engine answers'),
+  disruption: known(null, 'Docker has no disruption budgets'),
+  workload: getWorkload(snapshot),
+  signals: unknown('logs were not read', INSPECT_SOURCE),
+})
+
+const getStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
+  if (!hasProcess(container)) return known(null, INSPECT_SOURCE)
+  return container.startedAt === null ? unknown('it runs, but the engine does not say since when', INSPECT_SOURCE) : known(container.startedAt, INSPECT_SOURCE)
+}
+
+const checkAddressReuse = async (
+  { engine, all }: ComposeSnapshot,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<Pick<ClusterNode, 'addressTaken'>> => {
+  if (hasProcess(container) || !container.roles.includes('broker')) return {}
+  const remaining = computeStaleDnsWindow(container, all, await engine.now(signal))
+  return remaining === 0 ? {} : { addressTaken: remaining }
+}
+
+const readContainerNode = async (snapshot: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<ClusterNode> => {
+  const [{ id, volumes }, lastExit, frozen, taken] = await Promise.all([
+    snapshot.disk(container, snapshot.node.name, signal),
+    readLastExit(snapshot, container, signal),
+    isContainerFrozen(snapshot.engine, container, signal),
+    checkAddressReuse(snapshot, container, signal),
+  ])
+  return {
+    ...buildSharedFields(snapshot),
+    name: container.name,
+    roles: container.roles,
+    id,
+    uid: known(getContainerUid(container), INSPECT_SOURCE),
+    state: toNodeState(container, frozen),
+    startedAt: getStartTime(container),
+    restarts: known(container.inspected.RestartCount, INSPECT_SOURCE),
+    lastExit,
+    waiting: getWaitingReason(container, snapshot.all),
+    revives: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
+    addresses: listAddresses(container, snapshot.node.reachesContainers),
+    volumes,
+    configured: getConfiguredSettings(container),
+    ...getZooKeeperConnect(container),
+    ...taken,
+    owner: known(findSwarmOwner(container), 'container labels'),
+  }
+}
+
+/** All nodes, sorted by name: containers, running or not, and services that lost their container. */
+export const listDockerNodes = async (snapshot: ComposeSnapshot, signal: AbortSignal): Promise<readonly ClusterNode[]> => {
+  const present = snapshot.all.map((container) => readContainerNode(snapshot, container, signal))
+  const absent = findAbsentServices(snapshot.wanted, snapshot.all).map((service) =>
+    readAbsentNode(snapshot.engine, service, buildSharedFields(snapshot), signal),
+  )
+  const nodes = await Promise.all([...present, ...absent])
+  return nodes.sort((x, y) => x.name.localeCompare(y.name, 'en', { numeric: true }))
+}
+
+// How Docker runs the containers that keep data: time to stop, memory limit and restart policy, with the setting that changes each.
+
+/** Docker's own, where neither the container nor its image sets one. */
+const DEFAULT_STOP_SECONDS = 10
+
+/** `formatDocker` formats a docker command line for this engine. */
+export const listDockerPrecautions = (all: readonly DockerContainer[], formatDocker: (...words: readonly string[]) => string): readonly NodePrecautions[] =>
+  all
+    .filter(({ roles }) => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper'))
+    .map(({ name, service, env, roles, inspected }): NodePrecautions => {
+      const { StopTimeout: stop } = inspected.Config as { readonly StopTimeout?: number | null }
+      const { Memory: limit = 0 } = inspected.HostConfig
+      return {
+        member: name,
+        grace: known(seconds(stop ?? DEFAULT_STOP_SECONDS), INSPECT_SOURCE),
+        heap: known(resolveMaxHeapBytes(env.get('KAFKA_HEAP_OPTS'), roles), INSPECT_SOURCE),
+        memory: known(limit === 0 ? null : limit, INSPECT_SOURCE),
+        // `on-failure` does not count for a stop of the engine.
+        boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
+        remedies: {
+          grace: { words: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
+          memory: { words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`, commands: [] },
+          restart: {
+            words: `set restart: unless-stopped of service ${service}, for the next container, too`,
+            commands: [formatDocker('update', '--restart', 'unless-stopped', name)],
+          },
+        },
+      }
+    })

@@ -1,0 +1,369 @@
+// Rebuilds a compose project's cluster on empty disks: first containers and volumes, then the quorum, and the brokers
+// once the quorum has a leader. Killed at any moment and called again, it continues with the remaining nodes.
+// Data of the old cluster must never meet a new quorum.
+import { createHash } from 'node:crypto'
+import { existsSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { KdrError, usageError } from '../../errors.ts'
+import { classifyZooKeeperFiles, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { known, unknown } from '../../model/known.ts'
+import type { ClusterNode, NodeVolume } from '../../model/node.ts'
+import type { DeploymentChange, DeploymentPlan, UnusedVolume } from '../../model/rebuild.ts'
+import type { DeployRequest } from '../../ports/platform.ts'
+import type { DirectoryReader } from '../nodes/data-folders.ts'
+import { detectNodeRoles, findConfiguredNodeId, getMetadataLogDir, listNodeDataPaths } from '../nodes/environment.ts'
+import type { DockerRebuildContext } from './applications.ts'
+import type { ComposeClient, ComposeService } from './compose.ts'
+import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
+import { startContainer, waitForComposeServices } from './control.ts'
+import type { DockerEngine } from './engine.ts'
+import { type ComposeSnapshot, findAbsentServices, listDockerNodes } from './nodes.ts'
+import { isMarkerVolume, readRebuildMarkers, removeRebuildingMarker, writeRebuildingMarker } from './rebuild-markers.ts'
+import { isInsideMountPath, listContainerDataPaths, openContainerReader, openVolumeReader } from './volumes.ts'
+
+/** A node of the cluster, as its files and the engine describe it. */
+interface DockerRebuildNode {
+  readonly wanted: ComposeService
+  readonly member: ClusterNode
+  readonly container: DockerContainer | null
+}
+
+/** A partition's folder. The quorum's own log does not count: it exists from the first start on. */
+const isPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && name !== METADATA_LOG_DIR
+
+const isProvenEmpty = ({ state }: NodeVolume): boolean => state.known && state.value !== 'intact'
+
+/**
+ * A cluster that is being rebuilt has no topics yet, so a partition on a disk came later or from
+ * elsewhere. An unreadable disk counts as one with a partition.
+ */
+const hasOnlyRebuildData = async (engine: DockerEngine, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<boolean> => {
+  const own = nodes.map(async ({ container, member }) => {
+    if (container === null) return member.volumes.every(isProvenEmpty)
+    if (!member.roles.includes('broker')) return true
+    const names = await Promise.all(
+      listContainerDataPaths(container).map(async (path) =>
+        (await openContainerReader(engine, container, path, signal)).names(path, isPartitionFolder).catch(() => ['unread-0']),
+      ),
+    )
+    signal.throwIfAborted()
+    return !names.some((each) => each?.some(isPartitionFolder) === true)
+  })
+  return (await Promise.all(own)).every(Boolean)
+}
+
+/** The operator may name a lost disk by its node, its broker id or its volume. */
+const isDeclaredLost = ({ member: { name, id, roles } }: DockerRebuildNode, { backing }: NodeVolume, lost: readonly string[]): boolean =>
+  lost.includes(name) || (roles.includes('broker') && id.known && lost.includes(String(id.value))) || (backing !== null && lost.includes(backing.claim))
+
+const oldDataError = ({ member }: DockerRebuildNode, { path, backing }: NodeVolume, why: string, hint: string): KdrError =>
+  new KdrError(`${path} of ${member.name}${backing === null ? '' : ` (${backing.claim})`} ${why}`, { code: 'old-data', exit: 'refused', hint })
+
+/** Throws `old-data`, exit refused. `--gone` counts only for a disk that kdr cannot read, never against visible data. */
+const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
+  const disks = nodes.flatMap((node) => node.member.volumes.map((volume) => ({ node, volume })))
+  for (const { node, volume } of disks) {
+    const { state } = volume
+    if (state.known) continue
+    const isUnreadable = node.container === null || mayBeUnmounted(state)
+    if (isUnreadable && isDeclaredLost(node, volume, lost)) continue
+    throw oldDataError(
+      node,
+      volume,
+      `may hold data: ${state.why}`,
+      `Attach its disk${isUnreadable ? `; if it is lost for good: --gone ${shellQuote(node.member.name)}` : ', or an empty one in its place'}`,
+    )
+  }
+  // Where no disk is empty, none is created: these are the nodes of one cluster, and they only need a start.
+  const old = disks.some(({ volume }) => isProvenEmpty(volume)) ? disks.find(({ volume }) => volume.state.known && !isProvenEmpty(volume)) : undefined
+  if (old !== undefined)
+    throw oldDataError(
+      old.node,
+      old.volume,
+      'holds data',
+      'kdr diagnose shows how to keep the data. If you do not need it, remove the container and the volume',
+    )
+}
+
+/** Throws `still-running`, exit refused: a running node would write the old cluster's state to the new disks. */
+const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
+  const found = nodes.find(({ container, member }) => container !== null && hasProcess(container) && member.volumes.some(isProvenEmpty))
+  if (found === undefined) return
+  throw new KdrError(`${found.member.name} still runs, though its disk is lost`, {
+    code: 'still-running',
+    exit: 'refused',
+    hint: `Stop it first: docker stop ${shellQuote(found.member.name)}`,
+  })
+}
+
+// The plan of a rebuild: the services of the compose files that are brokers, controllers or ZooKeeper servers.
+
+interface ComposeDeployment {
+  readonly compose: ComposeClient
+  readonly snapshot: ComposeSnapshot
+  readonly nodes: readonly DockerRebuildNode[]
+  readonly plan: DeploymentPlan
+}
+
+/** In compose's own order. */
+const DEFAULT_COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+
+/** For a folder, the files that compose itself would take. */
+const resolveComposeFiles = (path: string): readonly string[] => {
+  if (!existsSync(path) || !statSync(path).isDirectory()) return [path]
+  const file = DEFAULT_COMPOSE_FILES.find((name) => existsSync(join(path, name)))
+  if (file === undefined) throw usageError(`${path} has no compose file`, 'Name the file itself', 'bad-deployment')
+  const override = file.replace(/\.(\w+)$/, '.override.$1')
+  return [file, override].map((name) => join(path, name)).filter((each) => existsSync(each))
+}
+
+const isClusterService = ({ env }: ComposeService): boolean =>
+  detectNodeRoles(env).some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
+
+const isDown = ({ container }: DockerRebuildNode): boolean => container === null || !(hasProcess(container) || container.status === 'restarting')
+
+const SECRET_KEY_PATTERN = /pass|secret|key|token|credential|jaas|auth/i
+
+/** What changes for a container that is recreated. Values that may be secrets are not shown. */
+const diffContainer = ({ wanted, container }: DockerRebuildNode): readonly string[] => {
+  if (container === null) return []
+  const image = container.inspected.Config.Image
+  const changed = [...wanted.env].filter(([key, value]) => container.env.get(key) !== value)
+  const formatVariable = (key: string, value: string) => `${key}=${SECRET_KEY_PATTERN.test(key) ? '(not shown)' : value}`
+  return [
+    ...(image === wanted.image ? [] : [`-image: ${image}`, `+image: ${wanted.image}`]),
+    ...changed.flatMap(([key, value]) => {
+      const before = container.env.get(key)
+      return [...(before === undefined ? [] : [`-${formatVariable(key, before)}`]), `+${formatVariable(key, value)}`]
+    }),
+  ]
+}
+
+const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
+  const { member, container } = node
+  if (!isDown(node)) return []
+  const gone = member.volumes.flatMap(({ state, backing }) => (state.known && state.value === 'gone' && backing !== null ? [backing.claim] : []))
+  return [
+    ...[...new Set(gone)].map((volume): DeploymentChange => ({ what: `volume ${volume}`, change: 'create', diff: [] })),
+    { what: `node ${member.name}`, change: container === null ? 'create' : 'change', diff: diffContainer(node) },
+  ]
+}
+
+/** Refuses when an external volume is gone: compose creates only its own volumes. */
+const requireExternalVolumes = (nodes: readonly DockerRebuildNode[]): void => {
+  for (const { wanted, member } of nodes) {
+    const lost = wanted.volumes.find(
+      ({ volume, external }) => external && member.volumes.some(({ name, state }) => name === volume && state.known && state.value === 'gone'),
+    )
+    if (lost === undefined) continue
+    const why = `volume ${lost.volume} of ${member.name} is gone, and compose does not create it, because the files declare it external`
+    throw usageError(why, `Create it as it was: docker volume create ${shellQuote(lost.volume)}`, 'no-deployment')
+  }
+}
+
+/** The same before, during and after a rebuild: it covers the service definitions, not the progress of the rebuild. */
+const computeDigest = (services: readonly ComposeService[]): string =>
+  createHash('sha256')
+    .update(JSON.stringify(services.map(({ service, definition }) => [service, definition]).sort()))
+    .digest('hex')
+
+/** Throws `no-deployment`, `bad-deployment`, both exit usage. */
+export const readComposeDeployment = async (
+  { engine, project, readSnapshot, getCompose }: DockerRebuildContext,
+  files: readonly string[],
+  signal: AbortSignal,
+): Promise<ComposeDeployment> => {
+  const paths = files.flatMap(resolveComposeFiles)
+  const compose = getCompose(project, paths)
+  const current = await readSnapshot(signal)
+  const wanted = paths.length === 0 ? current.wanted : await compose.readServices(current.all, signal)
+  if (!wanted.known) {
+    const hint = 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
+    throw usageError(`cannot read the compose files of ${project}: ${wanted.why}`, hint, paths.length === 0 ? 'no-deployment' : 'bad-deployment')
+  }
+  const services = wanted.value.filter(isClusterService)
+  const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
+  if (services.length === 0)
+    throw usageError(`${source}: no service is a broker, controller or ZooKeeper server`, 'Name the compose file of the cluster', 'bad-deployment')
+  const snapshot = { ...current, wanted }
+  const members = await listDockerNodes(snapshot, signal)
+  const absent = findAbsentServices(wanted, current.all)
+  const nodes = services.flatMap((service): readonly DockerRebuildNode[] => {
+    const container = absent.includes(service) ? null : (current.all.find((each) => each.service === service.service) ?? null)
+    const member = members.find(({ name }) => name === (container?.name ?? service.name))
+    return member === undefined ? [] : [{ wanted: service, member, container }]
+  })
+  requireExternalVolumes(nodes)
+  const { rebuilding } = await readRebuildMarkers(engine, project, signal)
+  const begun = rebuilding && (await hasOnlyRebuildData(engine, nodes, signal))
+  const changes = nodes.flatMap(listChanges)
+  // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
+  const remaining: readonly DeploymentChange[] =
+    begun && changes.length === 0 ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }] : []
+  return {
+    compose,
+    snapshot,
+    nodes,
+    plan: { source, digest: computeDigest(services), changes: [...changes, ...remaining], ...(begun ? { begun: true as const } : {}) },
+  }
+}
+
+/** Voters store the leader they follow (QuorumStateStore), ZooKeeper servers the epoch of each election (QuorumPeer). */
+const hasElected = async (engine: DockerEngine, { container }: DockerRebuildNode, isStandalone: boolean, signal: AbortSignal): Promise<boolean> => {
+  if (container === null) return false
+  const read = async (path: string, file: string) => (await openContainerReader(engine, container, path, signal)).text(`${path}/${file}`)
+  const paths = listContainerDataPaths(container)
+  if (!container.roles.includes('zookeeper')) {
+    const folder = getMetadataLogDir(container.env) ?? paths[0] ?? ''
+    return /"leaderId":\d/.test((await read(folder, `${METADATA_LOG_DIR}/quorum-state`)) ?? '')
+  }
+  // A single ZooKeeper server holds no election.
+  if (isStandalone) return true
+  const epochs = await Promise.all(paths.map((path) => read(path, 'version-2/currentEpoch')))
+  return epochs.some((epoch) => Number(epoch ?? 0) > 0)
+}
+
+const startNodes = async ({ engine }: DockerRebuildContext, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<void> => {
+  const down = nodes.flatMap(({ container }) => (container === null || hasProcess(container) ? [] : [container]))
+  await Promise.all(down.map((container) => startContainer(engine, { name: container.name, uid: null }, container, signal)))
+}
+
+/** Waits for the quorum before it starts brokers: without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */
+const startCluster = async (
+  context: DockerRebuildContext,
+  nodes: readonly DockerRebuildNode[],
+  registered: DeployRequest['registered'],
+  signal: AbortSignal,
+): Promise<void> => {
+  const quorum = nodes.filter(({ member: { roles } }) => roles.includes('zookeeper') || roles.includes('controller'))
+  const brokers = nodes.filter(({ member: { roles } }) => roles.includes('broker'))
+  const names = (some: readonly DockerRebuildNode[]) => some.map(({ wanted }) => wanted.service)
+  await startNodes(context, quorum, signal)
+  for (const node of quorum) await waitForComposeServices(context, names([node]), () => hasElected(context.engine, node, quorum.length === 1, signal), signal)
+  await startNodes(
+    context,
+    brokers.filter((node) => !quorum.includes(node)),
+    signal,
+  )
+  if (registered !== undefined) await waitForComposeServices(context, names(brokers), registered, signal)
+}
+
+/** Creates all containers before any disk is given up: kdr can read a volume only through its container. */
+const createContainers = async (
+  context: DockerRebuildContext,
+  files: readonly string[],
+  deployment: ComposeDeployment,
+  lost: readonly string[],
+  signal: AbortSignal,
+): Promise<ComposeDeployment> => {
+  const begun = deployment.plan.begun === true
+  if (!begun) {
+    refuseOldData(deployment.nodes, lost)
+    refuseSurvivors(deployment.nodes)
+  }
+  const missing = deployment.nodes.filter(({ container }) => container === null || (!begun && !hasProcess(container))).map(({ wanted }) => wanted.service)
+  if (missing.length > 0) await deployment.compose.create(missing, deployment.snapshot.all, signal)
+  const created = await readComposeDeployment(context, files, signal)
+  if (begun) return created
+  refuseOldData(created.nodes, lost)
+  await writeRebuildingMarker(context.engine, context.project, signal)
+  return created
+}
+
+/**
+ * Throws `deployment-changed`, `old-data`, `still-running`, all exit refused; `start-failed`. Does not
+ * start services that use the cluster: their data is not restored yet.
+ */
+export const deployComposeCluster = async (
+  context: DockerRebuildContext,
+  files: readonly string[],
+  { digest, lost = [], registered }: DeployRequest,
+  signal: AbortSignal,
+): Promise<void> => {
+  const deployment = await readComposeDeployment(context, files, signal)
+  if (deployment.plan.digest !== digest) {
+    throw new KdrError(`${deployment.plan.source}: changed since it was shown`, {
+      code: 'deployment-changed',
+      exit: 'refused',
+      hint: 'Run the same command again',
+    })
+  }
+  const { nodes } = await createContainers(context, files, deployment, lost, signal)
+  await startCluster(context, nodes, registered, signal)
+  await removeRebuildingMarker(context.engine, context.project, signal)
+}
+
+// Finds volumes of a compose project that hold a node's data although no container uses them and no service
+// names them. They remain when containers were removed, or when a service or the project was renamed.
+
+interface LooseVolumeContent {
+  readonly what: string
+  /** The id of the node that wrote the data; null: unknown. */
+  readonly id: number | null
+}
+
+const neverStop = () => false
+
+/** null: no data of Kafka or ZooKeeper. Images keep data in the volume's root, or one folder below. */
+const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeContent | null> => {
+  const top = (await reader.names('/', neverStop)) ?? []
+  for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
+    // For a file, `names` throws.
+    const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
+    if (names.includes('meta.properties') && names.some((name) => isPartitionFolder(name) || name.startsWith('__cluster_metadata'))) {
+      const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
+      return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
+    }
+    if (names.includes('version-2') && classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data')
+      return { what: 'it holds the data of a ZooKeeper server', id: null }
+  }
+  return null
+}
+
+/** The service with this node id, and its present data volume; null: no service has this id. */
+const findServiceByNodeId = ({ wanted }: ComposeSnapshot, id: number | null): { readonly service: ComposeService; readonly volume: string } | null => {
+  for (const service of wanted.known && id !== null ? wanted.value : []) {
+    const roles = detectNodeRoles(service.env)
+    const { configured, defaults } = listNodeDataPaths(service.env, roles)
+    const mounted = service.volumes.find(({ path }) => [...configured, ...defaults].some((data) => isInsideMountPath(data, path)))
+    if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined) return { service, volume: mounted.volume }
+  }
+  return null
+}
+
+/** The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes. */
+const formatReattachCommand = (snapshot: ComposeSnapshot, project: string, volume: string, id: number | null): string => {
+  if (!snapshot.wanted.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
+  const target = findServiceByNodeId(snapshot, id)
+  const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
+  return `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ${shellQuote(image)} -a /from/. /to/`
+}
+
+export const findLooseDockerVolumes = async (
+  { engine, project, readSnapshot }: DockerRebuildContext,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const [snapshot, { Volumes: unused }] = await Promise.all([
+    readSnapshot(signal),
+    engine.call('list the volumes that no container uses', signal, (abortSignal) =>
+      engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal }),
+    ),
+  ])
+  const inFiles = new Set(snapshot.wanted.known ? snapshot.wanted.value.flatMap(({ volumes }) => volumes.map(({ volume }) => volume)) : [])
+  const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
+    const owner = labels?.[COMPOSE_PROJECT_LABEL]
+    return !isMarkerVolume(labels) && !inFiles.has(name) && (owner === project || (owner === undefined && name.startsWith(`${project}_`)))
+  })
+  const results = own.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
+    const by = `docker volume inspect ${name}`
+    const reader = await openVolumeReader(engine, name, '/', signal)
+    if (reader === null) {
+      const why = 'no container uses it, and kdr can read it only through a container'
+      return [{ name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) }]
+    }
+    const data = await identifyVolumeData(reader)
+    return data === null ? [] : [{ name, what: data.what, state: known('intact', by), giveBack: formatReattachCommand(snapshot, project, name, data.id) }]
+  })
+  return (await Promise.all(results)).flat()
+}

@@ -1,0 +1,160 @@
+// Sends one HTTP request to one address, over the platform's own connections. It follows no redirect, does not retry
+// and keeps no connection. The adapter of each service interprets the responses.
+import { request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http'
+import { isIP, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { connect as connectTls } from 'node:tls'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { ServiceProbe } from '../../ports/services.ts'
+import { formatDuration, type Millis } from '../../units.ts'
+
+export interface HttpConnection {
+  readonly dial: (host: string, port: number) => Duplex
+  /** PEM; null: the system's authorities. */
+  readonly ca: string | null
+  readonly auth: { readonly username: string; readonly password: string } | null
+  /** The idle timeout, before and during a response: a large response may take longer while data arrives. */
+  readonly timeout: Millis
+}
+
+interface HttpRequest {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  readonly path: string
+  readonly accept: string
+  readonly body?: { readonly type: string; readonly json: unknown }
+}
+
+export interface HttpResponse {
+  readonly status: number
+  readonly text: string
+}
+
+/** No real answer is larger. Without a limit, an endless answer would fill the memory. */
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
+
+const getPort = ({ port, protocol }: URL): number => (port === '' ? (protocol === 'https:' ? 443 : 80) : Number(port))
+
+/** On some platforms the stream is no net.Socket, but Node's HTTP client needs only what a Duplex has. */
+const asSocket = (stream: Duplex): Socket => stream as Socket
+
+/** Verifies TLS against the requested name, also if the connection goes through a tunnel. */
+const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
+  const host = url.hostname.replace(/^\[|\]$/g, '')
+  const stream = dial(host, getPort(url))
+  if (url.protocol !== 'https:') return stream
+  const secure = connectTls({
+    socket: stream,
+    host,
+    ...(isIP(host) === 0 ? { servername: host } : {}),
+    ...(ca === null ? {} : { ca }),
+    rejectUnauthorized: true,
+  })
+  // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
+  stream.on('error', (error) => secure.destroy(error))
+  return secure
+}
+
+const buildHeaders = ({ accept, body }: HttpRequest, payload: Buffer | null, { auth }: HttpConnection): Record<string, string | number> => ({
+  accept,
+  connection: 'close',
+  ...(payload === null || body === undefined ? {} : { 'content-type': body.type, 'content-length': payload.length }),
+  ...(auth === null ? {} : { authorization: `Basic ${Buffer.from(`${auth.username}:${auth.password}`).toString('base64')}` }),
+})
+
+/** Only this proves that no program listens. An unknown name or a missing route says nothing about the service. */
+const REFUSED_PATTERN = /ECONNREFUSED/
+
+const readResponse = (url: URL, response: IncomingMessage, name: string, resetTimeout: () => void): Promise<HttpResponse> =>
+  new Promise((resolve, reject) => {
+    const chunks: Buffer[] = []
+    let size = 0
+    const failed = (message: string, cause?: unknown) => reject(new KdrError(`${url.origin} ${message}`, { code: `${name}-failed`, cause }))
+    response.on('data', (chunk: Buffer) => {
+      resetTimeout()
+      chunks.push(chunk)
+      size += chunk.length
+      if (size > MAX_RESPONSE_BYTES) failed('sends an endless answer')
+    })
+    response.on('end', () => resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }))
+    // The service answers, so it runs: a broken answer proves no more than that.
+    response.on('error', (cause) => failed(`cut its answer short: ${errorMessage(cause)}`, cause))
+  })
+
+const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => {
+  if (cause instanceof KdrError) return cause
+  const text = `${cause instanceof Error && 'code' in cause ? String(cause.code) : ''} ${errorMessage(cause)}`
+  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, {
+    code: `${name}-${REFUSED_PATTERN.test(text) ? 'unreachable' : 'failed'}`,
+    cause,
+  })
+}
+
+/**
+ * `baseUrl`: `http://host:port`, perhaps with the service's path. `name`: the kind of service, for error codes: `<name>-unreachable` (no program listens),
+ * `<name>-silent`, `<name>-failed` (TLS, a broken or endless response). Throws the signal's reason once it is aborted.
+ */
+export const sendHttpRequest = (
+  name: string,
+  baseUrl: string,
+  outgoing: HttpRequest,
+  connection: HttpConnection,
+  signal: AbortSignal,
+): Promise<HttpResponse> => {
+  signal.throwIfAborted()
+  const url = new URL(`${baseUrl.replace(/\/+$/, '')}${outgoing.path}`)
+  const payload = outgoing.body === undefined ? null : Buffer.from(JSON.stringify(outgoing.body.json))
+  return new Promise<HttpResponse>((resolve, reject) => {
+    let stream: Duplex | null = null
+    const options: RequestOptions = {
+      method: outgoing.method,
+      host: url.hostname,
+      port: getPort(url),
+      path: `${url.pathname}${url.search}`,
+      headers: buildHeaders(outgoing, payload, connection),
+      createConnection: () => {
+        stream = openStream(url, connection)
+        // Errors after the end come from closing the connection and do not matter.
+        stream.on('error', () => {})
+        return asSocket(stream)
+      },
+    }
+    const request = httpRequest(options)
+    const timeoutError = new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, { code: `${name}-silent` })
+    const end = (settle: () => void) => {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', abort)
+      settle()
+      request.destroy()
+      stream?.destroy()
+    }
+    const fail = (error: unknown) => end(() => reject(error))
+    const abort = () => fail(signal.reason)
+    const onTimeout = () => fail(timeoutError)
+    let timer = setTimeout(onTimeout, connection.timeout)
+    const resetTimeout = () => {
+      clearTimeout(timer)
+      timer = setTimeout(onTimeout, connection.timeout)
+    }
+    signal.addEventListener('abort', abort, { once: true })
+    request.on('error', (cause) => fail(toConnectionError(url, name, cause)))
+    request.on('response', (response) => {
+      resetTimeout()
+      readResponse(url, response, name, resetTimeout).then((answer) => end(() => resolve(answer)), fail)
+    })
+    request.end(payload ?? undefined)
+  })
+}
+
+// Probes applications by the URLs in the configuration. kdr reads only the status of their responses.
+
+export const openServiceProbe = (connection: HttpConnection): ServiceProbe => {
+  const fetchStatus = async (url: string, request: Omit<HttpRequest, 'path' | 'accept'>, signal: AbortSignal): Promise<number> => {
+    const { origin, pathname, search } = new URL(url)
+    const { status } = await sendHttpRequest('service', origin, { ...request, path: `${pathname}${search}`, accept: '*/*' }, connection, signal)
+    return status
+  }
+  return {
+    health: (url, signal) => fetchStatus(url, { method: 'GET' }, signal),
+    send: (url, event, signal) => fetchStatus(url, { method: 'POST', body: { type: 'application/json', json: event } }, signal),
+  }
+}

@@ -1,0 +1,147 @@
+// Queries to each single broker: pings, log directories, and the release and certificate that a connection shows.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { LogDir } from '../../../model/survey.ts'
+import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
+import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
+import type { ApiVersionRanges } from '../connection/kafkajs.ts'
+import { Metadata } from '../messages/metadata.ts'
+import { DescribeLogDirs } from '../messages/topics.ts'
+import { formatKafkaError, getKafkaErrorName } from '../protocol/error-codes.ts'
+
+/** An error that Kafka itself answered: for example, a listener without SASL answers a login with ILLEGAL_SASL_STATE. */
+const isProtocolError = (error: unknown): boolean => error instanceof KdrError && error.cause instanceof Error && error.cause.name === 'KafkaJSProtocolError'
+
+/** A refused login comes after an answer to ApiVersions: the broker is ready. A failed TLS handshake proves nothing: `silent`. */
+const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
+  const detail = errorMessage(error)
+  const code = error instanceof KdrError ? error.code : ''
+  if (isProtocolError(error) && code !== 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
+  if (code === 'closed') throw error
+  if (code === 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail }
+  return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
+}
+
+interface PingAttempt {
+  readonly ping: BrokerPing
+  /** Whether the connection broke: on an old connection, no error then proves anything. */
+  readonly broke: boolean
+}
+
+/** A broker does not report its own id; it is the broker that advertises this endpoint. */
+const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<PingAttempt> => {
+  try {
+    const { brokers, controllerId } = await cluster.ask(endpoint, PING_LANE, Metadata, [], signal)
+    const id = brokers.find((broker) => formatBrokerEndpoint(broker) === endpoint)?.id ?? null
+    // A broker lists no broker, either, on a listener that it does not advertise. But then it knows the controller.
+    const uninformed = brokers.length === 0 && controllerId < 0 ? { uninformed: true as const } : {}
+    return { ping: { endpoint, answer: 'ready', id, ...uninformed, detail: 'answered ApiVersions and Metadata' }, broke: false }
+  } catch (error) {
+    signal.throwIfAborted()
+    const broke = error instanceof KdrError && (error.code === 'broker-refused' || error.code === 'broker-unreachable')
+    return { ping: toFailedPing(endpoint, error), broke }
+  }
+}
+
+/** Retries after a broken connection: only a failed new connection proves that no program listens. */
+export const pingBrokers = (cluster: ClusterClient, endpoints: readonly string[], signal: AbortSignal): Promise<readonly BrokerPing[]> =>
+  Promise.all(
+    endpoints.map(async (endpoint) => {
+      signal.throwIfAborted()
+      const first = await pingOnce(cluster, endpoint, signal)
+      return (first.broke ? await pingOnce(cluster, endpoint, signal) : first).ping
+    }),
+  )
+
+const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Number(bytes))
+
+const readBrokerLogDirs = async (
+  cluster: ClusterClient,
+  broker: number,
+  endpoint: string | undefined,
+  signal: AbortSignal,
+): Promise<Known<readonly LogDir[]>> => {
+  if (endpoint === undefined) return unknown(`broker ${broker} is not registered`, 'Metadata')
+  const source = `DescribeLogDirs from ${endpoint}`
+  try {
+    const { error, dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'none', signal)
+    if (error !== 0) return unknown(formatKafkaError(error), source)
+    const rows = dirs.map((dir) => ({
+      path: dir.path,
+      error: dir.error === 0 ? null : getKafkaErrorName(dir.error),
+      usableBytes: toByteCount(dir.usableBytes),
+      totalBytes: toByteCount(dir.totalBytes),
+    }))
+    return known(rows, source)
+  } catch (error) {
+    signal.throwIfAborted()
+    return unknown(errorMessage(error), source)
+  }
+}
+
+/** Throws `no-broker-answered` only when kdr cannot find out where the brokers are. */
+export const describeLogDirs = async (
+  cluster: ClusterClient,
+  brokers: readonly number[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
+  const endpoints = await cluster.registered(signal)
+  return new Map(await Promise.all(brokers.map(async (id) => [id, await readBrokerLogDirs(cluster, id, endpoints.get(id), signal)] as const)))
+}
+
+/** Bytes of each partition on its largest replica, from the brokers that answer. */
+export const readPartitionSizes = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<string, number>> => {
+  const sizes = new Map<string, number>()
+  const endpoints = await cluster.registered(signal)
+  await Promise.all(
+    Array.from(endpoints.values(), async (endpoint) => {
+      const { dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(() => {
+        signal.throwIfAborted()
+        return { dirs: [] }
+      })
+      for (const { topics, sizes: all } of dirs)
+        for (const [at, topic] of topics.entries()) {
+          const rows = all[at] ?? []
+          for (let row = 0; row < rows.length; row += 2) {
+            const key = `${topic}-${rows[row]}`
+            sizes.set(key, Math.max(sizes.get(key) ?? 0, rows[row + 1] ?? 0))
+          }
+        }
+    }),
+  )
+  return sizes
+}
+
+const [PRODUCE_API_KEY, FETCH_API_KEY, LIST_OFFSETS_API_KEY] = [0, 1, 2]
+
+/**
+ * The newest release that offers no more than these API versions, by ApiKeys of each release. Releases with the same versions cannot be told apart: 3.1 to 3.4,
+ * 3.5 and 3.6. null: 4.2 or later.
+ */
+export const inferKafkaRelease = (versions: ApiVersionRanges): string | null => {
+  const offers = (api: number, version: number): boolean => (versions[api]?.maxVersion ?? -1) >= version
+  if (offers(LIST_OFFSETS_API_KEY, 11)) return null
+  if (offers(PRODUCE_API_KEY, 12)) return offers(PRODUCE_API_KEY, 13) ? '4.1' : '4.0'
+  if (offers(FETCH_API_KEY, 17)) return '3.9'
+  if (offers(PRODUCE_API_KEY, 10)) return offers(PRODUCE_API_KEY, 11) ? '3.8' : '3.7'
+  if (offers(FETCH_API_KEY, 13)) return offers(FETCH_API_KEY, 15) ? '3.6' : '3.4'
+  return offers(LIST_OFFSETS_API_KEY, 7) ? '3.0' : '2.8'
+}
+
+const readBrokerFacts = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<BrokerServerInfo>> => {
+  const by = `ApiVersions from ${endpoint}`
+  try {
+    const link = cluster.link(endpoint, PING_LANE)
+    const versions = await link.versions(signal)
+    return known({ release: inferKafkaRelease(versions), certificateUntil: link.certificateUntil }, by)
+  } catch (error) {
+    signal.throwIfAborted()
+    return unknown(errorMessage(error), by)
+  }
+}
+
+/** Throws `no-broker-answered`. */
+export const readAllBrokerFacts = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>> => {
+  const brokers = await cluster.registered(signal)
+  return new Map(await Promise.all(Array.from(brokers, async ([id, endpoint]) => [id, await readBrokerFacts(cluster, endpoint, signal)] as const)))
+}

@@ -1,0 +1,183 @@
+// What only the controller knows or does: the KRaft quorum and its voters, leader elections and reassignments.
+// kdr sends each change once. A vote belongs to a disk (KIP-853): kdr removes a lost disk's and adds its replacement's.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { formatPartition, type OngoingReassignment } from '../../../model/partitions.ts'
+import type { QuorumVoter } from '../../../model/quorum.ts'
+import type { KafkaWriter, QuorumState, TopicPartition } from '../../../ports/kafka.ts'
+import type { Millis } from '../../../units.ts'
+import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
+import type { BrokerLink } from '../connection/link.ts'
+import { CONTROLLER_TIMEOUT_MS } from '../connection/routing.ts'
+import { collectResponses } from '../connection/timeouts.ts'
+import {
+  AddRaftVoter,
+  ApiVersionsMetadataOffset,
+  DescribeQuorum,
+  DescribeQuorumV2,
+  type QuorumReplica,
+  type QuorumResponse,
+  type QuorumResponseV2,
+  RemoveRaftVoter,
+} from '../messages/quorum.ts'
+import { AlterPartitionReassignments, ElectLeaders, ListPartitionReassignments } from '../messages/topics.ts'
+import { getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
+
+/** With the directory ids of the voters' disks, where the controllers know them. */
+const requestQuorum = async (link: BrokerLink, signal: AbortSignal): Promise<QuorumResponse | QuorumResponseV2> =>
+  (await link.offers(DescribeQuorumV2, signal)) ? link.ask(DescribeQuorumV2, null, signal) : link.ask(DescribeQuorum, null, signal)
+
+type VoterDiskFields = Pick<QuorumVoter, 'directoryId' | 'listeners'>
+
+/** A replica's disk and listeners; empty where the answer is from an older version. */
+const getVoterDiskFields = (answer: object, replica: QuorumReplica): VoterDiskFields => {
+  const listeners = 'listeners' in answer && answer.listeners instanceof Map ? (answer as QuorumResponseV2).listeners.get(replica.id) : undefined
+  const { directoryId } = replica
+  return { ...(directoryId === undefined || directoryId === null ? {} : { directoryId }), ...(listeners === undefined ? {} : { listeners }) }
+}
+
+/** Throws Kafka's error by name: VOTER_NOT_FOUND where the disk no longer has a vote. */
+export const removeRaftVoter = async (
+  cluster: ClusterClient,
+  voter: Parameters<NonNullable<KafkaWriter['removeVoter']>>[0],
+  signal: AbortSignal,
+): Promise<void> => {
+  const endpoint = await cluster.controller(signal)
+  const { error, message } = await cluster.ask(endpoint, 'write', RemoveRaftVoter, voter, signal, CONTROLLER_TIMEOUT_MS)
+  throwOnKafkaError(`RemoveRaftVoter of ${voter.id}`, error, message)
+}
+
+/** The leader waits until the new voter has caught up. */
+const ADD_VOTER_TIMEOUT_MS = 30_000
+
+/** Throws Kafka's error by name: DUPLICATE_VOTER where its id still has a vote. */
+export const addRaftVoter = async (cluster: ClusterClient, voter: Parameters<NonNullable<KafkaWriter['addVoter']>>[0], signal: AbortSignal): Promise<void> => {
+  const endpoint = await cluster.controller(signal)
+  const { error, message } = await cluster.ask(endpoint, 'write', AddRaftVoter, { ...voter, timeout: ADD_VOTER_TIMEOUT_MS }, signal, ADD_VOTER_TIMEOUT_MS)
+  throwOnKafkaError(`AddRaftVoter of ${voter.id}`, error, message)
+}
+
+/** How long kdr waits for a newer epoch after the first response. */
+const QUORUM_GRACE_MS = 100
+
+/** The largest time in the answer is the leader's clock at that moment, except for the length of one fetch. */
+export const toQuorumVoters = (
+  answer: Pick<QuorumResponse, 'leaderId' | 'voters'>,
+  replicas: readonly QuorumReplica[] = answer.voters,
+): readonly QuorumVoter[] => {
+  const now = Math.max(...answer.voters.flatMap(({ lastFetch, lastCaughtUp }) => [Number(lastFetch), Number(lastCaughtUp)]))
+  const ago = ({ id }: QuorumReplica, at: bigint): Millis | null => {
+    if (id === answer.leaderId) return 0
+    return at < 0n ? null : now - Number(at)
+  }
+  return replicas.map((voter) => ({
+    id: voter.id,
+    logEndOffset: voter.logEndOffset,
+    lastFetchAgo: ago(voter, voter.lastFetch),
+    lastCaughtUpAgo: ago(voter, voter.lastCaughtUp),
+    ...getVoterDiskFields(answer, voter),
+  }))
+}
+
+/** KRaft before Kafka 3.3 was not ready for production (KIP-833), and its leader does not list its followers (KIP-836). */
+const KRAFT_PREVIEW = 'preview'
+const KRAFT_PREVIEW_MESSAGE = 'KRaft before Kafka 3.3 does not list its controllers: kdr can back up this cluster, but not recover it'
+
+/**
+ * Asks all endpoints. Any broker forwards to the leader; of the controllers, only the leader answers
+ * (KafkaRaftClient.handleDescribeQuorumRequest). null where brokers do not know DescribeQuorum, for
+ * which they would close the connection. Throws `no-quorum-leader`, `kraft-preview`.
+ */
+export const readKraftQuorum = async (cluster: ClusterClient, controllers: readonly string[] | null, signal: AbortSignal): Promise<QuorumState | null> => {
+  signal.throwIfAborted()
+  const reasons: string[] = []
+  const requestOne = async (endpoint: string): Promise<QuorumResponse | typeof KRAFT_PREVIEW | null> => {
+    try {
+      const link = cluster.link(endpoint, 'controller')
+      if (!(await link.offers(DescribeQuorum, signal))) return (await link.newest(DescribeQuorum.key, signal)) < 0 ? null : KRAFT_PREVIEW
+      const answer = await requestQuorum(link, signal)
+      throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
+      return answer
+    } catch (error) {
+      reasons.push(errorMessage(error))
+      throw error
+    }
+  }
+  const answers = await collectResponses((controllers ?? cluster.endpoints()).map(requestOne), QUORUM_GRACE_MS)
+  signal.throwIfAborted()
+  if (answers.length === 0) {
+    throw new KdrError(`no leader of the controller quorum answered: ${reasons.join('; ')}`, { code: 'no-quorum-leader' })
+  }
+  const responses = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
+  if (responses.length === 0 && answers.includes(KRAFT_PREVIEW))
+    throw new KdrError(KRAFT_PREVIEW_MESSAGE, { code: 'kraft-preview', hint: 'Upgrade Kafka to 3.3 or later' })
+  const best = responses.reduce<QuorumResponse | null>((newest, next) => (newest === null || next.leaderEpoch > newest.leaderEpoch ? next : newest), null)
+  if (best === null) return null
+  const { leaderId, leaderEpoch, highWatermark, observers } = best
+  return { leaderId, leaderEpoch, highWatermark, voters: toQuorumVoters(best), observers: toQuorumVoters(best, observers) }
+}
+
+export const readMetadataOffset = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<bigint | null> =>
+  cluster.ask(endpoint, PING_LANE, ApiVersionsMetadataOffset, null, signal)
+
+/** Asks all brokers: in ZooKeeper mode only the controller knows, in KRaft any broker forwards. Throws `no-controller`. */
+export const listActiveReassignments = async (cluster: ClusterClient, timeout: Millis, signal: AbortSignal): Promise<readonly OngoingReassignment[]> => {
+  const { answer } = await cluster.freshest([], signal)
+  const reasons: string[] = []
+  const requestOne = async (endpoint: string): Promise<readonly OngoingReassignment[]> => {
+    try {
+      const { error, message, partitions } = await cluster.ask(endpoint, 'controller', ListPartitionReassignments, { timeout }, signal)
+      throwOnKafkaError(`ListPartitionReassignments of ${endpoint}`, error, message)
+      return partitions
+    } catch (error) {
+      reasons.push(errorMessage(error))
+      throw error
+    }
+  }
+  const [first] = await collectResponses(answer.brokers.map(formatBrokerEndpoint).map(requestOne), 0)
+  signal.throwIfAborted()
+  if (first === undefined) throw new KdrError(`no controller listed the reassignments: ${reasons.join('; ')}`, { code: 'no-controller' })
+  return first
+}
+
+/** Kafka's error name for each partition without an election; ELECTION_NOT_NEEDED (84) where it already has that leader. */
+export const requestLeaderElection = async (
+  cluster: ClusterClient,
+  kind: 'preferred' | 'unclean',
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> => {
+  if (partitions.length === 0) return new Map()
+  const endpoint = await cluster.controller(signal)
+  const request = { kind, partitions, timeout: CONTROLLER_TIMEOUT_MS }
+  const { error, rows } = await cluster.ask(endpoint, 'write', ElectLeaders, request, signal, CONTROLLER_TIMEOUT_MS)
+  cluster.forgetLeaders()
+  throwOnKafkaError(`ElectLeaders at ${endpoint}`, error)
+  return collectRefusals(partitions, rows)
+}
+
+/** A partition that is missing in the answer counts as refused. */
+const collectRefusals = (requested: readonly TopicPartition[], rows: readonly (TopicPartition & { readonly error: number })[]): ReadonlyMap<string, string> => {
+  const answered = new Map(rows.map((row) => [formatPartition(row), row.error]))
+  const errors = requested.map((row) => [formatPartition(row), answered.get(formatPartition(row)) ?? -1] as const)
+  return new Map(errors.filter(([, code]) => code !== 0).map(([name, code]) => [name, getKafkaErrorName(code)]))
+}
+
+/** Kafka's error name for each refused reassignment; NO_REASSIGNMENT_IN_PROGRESS (85) where there is none to cancel. */
+export const alterReassignments = async (
+  cluster: ClusterClient,
+  moves: readonly (TopicPartition & { readonly replicas: readonly number[] | null })[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> => {
+  if (moves.length === 0) return new Map()
+  const endpoint = await cluster.controller(signal)
+  const { error, message, rows } = await cluster.ask(
+    endpoint,
+    'write',
+    AlterPartitionReassignments,
+    { moves, timeout: CONTROLLER_TIMEOUT_MS },
+    signal,
+    CONTROLLER_TIMEOUT_MS,
+  )
+  throwOnKafkaError(`AlterPartitionReassignments at ${endpoint}`, error, message)
+  return collectRefusals(moves, rows)
+}

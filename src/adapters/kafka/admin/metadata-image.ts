@@ -1,0 +1,241 @@
+// The records of the controllers' metadata log, and the state that results from them.
+import { KdrError } from '../../../errors.ts'
+import { WireReader } from '../protocol/wire.ts'
+
+// Records of the controllers' log, as far as they concern partitions, their replicas and their settings.
+// Layouts: Kafka's metadata/src/main/resources/common/metadata, 3.0 to 4.3.
+
+interface ImagePartition {
+  readonly replicas: readonly number[]
+  readonly isr: readonly number[]
+  readonly leader: number
+  readonly leaderEpoch: number
+  readonly elr: readonly number[]
+  readonly lastKnownElr: readonly number[]
+}
+
+/** Fields that are missing stay unchanged. */
+type ImagePartitionChange = Partial<Omit<ImagePartition, 'leaderEpoch'>>
+
+type MetadataRecord =
+  | { readonly kind: 'topic'; readonly name: string; readonly id: string }
+  | { readonly kind: 'topic-removed'; readonly id: string }
+  | { readonly kind: 'partition'; readonly topic: string; readonly index: number; readonly state: ImagePartition }
+  | { readonly kind: 'partition-changed'; readonly topic: string; readonly index: number; readonly change: ImagePartitionChange }
+  /** `topic` empty: for all topics. */
+  | { readonly kind: 'elr-cleared'; readonly topic: string }
+  | { readonly kind: 'config'; readonly type: number; readonly resource: string; readonly key: string; readonly value: string | null }
+  | { readonly kind: 'broker'; readonly id: number; readonly fenced: boolean }
+  | { readonly kind: 'broker-gone'; readonly id: number }
+  | { readonly kind: 'begin' | 'end' | 'abort' }
+
+interface MetadataRecordLayout {
+  /** The newest version that kdr knows: a newer one may have another meaning. */
+  readonly newest: number
+  readonly read: (reader: WireReader, version: number) => MetadataRecord | null
+}
+
+const readTopicId = (reader: WireReader): string => reader.uuid() ?? ''
+
+const readPartitionRecord = (reader: WireReader, version: number): MetadataRecord => {
+  const index = reader.i32()
+  const topic = readTopicId(reader)
+  const [replicas, isr] = [reader.i32s(), reader.i32s()]
+  reader.i32s() // being removed
+  reader.i32s() // being added
+  const [leader, leaderEpoch] = [reader.i32(), reader.i32()]
+  reader.i32() // partition epoch
+  if (version >= 1) reader.array((each) => each.uuid()) // directories
+  let elr: readonly number[] = []
+  let lastKnownElr: readonly number[] = []
+  reader.tagged((tag, field) => {
+    if (tag === 1) elr = field.i32s()
+    if (tag === 2) lastKnownElr = field.i32s()
+  })
+  return { kind: 'partition', topic, index, state: { replicas, isr, leader, leaderEpoch, elr, lastKnownElr } }
+}
+
+const PARTITION_CHANGE_TAGS: Readonly<Record<number, (field: WireReader) => ImagePartitionChange>> = {
+  0: (field) => ({ isr: field.i32s() }),
+  1: (field) => ({ leader: field.i32() }),
+  2: (field) => ({ replicas: field.i32s() }),
+  6: (field) => ({ elr: field.i32s() }),
+  7: (field) => ({ lastKnownElr: field.i32s() }),
+}
+
+const readPartitionChange = (reader: WireReader): MetadataRecord => {
+  const index = reader.i32()
+  const topic = readTopicId(reader)
+  let change: ImagePartitionChange = {}
+  reader.tagged((tag, field) => {
+    change = { ...change, ...PARTITION_CHANGE_TAGS[tag]?.(field) }
+  })
+  return { kind: 'partition-changed', topic, index, change }
+}
+
+const readRegistration = (reader: WireReader, version: number): MetadataRecord => {
+  const broker = reader.i32()
+  if (version >= 2) reader.bool() // a ZooKeeper-mode broker that is being migrated
+  reader.uuid() // incarnation
+  reader.i64() // epoch
+  reader.array((each) => {
+    each.string()
+    each.string()
+    each.i16() // port
+    each.i16() // protocol
+    each.tags()
+  })
+  reader.array((each) => {
+    each.string()
+    each.i16()
+    each.i16()
+    each.tags()
+  })
+  reader.nullableString() // rack
+  return { kind: 'broker', id: broker, fenced: reader.bool() }
+}
+
+const FENCED = 1
+const UNFENCED = -1
+
+const readRegistrationChange = (reader: WireReader): MetadataRecord | null => {
+  const broker = reader.i32()
+  reader.i64() // epoch
+  let fenced = 0
+  reader.tagged((tag, field) => {
+    if (tag === 0) fenced = field.i8()
+  })
+  return fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id: broker, fenced: fenced === FENCED } : null
+}
+
+const RECORD_LAYOUTS: Readonly<Record<number, MetadataRecordLayout>> = {
+  0: { newest: 4, read: readRegistration },
+  1: { newest: 0, read: (reader) => ({ kind: 'broker-gone', id: reader.i32() }) },
+  2: { newest: 0, read: (reader) => ({ kind: 'topic', name: reader.string(), id: readTopicId(reader) }) },
+  3: { newest: 2, read: readPartitionRecord },
+  4: {
+    newest: 0,
+    read: (reader) => ({ kind: 'config', type: reader.i8(), resource: reader.string(), key: reader.string(), value: reader.nullableString() }),
+  },
+  5: { newest: 2, read: readPartitionChange },
+  7: { newest: 0, read: (reader) => ({ kind: 'broker', id: reader.i32(), fenced: true }) },
+  8: { newest: 0, read: (reader) => ({ kind: 'broker', id: reader.i32(), fenced: false }) },
+  9: { newest: 0, read: (reader) => ({ kind: 'topic-removed', id: readTopicId(reader) }) },
+  17: { newest: 3, read: readRegistrationChange },
+  23: { newest: 0, read: () => ({ kind: 'begin' }) },
+  24: { newest: 0, read: () => ({ kind: 'end' }) },
+  25: { newest: 0, read: () => ({ kind: 'abort' }) },
+  28: { newest: 0, read: (reader) => ({ kind: 'elr-cleared', topic: reader.string() }) },
+}
+
+/** null: a record about something else (quotas, ACLs, users, features). Throws `metadata-record-unknown`. */
+export const parseMetadataRecord = (value: Buffer): MetadataRecord | null => {
+  const reader = new WireReader(value)
+  reader.uvarint() // frame version (AbstractApiMessageSerde)
+  const key = reader.uvarint()
+  const version = reader.uvarint()
+  const layout = RECORD_LAYOUTS[key]
+  if (layout === undefined) return null
+  if (version > layout.newest)
+    throw new KdrError(`the controllers' log has record ${key} in version ${version}, but kdr knows only up to version ${layout.newest}`, {
+      code: 'metadata-record-unknown',
+    })
+  return layout.read(reader, version)
+}
+
+// The state that results from the controllers' log: partitions, settings and brokers. It applies each
+// record as the controller does (ReplicationControlManager, ConfigurationControlManager).
+
+interface ImageTopic {
+  readonly id: string
+  readonly name: string
+  readonly partitions: Map<number, ImagePartition>
+}
+
+const RESOURCE_TYPE_TOPIC = 2
+const RESOURCE_TYPE_BROKER = 4
+/** Other settings may hold secrets, so they are dropped. */
+const RETAINED_CONFIG_KEYS = ['min.insync.replicas', 'unclean.leader.election.enable', 'cleanup.policy', 'log.cleanup.policy']
+
+export class MetadataImage {
+  readonly topics = new Map<string, ImageTopic>()
+  /** Unfenced brokers. */
+  readonly registered = new Set<number>()
+  /** By topic name. */
+  readonly #settings = new Map<string, Map<string, string>>()
+  /** By broker id; empty: the default for all brokers. */
+  readonly #brokerSettings = new Map<string, Map<string, string>>()
+  /** Records of an unfinished transaction (KIP-868): they count all together, or not at all. */
+  #open: MetadataRecord[] | null = null
+
+  apply(record: MetadataRecord): void {
+    if (record.kind === 'begin') this.#open = []
+    else if (record.kind === 'abort') this.#open = null
+    else if (record.kind === 'end') {
+      const all = this.#open ?? []
+      this.#open = null
+      for (const each of all) this.#replay(each)
+    } else if (this.#open !== null) this.#open.push(record)
+    else this.#replay(record)
+  }
+
+  /** The topic's own setting, else the brokers' default; null where neither is set, or where one broker's own may override it. */
+  setting(topic: string, key: string): string | null {
+    const own = this.#settings.get(topic)?.get(key)
+    if (own !== undefined) return own
+    const single = [...this.#brokerSettings].some(([name, settings]) => name !== '' && settings.has(key))
+    return single ? null : (this.#brokerSettings.get('')?.get(key) ?? null)
+  }
+
+  #replay(record: MetadataRecord): void {
+    switch (record.kind) {
+      case 'topic':
+        this.topics.set(record.id, { id: record.id, name: record.name, partitions: new Map() })
+        break
+      case 'topic-removed':
+        this.#settings.delete(this.topics.get(record.id)?.name ?? '')
+        this.topics.delete(record.id)
+        break
+      case 'partition':
+        this.topics.get(record.topic)?.partitions.set(record.index, record.state)
+        break
+      case 'partition-changed':
+        this.#change(record)
+        break
+      case 'elr-cleared':
+        for (const topic of this.topics.values()) if (record.topic === '' || record.topic === topic.name) clearElr(topic)
+        break
+      case 'config':
+        this.#configure(record)
+        break
+      case 'broker':
+        if (record.fenced) this.registered.delete(record.id)
+        else this.registered.add(record.id)
+        break
+      case 'broker-gone':
+        this.registered.delete(record.id)
+        break
+    }
+  }
+
+  /** A record that names a leader begins a new epoch, even if the leader stays the same (PartitionRegistration.merge). */
+  #change({ topic, index, change }: Extract<MetadataRecord, { kind: 'partition-changed' }>): void {
+    const partitions = this.topics.get(topic)?.partitions
+    const before = partitions?.get(index)
+    if (partitions === undefined || before === undefined) return
+    partitions.set(index, { ...before, ...change, leaderEpoch: before.leaderEpoch + (change.leader === undefined ? 0 : 1) })
+  }
+
+  #configure({ type, resource, key, value }: Extract<MetadataRecord, { kind: 'config' }>): void {
+    const all = type === RESOURCE_TYPE_TOPIC ? this.#settings : type === RESOURCE_TYPE_BROKER ? this.#brokerSettings : null
+    if (all === null || !RETAINED_CONFIG_KEYS.includes(key)) return
+    const settings = all.get(resource) ?? new Map<string, string>()
+    if (value === null) settings.delete(key)
+    else settings.set(key, value)
+    all.set(resource, settings)
+  }
+}
+
+const clearElr = ({ partitions }: ImageTopic): void => {
+  for (const [index, state] of partitions) partitions.set(index, { ...state, elr: [], lastKnownElr: [] })
+}

@@ -1,0 +1,153 @@
+// The partition table when no broker answers: read from the controllers' own log, record by record. The
+// result is kept, so that the next read only needs newer records, even if the last one ran out of time.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { type Known, known } from '../../../model/known.ts'
+import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
+import type { ControllerMetadata } from '../../../ports/kafka.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import { collectResponses } from '../connection/timeouts.ts'
+import { decodeLogBatches } from '../data/records.ts'
+import { DescribeQuorum, FetchMetadataLog, FetchSnapshot, type RaftSnapshotId } from '../messages/quorum.ts'
+import { throwOnKafkaError } from '../protocol/error-codes.ts'
+import { CLEANUP_POLICY_CONFIG, MIN_ISR_CONFIG, readTopicPolicies, type TopicPolicies, UNCLEAN_ELECTION_CONFIG } from './metadata.ts'
+import { MetadataImage, parseMetadataRecord } from './metadata-image.ts'
+
+const MAX_FETCH_BYTES = 8 * 1024 * 1024
+
+interface RaftLeaderAddress {
+  readonly endpoint: string
+  readonly epoch: number
+}
+
+/** Only the leader answers DescribeQuorum (KafkaRaftClient.handleDescribeQuorumRequest). Throws `no-quorum-leader`. */
+const findRaftLeader = async (cluster: ClusterClient, controllers: readonly string[], signal: AbortSignal): Promise<RaftLeaderAddress> => {
+  const reasons: string[] = []
+  const requestOne = async (endpoint: string): Promise<RaftLeaderAddress> => {
+    try {
+      const answer = await cluster.ask(endpoint, 'controller', DescribeQuorum, null, signal)
+      throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
+      return { endpoint, epoch: answer.leaderEpoch }
+    } catch (error) {
+      reasons.push(errorMessage(error))
+      throw error
+    }
+  }
+  const answers = await collectResponses(controllers.map(requestOne), 0)
+  signal.throwIfAborted()
+  const [first, ...others] = answers
+  if (first === undefined) throw new KdrError(`no leader of the controller quorum answered: ${reasons.join('; ')}`, { code: 'no-quorum-leader' })
+  return others.reduce((best, next) => (next.epoch > best.epoch ? next : best), first)
+}
+
+export class MetadataLogReader {
+  readonly #cluster: ClusterClient
+  #image = new MetadataImage()
+  #offset = 0n
+  #lastEpoch = 0
+  /** One reader at a time, so that each record is applied only once. */
+  #queue: Promise<unknown> = Promise.resolve()
+
+  constructor(cluster: ClusterClient) {
+    this.#cluster = cluster
+  }
+
+  async view(controllers: readonly string[], signal: AbortSignal): Promise<ControllerMetadata> {
+    signal.throwIfAborted()
+    const leader = await findRaftLeader(this.#cluster, controllers, signal)
+    this.#cluster.setQuorumLeader(leader.endpoint)
+    const catchUp = this.#queue.then(() => this.#catchUp(leader, signal))
+    this.#queue = catchUp.catch(() => {})
+    await catchUp
+    return this.#buildView(leader, signal)
+  }
+
+  #restart(): void {
+    this.#image = new MetadataImage()
+    this.#offset = 0n
+    this.#lastEpoch = 0
+  }
+
+  async #catchUp({ endpoint, epoch }: RaftLeaderAddress, signal: AbortSignal): Promise<void> {
+    for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark; ) {
+      const request = { leaderEpoch: epoch, offset: this.#offset, lastEpoch: this.#lastEpoch, maxBytes: MAX_FETCH_BYTES }
+      const answer = await this.#cluster.ask(endpoint, 'fetch', FetchMetadataLog, request, signal)
+      throwOnKafkaError(`Fetch of the controllers' log from ${endpoint}`, answer.error)
+      if (answer.diverged) this.#restart()
+      else if (answer.snapshot !== null) await this.#loadSnapshot(endpoint, epoch, answer.snapshot, signal)
+      else if (answer.highWatermark < 0n) throw new KdrError(`${endpoint} does not know yet which records are committed`, { code: 'no-quorum-leader' })
+      else {
+        highWatermark = answer.highWatermark
+        if (!this.#applyBatches(answer.batches, highWatermark) && this.#offset < highWatermark)
+          throw new KdrError(`${endpoint} returned no records after offset ${this.#offset}, but its log ends at ${highWatermark}`, { code: 'malformed-answer' })
+      }
+    }
+  }
+
+  /** Applies only committed records, because others may still be removed. Returns whether there were any. */
+  #applyBatches(bytes: Buffer, end: bigint): boolean {
+    let any = false
+    for (const { lastOffset, leaderEpoch, records } of decodeLogBatches(bytes)) {
+      if (lastOffset >= end) break
+      applyRecords(this.#image, records)
+      this.#offset = lastOffset + 1n
+      this.#lastEpoch = leaderEpoch
+      any = true
+    }
+    return any
+  }
+
+  async #loadSnapshot(endpoint: string, leaderEpoch: number, id: RaftSnapshotId, signal: AbortSignal): Promise<void> {
+    const parts: Buffer[] = []
+    let position = 0n
+    for (let size = 1n; position < size; ) {
+      const answer = await this.#cluster.ask(endpoint, 'fetch', FetchSnapshot, { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES }, signal)
+      throwOnKafkaError(`FetchSnapshot from ${endpoint}`, answer.error)
+      if (answer.bytes.length === 0) throw new KdrError(`${endpoint} returned no data of its snapshot at position ${position}`, { code: 'malformed-answer' })
+      parts.push(answer.bytes)
+      position += BigInt(answer.bytes.length)
+      size = answer.size
+    }
+    this.#restart()
+    for (const { records } of decodeLogBatches(Buffer.concat(parts))) applyRecords(this.#image, records)
+    this.#offset = id.endOffset
+    this.#lastEpoch = id.epoch
+  }
+
+  async #buildView({ endpoint }: RaftLeaderAddress, signal: AbortSignal): Promise<ControllerMetadata> {
+    const image = this.#image
+    const topics = [...image.topics.values()]
+    const by = `the log of controller ${endpoint}`
+    const policies = await readTopicPolicies(
+      this.#cluster,
+      endpoint,
+      topics.map(({ name }) => name),
+      signal,
+    )
+    const infos = topics.map(
+      ({ name, id }): TopicInfo => ({ name, id, internal: name.startsWith('__'), ...fillPoliciesFromLog(policies(name), image, name, by) }),
+    )
+    const rows = topics.flatMap(({ name: topic, partitions }) => [...partitions].map(([partition, state]): PartitionRow => ({ topic, partition, ...state })))
+    return { partitions: PartitionTable.of(infos, rows), registered: [...image.registered].sort((a, b) => a - b), by: endpoint }
+  }
+}
+
+const applyRecords = (image: MetadataImage, records: readonly { readonly value: Buffer | null }[]): void => {
+  for (const { value } of records) {
+    const record = value === null ? null : parseMetadataRecord(value)
+    if (record !== null) image.apply(record)
+  }
+}
+
+/** Controllers before 3.7 do not report settings. Then those in their log count; kdr assumes nothing about their files. */
+const fillPoliciesFromLog = (policy: TopicPolicies, image: MetadataImage, topic: string, by: string): TopicPolicies => {
+  const orElse = <T>(reported: Known<T>, key: string, read: (value: string) => T): Known<T> => {
+    const value = reported.known ? null : image.setting(topic, key)
+    return value === null ? reported : known(read(value), by)
+  }
+  return {
+    ...(policy.minIsrCapped === undefined ? {} : { minIsrCapped: policy.minIsrCapped }),
+    minIsr: orElse(policy.minIsr, MIN_ISR_CONFIG, Number),
+    uncleanElection: orElse(policy.uncleanElection, UNCLEAN_ELECTION_CONFIG, (value) => value === 'true'),
+    cleanupPolicy: orElse(policy.cleanupPolicy, CLEANUP_POLICY_CONFIG, String),
+  }
+}

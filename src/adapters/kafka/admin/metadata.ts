@@ -1,0 +1,319 @@
+// Reads topics and partitions from Metadata: the partition table, the topics for a backup, and a few topics alone.
+// A value that cannot be read is unknown, never assumed.
+import { randomBytes } from 'node:crypto'
+import { errorMessage } from '../../../errors.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
+import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
+import type { TopicListing } from '../../../ports/kafka-backup.ts'
+import { type ClusterClient, countMetadataPartitions, formatBrokerEndpoint, type RequestLane, type SourcedMetadata } from '../connection/cluster.ts'
+import { splitForRequests } from '../connection/routing.ts'
+import { DescribeConfigs, type EffectiveConfigsResult } from '../messages/configs.ts'
+import {
+  DescribeTopicPartitions,
+  type ElrPartition,
+  Metadata,
+  type MetadataPartition,
+  type MetadataResponse,
+  type MetadataTopic,
+  type PartitionCursor,
+} from '../messages/metadata.ts'
+import { DescribeQuorum } from '../messages/quorum.ts'
+import { DescribeTopicAcls, type TopicAclPattern } from '../messages/security.ts'
+import { DescribeLogDirs } from '../messages/topics.ts'
+import { formatKafkaError, getKafkaErrorName, LEADER_NOT_AVAILABLE, SECURITY_DISABLED } from '../protocol/error-codes.ts'
+
+// Metadata silently leaves out topics that the principal may not describe. This proves that nothing was
+// left out, or says why that cannot be proved.
+
+const SAMPLES_PER_REQUEST = 1000
+/** A broker's answers for a name that the principal may describe: it exists, does not exist, has no leader, or is invalid. */
+const AUTHORIZED_ERROR_CODES = [0, 3, 5, 17]
+
+/**
+ * One name for every way in which topic ACLs can apply to a topic. An ACL applies to a name if it names it literally
+ * or by prefix. So the samples are each literal; each prefix with random characters, for all names with that longest
+ * prefix; and random characters alone, for the rest (`*`, super users, allow.everyone.if.no.acl.found).
+ */
+export const buildAclSampleNames = (patterns: readonly TopicAclPattern[], random: string): readonly string[] => [
+  ...new Set([random, ...patterns.filter(({ name, prefixed }) => prefixed || name !== '*').map(({ name, prefixed }) => (prefixed ? name + random : name))]),
+]
+
+/** The first sample that the principal may not describe; null when it may describe all. */
+const findForbiddenName = async (cluster: ClusterClient, by: string, names: readonly string[], signal: AbortSignal): Promise<string | null> => {
+  for (let at = 0; at < names.length; at += SAMPLES_PER_REQUEST) {
+    const page = names.slice(at, at + SAMPLES_PER_REQUEST)
+    const { topics } = await cluster.ask(by, 'look', Metadata, page, signal)
+    const allowed = new Set(topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name))
+    const forbidden = page.find((name) => !allowed.has(name))
+    if (forbidden !== undefined) return forbidden
+  }
+  return null
+}
+
+/** Brokers list all topics on their disks, also those hidden from this principal. That needs DESCRIBE on the cluster. */
+const compareWithLogDirs = async (cluster: ClusterClient, { answer }: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> => {
+  const source = 'DescribeLogDirs from every broker'
+  const listed = new Set(answer.topics.map((topic) => topic.name))
+  const problems = await Promise.all(
+    answer.brokers.map(async (broker) => {
+      try {
+        const { error, dirs } = await cluster.ask(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
+        if (error !== 0) return `broker ${broker.id}: ${formatKafkaError(error)}`
+        const hidden = dirs.flatMap((dir) => dir.topics).find((topic) => !listed.has(topic))
+        return hidden === undefined ? null : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
+      } catch (error) {
+        signal.throwIfAborted()
+        return errorMessage(error)
+      }
+    }),
+  )
+  const problem = problems.find((text) => text !== null)
+  return problem == null ? known(true, source) : unknown(problem, source)
+}
+
+/**
+ * Kafka's own authorizers store every rule as an ACL, so an empty list from them means that there are
+ * none. The last name is that of AclAuthorizer up to 2.8.
+ */
+const BUILT_IN_AUTHORIZERS: ReadonlySet<string | null | undefined> = new Set([
+  'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
+  'kafka.security.authorizer.AclAuthorizer',
+  'kafka.security.auth.SimpleAclAuthorizer',
+])
+const AUTHORIZER_KEY = 'authorizer.class.name'
+
+export const hasBuiltInAuthorizer = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, signal: AbortSignal): Promise<boolean> => {
+  const broker = answer.brokers.find((one) => formatBrokerEndpoint(one) === by) ?? answer.brokers[0]
+  if (broker === undefined) return false
+  const request = { type: 'broker' as const, names: [`${broker.id}`], keys: [AUTHORIZER_KEY] }
+  try {
+    const [answered] = await cluster.ask(formatBrokerEndpoint(broker), 'look', DescribeConfigs, request, signal)
+    return BUILT_IN_AUTHORIZERS.has(answered?.values.get(AUTHORIZER_KEY))
+  } catch {
+    signal.throwIfAborted()
+    return false
+  }
+}
+
+/** Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. */
+const proveNoTopicHidden = async (cluster: ClusterClient, metadata: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> => {
+  const { by } = metadata
+  const source = `DescribeAcls from ${by}`
+  try {
+    const { error, patterns } = await cluster.ask(by, 'look', DescribeTopicAcls, null, signal)
+    if (error === SECURITY_DISABLED) return known(true, source)
+    // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
+    const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
+    if (!aclsComplete) return await compareWithLogDirs(cluster, metadata, signal)
+    const forbidden = await findForbiddenName(cluster, by, buildAclSampleNames(patterns, randomBytes(12).toString('hex')), signal)
+    if (forbidden === null) return known(true, source)
+    return unknown(`this principal may not describe topics such as ${forbidden}, so Metadata may hide topics`, source)
+  } catch (error) {
+    signal.throwIfAborted()
+    return unknown(errorMessage(error), source)
+  }
+}
+
+// The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the proof that no topic is hidden.
+
+export const MIN_ISR_CONFIG = 'min.insync.replicas'
+export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
+export const CLEANUP_POLICY_CONFIG = 'cleanup.policy'
+const TOPICS_PER_REQUEST = 1000
+
+const FETCH_API_KEY = 1
+/** Fetch v16 (KIP-951) and the cap for min ISR (KAFKA-15583) both came with 3.7. */
+const FETCH_VERSION_OF_3_7 = 16
+
+export interface TopicPolicies {
+  readonly minIsr: Known<number>
+  readonly minIsrCapped?: boolean
+  readonly uncleanElection: Known<boolean>
+  readonly cleanupPolicy: Known<string>
+}
+
+const unknownPolicies = (why: string, source: string): TopicPolicies => ({
+  minIsr: unknown(why, source),
+  uncleanElection: unknown(why, source),
+  cleanupPolicy: unknown(why, source),
+})
+
+const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCapped: boolean): TopicPolicies => {
+  if (answer.error !== 0) return unknownPolicies(formatKafkaError(answer.error, answer.message), source)
+  const minIsr = Number(answer.values.get(MIN_ISR_CONFIG) ?? Number.NaN)
+  const unclean = answer.values.get(UNCLEAN_ELECTION_CONFIG)
+  const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
+  return {
+    minIsrCapped,
+    minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(`the answer lacks ${MIN_ISR_CONFIG}`, source),
+    uncleanElection:
+      unclean === 'true' || unclean === 'false' ? known(unclean === 'true', source) : unknown(`the answer lacks ${UNCLEAN_ELECTION_CONFIG}`, source),
+    cleanupPolicy: cleanup ? known(cleanup, source) : unknown(`the answer lacks ${CLEANUP_POLICY_CONFIG}`, source),
+  }
+}
+
+/**
+ * Effective settings by topic. In ZooKeeper mode the broker reads them from ZooKeeper. While that is
+ * down, they are unknown, and kdr asks only once.
+ */
+export const readTopicPolicies = async (
+  cluster: ClusterClient,
+  by: string,
+  topics: readonly string[],
+  signal: AbortSignal,
+): Promise<(topic: string) => TopicPolicies> => {
+  const source = `DescribeConfigs from ${by}`
+  const policies = new Map<string, TopicPolicies>()
+  const pendingBroker = cluster.findPendingConfigsBroker()
+  if (pendingBroker !== undefined)
+    return () => unknownPolicies(`${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`, source)
+  let why = 'the answer lacks the topic'
+  try {
+    const link = cluster.link(by, 'look')
+    const capped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
+    // In KRaft, a broker has all settings in memory, and can answer two requests at a time.
+    const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['look', 'fetch'] : ['configs']
+    const open = splitForRequests(topics, TOPICS_PER_REQUEST).values()
+    const drainPages = async (lane: RequestLane) => {
+      for (const names of open) {
+        const answers = await cluster.ask(
+          by,
+          lane,
+          DescribeConfigs,
+          { type: 'topic', names, keys: [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG] },
+          signal,
+        )
+        for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
+      }
+    }
+    await Promise.all(lanes.map(drainPages))
+  } catch (error) {
+    signal.throwIfAborted()
+    why = errorMessage(error)
+  }
+  return (topic) => policies.get(topic) ?? unknownPolicies(why, source)
+}
+
+/** Only a partition with replicas outside its ISR can have eligible leader replicas (KIP-966). */
+const mayHaveElr = (row: MetadataPartition): boolean => row.leader < 0 || row.isr.length < row.replicas.length
+
+/**
+ * Eligible leader replicas by `toElrKey`, for partitions that may have some; null where the cluster
+ * does not store them (no API 75). A missing entry means that it could not be read.
+ */
+const readElr = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, signal: AbortSignal): Promise<ReadonlyMap<string, ElrPartition> | null> => {
+  const rows = new Map<string, ElrPartition>()
+  try {
+    if (!(await cluster.link(by, 'look').offers(DescribeTopicPartitions, signal))) return null
+    const topics = answer.topics.filter((topic) => topic.partitions.some(mayHaveElr)).map((topic) => topic.name)
+    let cursor: PartitionCursor | null = null
+    while (topics.length > 0) {
+      const page: { readonly topics: readonly { name: string; partitions: readonly ElrPartition[] }[]; readonly next: PartitionCursor | null } =
+        await cluster.ask(by, 'look', DescribeTopicPartitions, { topics, cursor }, signal)
+      for (const topic of page.topics) for (const row of topic.partitions) rows.set(toElrKey(topic.name, row.partition), row)
+      if (page.next === null) break
+      cursor = page.next
+    }
+  } catch {
+    signal.throwIfAborted() // entries that were not read stay missing, which means unknown
+  }
+  return rows
+}
+
+const toElrKey = (topic: string, partition: number): string => `${topic} ${partition}`
+const NO_REPLICAS: readonly number[] = []
+
+const toPartitionRow = (topic: string, row: MetadataPartition, elr: ReadonlyMap<string, ElrPartition> | null): PartitionRow => {
+  const { partition, leader, leaderEpoch, replicas, isr } = row
+  const plain = { topic, partition, leader, leaderEpoch, replicas, isr }
+  if (elr === null || !mayHaveElr(row)) return { ...plain, elr: NO_REPLICAS, lastKnownElr: NO_REPLICAS }
+  const found = elr.get(toElrKey(topic, partition))
+  // Both answers are from one broker. The later one must not be older, and kdr takes all its fields, so that they fit together.
+  if (found === undefined || (found.error !== 0 && found.error !== LEADER_NOT_AVAILABLE) || found.leaderEpoch < leaderEpoch) {
+    return { ...plain, elr: null, lastKnownElr: null }
+  }
+  return {
+    topic,
+    partition,
+    leader: found.leader,
+    leaderEpoch: found.leaderEpoch,
+    replicas: found.replicas,
+    isr: found.isr,
+    elr: found.elr,
+    lastKnownElr: found.lastKnownElr,
+  }
+}
+
+/** A topic that cannot be described is listed with the reason and without partitions. */
+const toTopicInfo = (topic: MetadataTopic, policy: TopicPolicies, source: string): TopicInfo => {
+  const broken = topic.error !== 0 && topic.error !== LEADER_NOT_AVAILABLE
+  return { name: topic.name, id: topic.id, internal: topic.internal, ...(broken ? unknownPolicies(getKafkaErrorName(topic.error), source) : policy) }
+}
+
+/** Names a topic for which Metadata has no partitions: then the whole table is incomplete. */
+const findUnreadableTopic = (answer: MetadataResponse): string | null => {
+  const broken = answer.topics.find((topic) => topic.error !== 0 && topic.count === 0)
+  return broken === undefined ? null : `cannot describe topic ${broken.name}: ${getKafkaErrorName(broken.error)}`
+}
+
+/** Throws `no-broker-answered`. */
+export const readMetadataView = async (cluster: ClusterClient, signal: AbortSignal): Promise<MetadataView> => {
+  const metadata = await cluster.freshest(null, signal)
+  const { answer, by } = metadata
+  const source = `Metadata from ${by}`
+  const names = answer.topics.map((topic) => topic.name)
+  const [policy, elr, complete] = await Promise.all([
+    readTopicPolicies(cluster, by, names, signal),
+    readElr(cluster, metadata, signal),
+    proveNoTopicHidden(cluster, metadata, signal),
+  ])
+  const missing = findUnreadableTopic(answer)
+  return {
+    clusterId: answer.clusterId,
+    controllerId: answer.controllerId,
+    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    partitions: PartitionTable.byTopic(
+      answer.topics.map((topic) => toTopicInfo(topic, policy(topic.name), source)),
+      countMetadataPartitions(answer),
+      (at) => {
+        const { name, partitions } = answer.topics[at] as MetadataTopic
+        return partitions.map((row) => toPartitionRow(name, row, elr))
+      },
+    ),
+    complete: missing === null ? complete : unknown(missing, source),
+    by,
+  }
+}
+
+const isTopicReadable = ({ error, count }: MetadataTopic): boolean => error === 0 || (error === LEADER_NOT_AVAILABLE && count > 0)
+
+/** Throws `no-broker-answered`. */
+export const readPartialMetadata = async (cluster: ClusterClient, names: readonly string[], signal: AbortSignal): Promise<PartialMetadata> => {
+  const { answer, by } = await cluster.freshest(names, signal)
+  const toRow = (topic: string, { partition, leader, leaderEpoch, replicas, isr }: MetadataPartition): PartitionRow => {
+    const elr = leader >= 0 && isr.length === replicas.length ? NO_REPLICAS : null
+    return { topic, partition, leader, leaderEpoch, replicas, isr, elr, lastKnownElr: elr }
+  }
+  return {
+    clusterId: answer.clusterId,
+    controllerId: answer.controllerId,
+    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    rows: answer.topics.flatMap(({ name, partitions }) => partitions.map((row) => toRow(name, row))),
+    by,
+  }
+}
+
+/** Throws `no-broker-answered`. */
+export const readBackupTopics = async (cluster: ClusterClient, names: readonly string[] | null, signal: AbortSignal): Promise<TopicListing> => {
+  const metadata = await cluster.freshest(names, signal)
+  const { answer, by } = metadata
+  return {
+    clusterId: answer.clusterId,
+    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    topics: answer.topics.filter(isTopicReadable),
+    missing: answer.topics.filter((topic) => !isTopicReadable(topic)).map(({ name, error }) => ({ topic: name, error: getKafkaErrorName(error) })),
+    // A topic that is asked for by name is never left out: the answer has it, or an error for it.
+    complete: names === null ? await proveNoTopicHidden(cluster, metadata, signal) : known(true, `Metadata from ${by}`),
+  }
+}

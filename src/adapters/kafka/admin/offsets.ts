@@ -1,0 +1,167 @@
+// Offsets by isolation and replica, and end offsets of leader epochs. Each request goes to the broker that knows them.
+import { known, unknown } from '../../../model/known.ts'
+import { formatPartition } from '../../../model/partitions.ts'
+import type { EpochEndResult, OffsetQuery, OffsetResult, TopicPartition } from '../../../ports/kafka.ts'
+import type { Millis } from '../../../units.ts'
+import type { BrokerRoute, ClusterClient } from '../connection/cluster.ts'
+import { requestByRoute, requestFromLeaders } from '../connection/routing.ts'
+import {
+  CONSUMER_REPLICA_ID,
+  DEBUGGING_REPLICA_ID,
+  EARLIEST_TIMESTAMP,
+  LATEST_TIMESTAMP,
+  ListOffsets,
+  type ListOffsetsRow,
+  MAX_TIMESTAMP,
+  OffsetForLeaderEpoch,
+  READ_COMMITTED,
+  READ_UNCOMMITTED,
+} from '../messages/records.ts'
+import { getKafkaErrorName } from '../protocol/error-codes.ts'
+
+// Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734), only
+// the first one from a given time on, with its epoch. So this is a binary search for the latest time that still has a record.
+
+const FAR_FUTURE_MS = 2n ** 53n
+/** For about 50 requests, one after the other. A record that is not found by then stays unknown, and holds up no survey. */
+const SEARCH_TIMEOUT_MS: Millis = 4000
+
+type OffsetLookup = { readonly answer: ListOffsetsRow; readonly by: string } | { readonly why: string; readonly by: string }
+
+interface TimestampSearch {
+  readonly index: number
+  readonly at: TopicPartition
+  /** The latest record is the one in `found`, or its time is at least `from` and before `to`. */
+  readonly from: bigint
+  readonly to: bigint
+  readonly found: OffsetLookup
+}
+
+const computeMidpoint = ({ from, to }: TimestampSearch): bigint => from + (to - from) / 2n
+
+const narrowSearch = (search: TimestampSearch, lookup: OffsetLookup): TimestampSearch => {
+  if ('why' in lookup || lookup.answer.error !== 0) return { ...search, to: search.from, found: lookup }
+  if (lookup.answer.offset >= 0n) return { ...search, from: lookup.answer.timestamp + 1n, found: lookup }
+  // There is no record from that time on. If none was found before either, this is the answer of an empty log.
+  return { ...search, to: computeMidpoint(search), found: 'why' in search.found ? lookup : search.found }
+}
+
+/** Results in the given order. The callback answers in that order, too; offset -1 means an empty log. */
+const searchLatestRecords = async (
+  partitions: readonly TopicPartition[],
+  listOffsets: (rows: readonly (TopicPartition & { readonly timestamp: bigint })[]) => Promise<readonly OffsetLookup[]>,
+): Promise<readonly OffsetLookup[]> => {
+  const timedOut: OffsetLookup = { why: `kdr did not find its latest record within ${SEARCH_TIMEOUT_MS / 1000} s`, by: 'ListOffsets' }
+  const results: OffsetLookup[] = partitions.map(() => timedOut)
+  const deadline = performance.now() + SEARCH_TIMEOUT_MS
+  let open = partitions.map((at, index): TimestampSearch => ({ index, at, from: 0n, to: FAR_FUTURE_MS, found: timedOut }))
+  while (open.length > 0 && performance.now() < deadline) {
+    const answers = await listOffsets(open.map((search) => ({ ...search.at, timestamp: computeMidpoint(search) })))
+    const next = open.map((search, at) => narrowSearch(search, answers[at] ?? timedOut))
+    for (const { index, from, to, found } of next) if (from >= to) results[index] = found
+    open = next.filter(({ from, to }) => from < to)
+  }
+  return results
+}
+
+const toListOffsetsFields = (query: OffsetQuery): { readonly replica: number; readonly isolation: number; readonly timestamp: bigint } => {
+  switch (query.ask) {
+    case 'high-watermark':
+      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
+    case 'last-stable':
+      return { replica: CONSUMER_REPLICA_ID, isolation: READ_COMMITTED, timestamp: LATEST_TIMESTAMP }
+    case 'log-start':
+      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
+    case 'latest-time':
+      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: MAX_TIMESTAMP }
+    case 'since':
+      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: BigInt(query.time) }
+    case 'local-end':
+      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
+    case 'local-start':
+      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
+    // With LATEST, a replica would answer with the epoch of its last leader
+    // (Partition.fetchOffsetForTimestamp), not with that of its log.
+    case 'local-epoch':
+      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: MAX_TIMESTAMP }
+  }
+}
+
+/** Latest records before Kafka 3.0. That takes about 50 requests, so kdr asks only for partitions without a leader. */
+const searchLeaderlessLatest = async (cluster: ClusterClient, partitions: readonly TopicPartition[], route: BrokerRoute, signal: AbortSignal) => {
+  const leaders = await cluster.leaders(partitions, signal)
+  const leaderless = partitions.filter((_, at) => !('endpoint' in (leaders[at] ?? {})))
+  const found = await searchLatestRecords(leaderless, (rows) =>
+    requestByRoute(
+      cluster,
+      rows,
+      rows.map(() => route),
+      ListOffsets,
+      (requested) => ({ replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP, partitions: requested }),
+      signal,
+    ),
+  )
+  const byName = new Map(leaderless.map((row, at) => [formatPartition(row), found[at]]))
+  return partitions.map(
+    (row) => byName.get(formatPartition(row)) ?? { why: 'not read: before Kafka 3.0, kdr asks only for partitions without a leader', by: 'Metadata' },
+  )
+}
+
+/** Brokers before Kafka 3.0 cannot return the latest record (KIP-734). True also where the broker does not answer. */
+const supportsMaxTimestamp = async (cluster: ClusterClient, route: BrokerRoute, signal: AbortSignal): Promise<boolean> => {
+  if (!('endpoint' in route)) return true
+  try {
+    return await cluster.link(route.endpoint, 'look').offers(ListOffsets, signal)
+  } catch {
+    signal.throwIfAborted()
+    return true
+  }
+}
+
+type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
+
+const listLocalOffsets = async (cluster: ClusterClient, query: LocalOffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal) => {
+  const endpoint = (await cluster.registered(signal)).get(query.broker)
+  const route = endpoint === undefined ? { why: `broker ${query.broker} is not registered` } : { endpoint }
+  if (query.ask === 'local-epoch' && !(await supportsMaxTimestamp(cluster, route, signal))) return searchLeaderlessLatest(cluster, partitions, route, signal)
+  const routes = partitions.map(() => route)
+  return requestByRoute(cluster, partitions, routes, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)
+}
+
+/** Leaders answer for the cluster. `local-…` asks one broker for its own log, which also works without a leader. */
+export const listPartitionOffsets = async (
+  cluster: ClusterClient,
+  query: OffsetQuery,
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly OffsetResult[]> => {
+  const results =
+    'broker' in query
+      ? await listLocalOffsets(cluster, query, partitions, signal)
+      : await requestFromLeaders(cluster, partitions, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)
+  return results.map((result, at) => {
+    const { topic, partition } = partitions[at] as TopicPartition
+    if ('why' in result) return { topic, partition, offset: unknown(result.why, result.by), leaderEpoch: null }
+    const { error, offset, leaderEpoch, timestamp } = result.answer
+    if (error !== 0) return { topic, partition, offset: unknown(getKafkaErrorName(error), result.by), leaderEpoch: null }
+    const answer = { topic, partition, offset: known(offset, result.by), leaderEpoch: leaderEpoch < 0 ? null : leaderEpoch }
+    return timestamp < 0n ? answer : { ...answer, timestamp: Number(timestamp) }
+  })
+}
+
+/** Unknown where the leader knows neither this epoch nor a lower one. */
+export const readEpochEndOffsets = async (
+  cluster: ClusterClient,
+  partitions: readonly (TopicPartition & { readonly epoch: number })[],
+  signal: AbortSignal,
+): Promise<readonly EpochEndResult[]> => {
+  const results = await requestFromLeaders(cluster, partitions, OffsetForLeaderEpoch, (rows) => rows, signal)
+  return results.map((result, at) => {
+    const { topic, partition, epoch: requested } = partitions[at] as TopicPartition & { epoch: number }
+    if ('why' in result) return { topic, partition, endOffset: unknown(result.why, result.by), epoch: null }
+    const { error, epoch, endOffset } = result.answer
+    if (error !== 0) return { topic, partition, endOffset: unknown(getKafkaErrorName(error), result.by), epoch: null }
+    if (endOffset < 0n) return { topic, partition, endOffset: unknown(`the leader knows no epoch ${requested} or lower`, result.by), epoch: null }
+    return { topic, partition, endOffset: known(endOffset, result.by), epoch }
+  })
+}

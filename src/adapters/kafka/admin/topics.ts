@@ -1,0 +1,262 @@
+// Creates and deletes topics, many at once, and deletes the beginning of their logs.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { formatPartition } from '../../../model/partitions.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
+import type { NewTopic } from '../../../ports/kafka-backup.ts'
+import type { Millis } from '../../../units.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import {
+  ADMIN_POLL_INTERVAL_MS,
+  CONTROLLER_TIMEOUT_MS,
+  type ControllerChannel,
+  openControllerChannel,
+  requestFromController,
+  splitForRequests,
+  waitUntilSettled,
+} from '../connection/routing.ts'
+import { sleepUnlessAborted } from '../connection/timeouts.ts'
+import { type CreatableTopic, CreateTopics, DeleteRecords, DeleteTopics, type TopicChangeResult } from '../messages/topics.ts'
+import {
+  formatKafkaError,
+  getKafkaErrorName,
+  kafkaResponseError,
+  LEADER_NOT_AVAILABLE,
+  NOT_CONTROLLER,
+  REQUEST_TIMED_OUT,
+  THROTTLING_QUOTA_EXCEEDED,
+  UNKNOWN_TOPIC_OR_PARTITION,
+} from '../protocol/error-codes.ts'
+import { listPartitionOffsets } from './offsets.ts'
+
+/** A KRaft controller accepts at most 10,000 partitions in one batch (QuorumController.MAX_RECORDS_PER_BATCH). */
+const PARTITIONS_PER_REQUEST = 2000
+const TOPICS_PER_REQUEST = 100
+
+/** The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its log. */
+const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<string, number>, signal: AbortSignal): Promise<ReadonlySet<string>> => {
+  const writable = new Set(counts.keys())
+  for (const { answer } of await cluster.everyone([...counts.keys()], signal)) {
+    const found = new Map(answer.topics.map(({ name, partitions }) => [name, partitions]))
+    for (const name of writable) {
+      const rows = found.get(name) ?? []
+      if (rows.length !== counts.get(name) || rows.some((row) => row.leader < 0)) writable.delete(name)
+    }
+  }
+  const rows = [...writable].flatMap((topic) => Array.from({ length: counts.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })))
+  for (const { topic, offset } of await listPartitionOffsets(cluster, { ask: 'high-watermark' }, rows, signal)) if (!offset.known) writable.delete(topic)
+  return writable
+}
+
+/** Waits until producers can write to these topics, as long as there is progress. Throws `topic-not-settled`. */
+const waitUntilWritable = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<void> => {
+  const left = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
+  while (left.size > 0) {
+    const before = left.size
+    const [first] = left.keys()
+    const hasProgressed = async (): Promise<boolean> => {
+      for (const name of await findWritableTopics(cluster, left, signal)) left.delete(name)
+      return left.size < before
+    }
+    await waitUntilSettled(
+      before === 1 ? `topic ${first} does not have all its leaders` : `${before} new topics do not have all their leaders`,
+      hasProgressed,
+      signal,
+    )
+    if (left.size > 0) await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
+  }
+}
+
+const countNewPartitions = (topic: CreatableTopic): number => (topic.assignments === undefined ? topic.partitions : topic.assignments.length)
+
+const isRetriable = ({ error }: TopicChangeResult): boolean => error === NOT_CONTROLLER || error === THROTTLING_QUOTA_EXCEEDED
+
+/** Creates the topics of one request. Repeats it for topics that the controller has not touched. */
+const createTopicBatch = async (
+  controller: ControllerChannel,
+  topics: readonly CreatableTopic[],
+  signal: AbortSignal,
+): Promise<readonly TopicChangeResult[]> => {
+  const outcomes = new Map<string, TopicChangeResult>()
+  let left = topics
+  const tryCreate = async (): Promise<boolean> => {
+    const request = { topics: left, timeout: CONTROLLER_TIMEOUT_MS }
+    const { answer } = await controller.request(CreateTopics, request, signal)
+    const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
+    for (const { name } of left) outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
+    left = left.filter(({ name }) => [outcomes.get(name)].some((outcome) => outcome !== undefined && isRetriable(outcome)))
+    if (left.length > 0) controller.invalidate()
+    return left.length === 0
+  }
+  await waitUntilSettled('no controller accepted the new topics', tryCreate, signal)
+  return [...outcomes.values()]
+}
+
+/** Splits topics into requests that the controller accepts as a whole. */
+const splitNewTopics = (topics: readonly CreatableTopic[]): readonly (readonly CreatableTopic[])[] => {
+  const requests: CreatableTopic[][] = []
+  let partitions = Number.POSITIVE_INFINITY
+  for (const topic of topics) {
+    const last = requests.at(-1)
+    partitions += countNewPartitions(topic)
+    if (last === undefined || partitions > PARTITIONS_PER_REQUEST || last.length >= TOPICS_PER_REQUEST) {
+      requests.push([topic])
+      partitions = countNewPartitions(topic)
+    } else last.push(topic)
+  }
+  return requests
+}
+
+/**
+ * Returns the refused topics, and waits until the leaders of the others serve. Only Metadata can prove that a topic
+ * exists if 3.9 calls it unknown, or if it took longer than the controller's timeout. Throws `topic-not-settled`.
+ */
+const createTopicsAndWait = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<readonly TopicChangeResult[]> => {
+  const controller = openControllerChannel(cluster)
+  const refused = new Map<string, TopicChangeResult>()
+  for (const request of splitNewTopics(topics))
+    for (const outcome of await createTopicBatch(controller, request, signal))
+      if (outcome.error !== 0 && outcome.error !== REQUEST_TIMED_OUT && outcome.error !== UNKNOWN_TOPIC_OR_PARTITION) refused.set(outcome.name, outcome)
+  await waitUntilWritable(
+    cluster,
+    topics.filter(({ name }) => !refused.has(name)),
+    signal,
+  )
+  return [...refused.values()]
+}
+
+/** Kafka's error text for each refused topic; all others are writable. */
+export const createKafkaTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> =>
+  new Map((await createTopicsAndWait(cluster, topics, signal)).map(({ name, error, message }) => [name, formatKafkaError(error, message)]))
+
+/** Some of these errors are transient, and 3.9 calls some topics unknown although it would create them. */
+const NON_REFUSAL_CODES = [0, UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT, NOT_CONTROLLER, THROTTLING_QUOTA_EXCEEDED]
+
+/** Kafka's error text for each topic that Kafka would refuse. Creates nothing. */
+export const validateNewTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
+  const refused = new Map<string, string>()
+  const controller = openControllerChannel(cluster)
+  for (const request of splitNewTopics(topics)) {
+    const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, only: 'validate' as const }
+    const { answer } = await requestFromController(controller, CreateTopics, question, (rows) => rows.some(({ error }) => error === NOT_CONTROLLER), signal)
+    for (const { name, error, message } of answer) if (!NON_REFUSAL_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
+  }
+  return refused
+}
+
+/** A topic that does not exist is no error. Throws Kafka's own error by name, `topic-not-settled`. */
+export const deleteKafkaTopics = async (cluster: ClusterClient, topics: readonly string[], signal: AbortSignal): Promise<void> => {
+  const controller = openControllerChannel(cluster)
+  for (const names of splitForRequests(topics, TOPICS_PER_REQUEST)) {
+    const { answer } = await requestFromController(
+      controller,
+      DeleteTopics,
+      { names, timeout: CONTROLLER_TIMEOUT_MS },
+      (rows) => rows.some(isRetriable),
+      signal,
+    )
+    const failed = answer.find(({ error }) => error !== 0 && error !== UNKNOWN_TOPIC_OR_PARTITION && error !== REQUEST_TIMED_OUT)
+    if (failed !== undefined) throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
+    const areGone = async () =>
+      (await cluster.everyone(names, signal)).every(({ answer: seen }) => seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION))
+    await waitUntilSettled(names.length === 1 ? `topic ${names[0]} still exists` : `${names.length} deleted topics still exist`, areGone, signal)
+  }
+}
+
+// Canary topics: a probe may change only topics that kdr has created for it, so every name must have kdr's prefix.
+
+const CANARY_PREFIX = '__kdr_'
+
+/** Throws `not-a-canary`. */
+export const assertCanaryTopic = (topic: string): void => {
+  if (!topic.startsWith(CANARY_PREFIX))
+    throw new KdrError(`topic ${topic} is not kdr's own: a probe may only change topics that start with ${CANARY_PREFIX}`, { code: 'not-a-canary' })
+}
+
+/** Errors: `not-a-canary`, `no-controller`, Kafka's own by name, `topic-not-settled`. */
+export const createCanaryTopic = async (
+  cluster: ClusterClient,
+  name: string,
+  assignments: readonly (readonly number[])[],
+  configs: Readonly<Record<string, string>>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const [refused] = await createTopicsAndWait(cluster, [{ name, assignments, configs }], signal)
+  if (refused !== undefined) throw kafkaResponseError(`topic ${name} was not created`, refused.error, refused.message)
+}
+
+/** A topic that does not exist is no error. Errors: as for `createCanaryTopic`. */
+export const deleteCanaryTopic = (cluster: ClusterClient, name: string, signal: AbortSignal): Promise<void> => deleteKafkaTopics(cluster, [name], signal)
+
+// DeleteRecords: each leader deletes its own records; kdr retries where a leader has moved.
+
+type DeleteRecordsRow = TopicPartition & { readonly before: bigint }
+
+interface DeleteRecordsFailure {
+  readonly why: string
+  readonly error: number
+  /** The leader moved, or its followers were late: repeating the request does no harm. */
+  readonly retriable: boolean
+}
+const DELETE_RETRY_CODES = [UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, 6, REQUEST_TIMED_OUT, 9]
+const DELETE_TIMEOUT_MS: Millis = 5000
+const DELETE_RETRY_LIMIT_MS: Millis = 30_000
+
+/** If Metadata does not know the topic, another try does not help. */
+const toNoLeaderFailure = (why = 'no answer'): DeleteRecordsFailure =>
+  why === getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)
+    ? { why, error: UNKNOWN_TOPIC_OR_PARTITION, retriable: false }
+    : { why, error: LEADER_NOT_AVAILABLE, retriable: true }
+
+/** Returns the rows that failed, and why. */
+const tryDeleteRecords = async (
+  cluster: ClusterClient,
+  rows: readonly DeleteRecordsRow[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<DeleteRecordsRow, DeleteRecordsFailure>> => {
+  const left = new Map<DeleteRecordsRow, DeleteRecordsFailure>()
+  const byEndpoint = new Map<string, DeleteRecordsRow[]>()
+  const routes = await cluster.leaders(rows, signal)
+  for (const [at, row] of rows.entries()) {
+    const route = routes[at]
+    if (route === undefined || 'why' in route) left.set(row, toNoLeaderFailure(route?.why))
+    else {
+      const leaderRows = byEndpoint.get(route.endpoint)
+      if (leaderRows === undefined) byEndpoint.set(route.endpoint, [row])
+      else leaderRows.push(row)
+    }
+  }
+  await Promise.all(
+    Array.from(byEndpoint, async ([endpoint, leaderRows]) => {
+      try {
+        const answers = await cluster.ask(endpoint, 'write', DeleteRecords, { rows: leaderRows, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
+        const errors = new Map(answers.map((answer) => [formatPartition(answer), answer.error]))
+        for (const row of leaderRows) {
+          const error = errors.get(formatPartition(row)) ?? -1
+          if (error !== 0) left.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
+        }
+      } catch (error) {
+        signal.throwIfAborted()
+        for (const row of leaderRows) left.set(row, { why: errorMessage(error), error: REQUEST_TIMED_OUT, retriable: true })
+      }
+    }),
+  )
+  return left
+}
+
+/** Throws Kafka's own error by name, `records-not-deleted` when leaders did not answer in time. */
+export const deletePartitionRecords = async (cluster: ClusterClient, rows: readonly DeleteRecordsRow[], signal: AbortSignal): Promise<void> => {
+  let left: readonly DeleteRecordsRow[] = rows
+  let last = ''
+  const deadline = performance.now() + DELETE_RETRY_LIMIT_MS
+  while (left.length > 0) {
+    const failed = await tryDeleteRecords(cluster, left, signal)
+    for (const [row, { error, retriable }] of failed) if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
+    left = [...failed.keys()]
+    const [first] = failed
+    if (first === undefined) return
+    last = `${formatPartition(first[0])}: ${first[1].why}`
+    if (performance.now() > deadline)
+      throw new KdrError(`cannot delete records, after ${DELETE_RETRY_LIMIT_MS / 1000} s of tries: ${last}`, { code: 'records-not-deleted' })
+    await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
+  }
+}

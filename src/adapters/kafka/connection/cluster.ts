@@ -1,0 +1,273 @@
+// All connections of one adapter: finds the brokers and leaders, and routes every request. One broker's Metadata may be
+// stale, so kdr asks several endpoints at once and takes the freshest response. A hung broker costs only a short wait.
+import { KdrError } from '../../../errors.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
+import {
+  EPOCH_COLUMN,
+  findLeaderRow,
+  LEADER_COLUMN,
+  LEADER_ROW_LENGTH,
+  Metadata,
+  type MetadataBroker,
+  type MetadataResponse,
+  type MetadataTopic,
+} from '../messages/metadata.ts'
+import { DescribeQuorum } from '../messages/quorum.ts'
+import { getKafkaErrorName, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
+import type { WireMessage } from '../protocol/message.ts'
+import { BrokerLink, type LinkSettings } from './link.ts'
+import { type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
+import { collectResponses, isPendingAfter } from './timeouts.ts'
+
+export interface SourcedMetadata {
+  readonly answer: MetadataResponse
+  /** The endpoint that answered. */
+  readonly by: string
+}
+
+export const formatBrokerEndpoint = (broker: MetadataBroker): string =>
+  broker.host.includes(':') ? `[${broker.host}]:${broker.port}` : `${broker.host}:${broker.port}`
+
+/** A missing topic that was requested by name is in the response, too, but without partitions. */
+const countExistingTopics = ({ topics }: MetadataResponse): number => topics.reduce((sum, { count }) => sum + (count > 0 ? 1 : 0), 0)
+
+const NO_LEADER_ROWS = new Int32Array()
+
+/** How much newer `a` is than `b`: the difference of leader epochs in partitions of both, then of the number of topics. */
+export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): number => {
+  const keyOf = ({ id, name }: MetadataTopic) => id ?? name
+  const others = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
+  let difference = 0
+  for (const topic of a.topics) {
+    const [heads, other] = [topic.heads, others.get(keyOf(topic))?.heads ?? NO_LEADER_ROWS]
+    for (let at = 0; at < heads.length; at += LEADER_ROW_LENGTH) {
+      const same = findLeaderRow(other, heads[at] as number)
+      if (same >= 0) difference += (heads[at + EPOCH_COLUMN] as number) - (other[same + EPOCH_COLUMN] as number)
+    }
+  }
+  return difference === 0 ? countExistingTopics(a) - countExistingTopics(b) : difference
+}
+
+export const countMetadataPartitions = ({ topics }: MetadataResponse): number => topics.reduce((sum, { count }) => sum + count, 0)
+
+/** The broker to send a request to, or why there is none. */
+export type BrokerRoute = { readonly endpoint: string } | { readonly why: string }
+const NO_LEADER_ROUTE = { why: 'the partition has no leader' }
+
+/** In the given order. */
+export const findLeaderRoutes = ({ answer }: SourcedMetadata, partitions: readonly TopicPartition[]): readonly BrokerRoute[] => {
+  const routes = new Map(answer.brokers.map((broker) => [broker.id, { endpoint: formatBrokerEndpoint(broker) }]))
+  const topicNames = new Set(partitions.map(({ topic }) => topic))
+  const topics = new Map(answer.topics.filter(({ name }) => topicNames.has(name)).map(({ name, error, heads }) => [name, { error, heads }]))
+  return partitions.map(({ topic, partition }) => {
+    const found = topics.get(topic)
+    const at = found === undefined ? -1 : findLeaderRow(found.heads, partition)
+    if (found === undefined || at < 0) return { why: getKafkaErrorName(found?.error || UNKNOWN_TOPIC_OR_PARTITION) }
+    return routes.get(found.heads[at + LEADER_COLUMN] as number) ?? NO_LEADER_ROUTE
+  })
+}
+
+/**
+ * A broker answers the requests of one connection in order. So requests that may have to wait (for the
+ * controller, for ZooKeeper in DescribeConfigs, for a disk, for records) have connections of their own.
+ */
+export type RequestLane = 'look' | 'configs' | 'controller' | 'disk' | 'fetch' | 'write'
+
+/** Pings use this lane: on `look` they would wait for the Metadata of all topics, which takes seconds in a large cluster. */
+export const PING_LANE: RequestLane = 'disk'
+
+/** How long kdr waits for a fresher response after the first one. */
+const METADATA_GRACE_MS = 250
+/** Brokers need longer for responses about a large cluster. */
+const EXTRA_MS_PER_PARTITION = 0.1
+/** Applies only while the broker answers pings. */
+const BUSY_METADATA_TIMEOUT_MS = 30_000
+/** Enough for a fresh response, few enough for large clusters. */
+const MAX_PARALLEL_ENDPOINTS = 6
+
+const LEADER_CACHE_MS = 5000
+
+interface MappedMetadata<T> {
+  readonly by: string
+  /** The number of partitions in the answer. */
+  readonly size: number
+  /** Endpoints of the registered brokers. */
+  readonly brokers: readonly string[]
+  readonly value: T
+}
+
+export class ClusterClient {
+  readonly #settings: LinkSettings
+  readonly #bootstrap: readonly string[]
+  readonly #links = new Map<string, BrokerLink>()
+  /** Every endpoint that was ever advertised: a broker that left may be the only one that comes back. */
+  readonly #advertised = new Set<string>()
+  #answeredLast: readonly string[] = []
+  /** The number of partitions, once kdr has read all of them. */
+  #partitionCount = 0
+  /** Leader of the KRaft controllers, once kdr has asked it directly. */
+  #quorumLeader: string | null = null
+  /** Metadata of all topics that has just been read. */
+  #cachedMetadata: SourcedMetadata | null = null
+  #closed = false
+
+  constructor(bootstrap: readonly string[], settings: LinkSettings) {
+    this.#bootstrap = bootstrap
+    this.#settings = settings
+  }
+
+  link(endpoint: string, lane: RequestLane): BrokerLink {
+    if (this.#closed) throw new KdrError('the Kafka connection is closed', { code: 'closed' })
+    const key = `${lane} ${endpoint}`
+    const existing = this.#links.get(key)
+    if (existing !== undefined && !existing.broken) return existing
+    const link = new BrokerLink(endpoint, this.#settings, lane === 'configs' ? 'lingers' : 'breaks')
+    this.#links.set(key, link)
+    return link
+  }
+
+  /**
+   * A broker that answered Metadata, but not yet a request about configuration. In ZooKeeper mode, a broker
+   * reads topic configuration from ZooKeeper and waits without limit (ZooKeeperClient), with one request
+   * handler thread for each request. Repeated requests during an outage would block all its threads.
+   */
+  findPendingConfigsBroker(): string | undefined {
+    return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
+  }
+
+  ask<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
+    return this.link(endpoint, lane).ask(message, request, signal, extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION))
+  }
+
+  /** A hung broker is noticed after the usual time. A busy one answers a ping, and then gets more time. */
+  async #metadata(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<MetadataResponse> {
+    const link = this.link(endpoint, 'look')
+    await link.versions(signal)
+    const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * EXTRA_MS_PER_PARTITION
+    const answer = link.ask(Metadata, topics, signal, BUSY_METADATA_TIMEOUT_MS)
+    while (await isPendingAfter(answer, timeoutMs / 2)) {
+      let alive = false
+      const ping = this.ask(endpoint, PING_LANE, Metadata, [], signal)
+      ping.then(
+        () => {
+          alive = true
+        },
+        () => {},
+      )
+      if ((await isPendingAfter(answer, timeoutMs / 2)) && !alive)
+        link.destroy(new KdrError(`${endpoint} did not answer Metadata within ${Math.round(timeoutMs)} ms`, { code: 'broker-silent' }))
+    }
+    return answer
+  }
+
+  /** Endpoints that answered last come first. */
+  endpoints(): readonly string[] {
+    return [...new Set([...this.#answeredLast, ...this.#bootstrap, ...this.#advertised])]
+  }
+
+  /**
+   * Metadata of these topics (null: all) from every broker that answers in time, in order of arrival. Throws
+   * `no-broker-answered`. An answer without brokers does not count: it comes from a broker that has just started.
+   */
+  everyone(topics: readonly string[] | null, signal: AbortSignal): Promise<readonly SourcedMetadata[]> {
+    return this.#mapMetadata(topics, (from) => from, signal)
+  }
+
+  /** Maps each response as it arrives: for a large cluster, several responses at a time take too much memory. */
+  async #mapMetadata<T>(topics: readonly string[] | null, map: (from: SourcedMetadata) => T, signal: AbortSignal): Promise<readonly T[]> {
+    signal.throwIfAborted()
+    const failures: EndpointFailure[] = []
+    const requestOne = async (by: string): Promise<MappedMetadata<T>> => {
+      try {
+        const answer = await this.#metadata(by, topics, signal)
+        if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
+        return { by, size: countMetadataPartitions(answer), brokers: answer.brokers.map(formatBrokerEndpoint), value: map({ answer, by }) }
+      } catch (error) {
+        failures.push({ by, error })
+        throw error
+      }
+    }
+    const endpoints = this.endpoints()
+    for (let at = 0; at < endpoints.length; at += MAX_PARALLEL_ENDPOINTS) {
+      const answers = await collectResponses(endpoints.slice(at, at + MAX_PARALLEL_ENDPOINTS).map(requestOne), METADATA_GRACE_MS)
+      signal.throwIfAborted()
+      if (answers.length === 0) continue
+      if (topics === null) this.#partitionCount = Math.max(...answers.map(({ size }) => size))
+      this.#answeredLast = answers.map(({ by }) => by)
+      for (const { brokers } of answers) for (const endpoint of brokers) this.#advertised.add(endpoint)
+      return answers.map(({ value }) => value)
+    }
+    throw noBrokerAnsweredError(failures)
+  }
+
+  /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */
+  async freshest(topics: readonly string[] | null, signal: AbortSignal): Promise<SourcedMetadata> {
+    const best: SourcedMetadata[] = []
+    const keepBest = (next: SourcedMetadata): void => {
+      if (best[0] === undefined || compareFreshness(next.answer, best[0].answer) > 0) best[0] = next
+    }
+    await this.#mapMetadata(topics, keepBest, signal)
+    const [metadata] = best as [SourcedMetadata]
+    if (topics === null) this.#cacheMetadata(metadata)
+    return metadata
+  }
+
+  /** Endpoints of the registered brokers by id. Throws `no-broker-answered`. */
+  async registered(signal: AbortSignal): Promise<ReadonlyMap<number, string>> {
+    const { answer } = await this.freshest([], signal)
+    return new Map(answer.brokers.map((broker) => [broker.id, formatBrokerEndpoint(broker)]))
+  }
+
+  /** Each partition's leader, in the given order. */
+  async leaders(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly BrokerRoute[]> {
+    return findLeaderRoutes(await this.freshest([...new Set(partitions.map((row) => row.topic))], signal), partitions)
+  }
+
+  /** The same from the cached Metadata of all topics; leaders may have changed since. null: nothing is cached. */
+  recentLeaders(partitions: readonly TopicPartition[]): readonly BrokerRoute[] | null {
+    return this.#cachedMetadata === null ? null : findLeaderRoutes(this.#cachedMetadata, partitions)
+  }
+
+  /** Call it after kdr has changed leaders itself. */
+  forgetLeaders(): void {
+    this.#cachedMetadata = null
+  }
+
+  #cacheMetadata(metadata: SourcedMetadata): void {
+    this.#cachedMetadata = metadata
+    const forget = () => {
+      if (this.#cachedMetadata === metadata) this.#cachedMetadata = null
+    }
+    setTimeout(forget, LEADER_CACHE_MS).unref()
+  }
+
+  /**
+   * The endpoint for requests to the controller. In ZooKeeper mode that is the controller itself, whose
+   * id in Metadata is real there. In KRaft any broker forwards (KIP-590). Without brokers, it is the
+   * leader of the controllers, if kdr has found it (KIP-919). Throws `no-controller`.
+   */
+  async controller(signal: AbortSignal): Promise<string> {
+    const metadata = await this.freshest([], signal).catch((error: unknown) => {
+      if (this.#quorumLeader === null || !(error instanceof KdrError) || error.code !== 'no-broker-answered') throw error
+      return this.#quorumLeader
+    })
+    if (typeof metadata === 'string') return metadata
+    const { answer, by } = metadata
+    if (await this.link(by, 'look').offers(DescribeQuorum, signal)) return by
+    const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
+    if (controller === undefined) throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
+    return formatBrokerEndpoint(controller)
+  }
+
+  /** Sets the endpoint for requests to the controller while no broker answers. */
+  setQuorumLeader(endpoint: string): void {
+    this.#quorumLeader = endpoint
+  }
+
+  /** Destroys all connections at once, even hung ones. */
+  close(): void {
+    this.#closed = true
+    for (const link of this.#links.values()) link.destroy(new KdrError('the Kafka connection was closed', { code: 'closed' }))
+    this.#links.clear()
+  }
+}

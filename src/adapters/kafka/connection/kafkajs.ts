@@ -1,0 +1,174 @@
+// The only access to kafkajs. Its public client throws for partitions without a leader and hides what kdr
+// needs. So kdr uses the connections beneath it: framing, correlation, version handshake and login. These
+// are internals, so the version is pinned to exactly 2.2.4. They are loaded for the first connection.
+import { createRequire } from 'node:module'
+import type { Duplex } from 'node:stream'
+import type { SaslCredentials } from '../../../model/connection.ts'
+import type { Millis } from '../../../units.ts'
+
+const require = createRequire(import.meta.url)
+
+interface KafkajsLogger {
+  namespace(): KafkajsLogger
+  debug(): void
+  info(): void
+  warn(): void
+  error(): void
+}
+
+/** kafkajs writes its log here, and it goes nowhere. The caller gets errors as errors. */
+const SILENT_LOGGER: KafkajsLogger = { namespace: () => SILENT_LOGGER, debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
+
+export type KafkajsSocketFactory = (options: { readonly host: string; readonly port: number; readonly onConnect: () => void }) => Duplex
+
+/** The part of `network/requestQueue` that kdr uses. */
+interface KafkajsRequestQueue {
+  readonly pending: readonly unknown[]
+  scheduleCheckPendingRequests(): void
+  destroy(): void
+}
+
+/** The part of `network/connection` that kdr uses. */
+export interface KafkajsConnection {
+  readonly requestQueue: KafkajsRequestQueue
+  rejectRequests(error: Error): void
+  /** Receives data from the broker. For data that is no answer, it throws, or waits for gigabytes. */
+  processData(data: Buffer): void
+  /** Length of the answer that is being received, with its length field. */
+  readonly bytesNeeded: number
+  /** In milliseconds; 0: the session has no end. */
+  readonly sessionLifetime: { toNumber(): number }
+  send(protocol: {
+    readonly request: { readonly apiKey: number; readonly apiVersion: number; readonly apiName: string; readonly encode: () => Promise<unknown> }
+    readonly response: { readonly decode: (payload: Buffer) => Promise<Buffer>; readonly parse: (payload: Buffer) => Promise<Buffer> }
+    readonly logResponseError: boolean
+  }): Promise<Buffer>
+}
+
+interface KafkajsConnectionPool {
+  readonly pool: readonly KafkajsConnection[]
+}
+
+/** Highest and lowest version a broker offers of an API, by its key. */
+export type ApiVersionRanges = Readonly<Record<number, { readonly minVersion: number; readonly maxVersion: number }>>
+
+interface KafkajsBroker {
+  readonly versions: ApiVersionRanges | null
+  /** Connects, asks ApiVersions and logs in. */
+  connect(): Promise<void>
+}
+
+interface KafkajsDecoder {
+  readonly buffer: Buffer
+  readonly offset: number
+  readArray<T>(reader: (decoder: KafkajsDecoder) => T): T[]
+}
+
+interface KafkajsEncoder {
+  writeBufferInternal(buffer: Buffer): void
+}
+
+export interface KafkajsInternals {
+  readonly ConnectionPool: new (options: object) => KafkajsConnectionPool
+  readonly Broker: new (options: object) => KafkajsBroker
+  readonly Encoder: new () => KafkajsEncoder
+}
+
+let cachedInternals: KafkajsInternals | undefined
+
+/** An item has at least one byte, but kafkajs would allocate memory for any count in the four-byte length. */
+const limitArrayLengths = (prototype: KafkajsDecoder): void => {
+  const readArray = prototype.readArray
+  prototype.readArray = function (reader) {
+    const [claimed, left] = [this.buffer.readInt32BE(this.offset), this.buffer.length - this.offset - 4]
+    if (claimed > left) throw new RangeError(`${claimed} items in ${left} bytes`)
+    return readArray.call(this, reader) as ReturnType<typeof reader>[]
+  }
+}
+
+export const loadKafkajs = (): KafkajsInternals => {
+  if (cachedInternals === undefined) {
+    limitArrayLengths(require('kafkajs/src/protocol/decoder').prototype)
+    cachedInternals = {
+      ConnectionPool: require('kafkajs/src/network/connectionPool'),
+      Broker: require('kafkajs/src/broker'),
+      Encoder: require('kafkajs/src/protocol/encoder'),
+    }
+  }
+  return cachedInternals
+}
+
+export interface KafkajsConnectOptions {
+  readonly host: string
+  readonly port: number
+  readonly clientId: string
+  readonly socketFactory: KafkajsSocketFactory
+  readonly tls: boolean
+  readonly sasl: SaslCredentials | null
+  readonly timeout: Millis
+  /** Called when the program on that port sends data that no broker would send. */
+  readonly unreadable: (why: unknown) => void
+}
+
+/** One connection, logged in once `broker.connect()` resolves. The caller sets deadlines. */
+export const createKafkajsConnection = (options: KafkajsConnectOptions): { readonly broker: KafkajsBroker; readonly connection: KafkajsConnection } => {
+  const { ConnectionPool, Broker } = loadKafkajs()
+  const pool = new ConnectionPool({
+    host: options.host,
+    port: options.port,
+    clientId: options.clientId,
+    logger: SILENT_LOGGER,
+    socketFactory: options.socketFactory,
+    ssl: options.tls ? {} : null,
+    // A copy, because kafkajs stores its authenticator in this object.
+    sasl: options.sasl === null ? null : 'token' in options.sasl ? { mechanism: 'oauthbearer', oauthBearerProvider: options.sasl.token } : { ...options.sasl },
+    requestTimeout: options.timeout,
+    connectionTimeout: options.timeout,
+    enforceRequestTimeout: false, // it would poll at intervals, and a link has its own deadlines
+  })
+  const broker = new Broker({ connectionPool: pool, logger: SILENT_LOGGER, authenticationTimeout: options.timeout })
+  const connection = pool.pool[0] as KafkajsConnection
+  suppressIdleTimer(connection)
+  setReauthThreshold(connection, options.timeout)
+  catchMalformedResponses(connection, options.unreadable)
+  return { broker, connection }
+}
+
+/** kafkajs sets a timer after every answer, mostly with a negative delay: Node 24 warns about it (kafkajs#1751). */
+const suppressIdleTimer = (connection: KafkajsConnection): void => {
+  const queue = connection.requestQueue
+  const schedule = queue.scheduleCheckPendingRequests.bind(queue)
+  queue.scheduleCheckPendingRequests = () => {
+    if (queue.pending.length > 0) schedule()
+  }
+}
+
+/**
+ * kdr logs in again when a request with its whole timeout would outlast the session, but never in the first half of a session: a token near its end, or a
+ * short `connections.max.reauth.ms`, would mean a login with every request, and brokers refuse a second one within a second.
+ */
+const setReauthThreshold = (connection: KafkajsConnection, timeout: Millis): void => {
+  Object.defineProperty(connection, 'reauthenticationThreshold', { get: () => Math.min(timeout, Math.floor(connection.sessionLifetime.toNumber() / 2)) })
+}
+
+/** All responses that kdr reads through kafkajs are smaller, because backups and restores use `RawLink`. */
+const MAX_RESPONSE_BYTES = 256 << 20
+
+/** kafkajs parses inside the socket's data handler, where an exception would end the process. */
+const catchMalformedResponses = (connection: KafkajsConnection, unreadable: KafkajsConnectOptions['unreadable']): void => {
+  const read = connection.processData.bind(connection)
+  let failed = false
+  const fail = (why: unknown): void => {
+    failed = true
+    unreadable(why)
+  }
+  connection.processData = (data) => {
+    if (failed) return
+    try {
+      read(data)
+    } catch (error) {
+      return fail(error)
+    }
+    if (connection.bytesNeeded > MAX_RESPONSE_BYTES) fail(new RangeError(`an answer of ${connection.bytesNeeded} bytes`))
+  }
+}

@@ -1,0 +1,203 @@
+// One connection to one broker, with a deadline for every request. A broker that accepts connections but never answers (SIGSTOP,
+// a full disk queue) costs only that time. The connection is then destroyed at once, so that it does not keep the process alive.
+import type { Duplex } from 'node:stream'
+import { TLSSocket } from 'node:tls'
+import { errorMessage, KdrError } from '../../../errors.ts'
+import type { SaslCredentials } from '../../../model/connection.ts'
+import { limitHeapGrowth } from '../../../model/memory.ts'
+import type { ReceiveBuffer } from '../../../ports/platform.ts'
+import { type Instant, type Millis, toInstantOrNull } from '../../../units.ts'
+import type { WireMessage } from '../protocol/message.ts'
+import { WireReader, WireWriter } from '../protocol/wire.ts'
+import { type ApiVersionRanges, createKafkajsConnection, type KafkajsConnection, loadKafkajs } from './kafkajs.ts'
+import { createSocketFactory, type KafkaTlsSettings, parseBrokerEndpoint, toConnectionError } from './socket.ts'
+import { awaitResponse } from './timeouts.ts'
+
+export interface LinkSettings {
+  readonly clientId: string
+  readonly tls: KafkaTlsSettings | null
+  readonly sasl: SaslCredentials | null
+  readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
+  readonly requestTimeout: Millis
+}
+
+/**
+ * `breaks`: a timeout breaks the link, because a broker answers in order and later responses would be late, too.
+ * `lingers`: the link stays open, and `abandoned` says whether the response is still missing.
+ */
+export type LinkTimeoutMode = 'breaks' | 'lingers'
+
+/** The Metadata of 6,000 partitions. */
+const LARGE_RESPONSE_BYTES = 256 * 1024
+
+export class BrokerLink {
+  readonly endpoint: string
+  readonly #settings: LinkSettings
+  readonly #timeoutMode: LinkTimeoutMode
+  #abandoned = 0
+  #streams: readonly Duplex[] = []
+  #connection: KafkajsConnection | null = null
+  #ready: Promise<ApiVersionRanges> | null = null
+  #broken: KdrError | null = null
+  /** Callers that wait. A race with one promise that lives as long as the link would keep every answer in memory. */
+  readonly #waiting = new Set<(reason: KdrError) => void>()
+
+  constructor(endpoint: string, settings: LinkSettings, timeoutMode: LinkTimeoutMode = 'breaks') {
+    this.endpoint = endpoint
+    this.#settings = settings
+    this.#timeoutMode = timeoutMode
+  }
+
+  /** A broken link must not be used again. */
+  get broken(): boolean {
+    return this.#broken !== null
+  }
+
+  /** Whether a request without a waiting caller is still unanswered. */
+  get abandoned(): boolean {
+    return this.#abandoned > 0 && !this.broken
+  }
+
+  /** The versions that the broker offers, after ApiVersions and the login. */
+  versions(signal: AbortSignal): Promise<ApiVersionRanges> {
+    this.#ready ??= this.#connect()
+    return this.#withTimeout('ApiVersions', this.#ready, this.#settings.requestTimeout, signal)
+  }
+
+  /** When the certificate of the server expires, once connected; null: without TLS. */
+  get certificateUntil(): Instant | null {
+    const secure = this.#streams.find((stream): stream is TLSSocket => stream instanceof TLSSocket)
+    return toInstantOrNull(secure?.getPeerCertificate().valid_to)
+  }
+
+  /** Whether the broker offers the message in kdr's version. */
+  async offers(message: Pick<WireMessage<never, unknown>, 'key' | 'version'>, signal: AbortSignal): Promise<boolean> {
+    const range = (await this.versions(signal))[message.key]
+    return range !== undefined && range.minVersion <= message.version && message.version <= range.maxVersion
+  }
+
+  /** The newest version that the broker offers for this API; -1 where it does not have it. */
+  async newest(key: number, signal: AbortSignal): Promise<number> {
+    return (await this.versions(signal))[key]?.maxVersion ?? -1
+  }
+
+  /**
+   * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`, `api-not-offered`, `malformed-answer`.
+   * The extra timeout is the time that the request itself allows the broker to wait.
+   */
+  async ask<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis = 0): Promise<A> {
+    signal.throwIfAborted()
+    if (!(await this.offers(message, signal))) {
+      if (message.older !== undefined) return this.ask(message.older, request, signal, extraTimeout)
+      throw new KdrError(`${this.endpoint} does not offer ${message.name} v${message.version}`, { code: 'api-not-offered' })
+    }
+    if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)
+    const answers: A[] = []
+    for (const part of message.splitting.split(request)) answers.push(await this.#exchange(message, part, signal, extraTimeout))
+    return message.splitting.join(request, answers)
+  }
+
+  async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
+    const payload = await this.#withTimeout(message.name, this.#send(message, request), this.#settings.requestTimeout + extraTimeout, signal, this.#timeoutMode)
+    if (payload.length > LARGE_RESPONSE_BYTES) limitHeapGrowth()
+    try {
+      const reader = new WireReader(payload)
+      if (message.flexible) reader.tags()
+      return message.decode(reader)
+    } catch (error) {
+      throw new KdrError(`${this.endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(error)}`, {
+        code: 'malformed-answer',
+        cause: error,
+      })
+    }
+  }
+
+  /** Destroys the connection; all waiting callers get `reason`. */
+  destroy(reason: KdrError): void {
+    if (this.#broken !== null) return
+    this.#broken = reason
+    for (const reject of this.#waiting) reject(reason)
+    this.#connection?.rejectRequests(reason)
+    this.#connection?.requestQueue.destroy()
+    for (const stream of this.#streams) stream.destroy(reason)
+  }
+
+  #unlessBroken<T>(work: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      if (this.#broken !== null) reject(this.#broken)
+      this.#waiting.add(reject)
+      work.then(resolve, reject).finally(() => this.#waiting.delete(reject))
+    })
+  }
+
+  async #withTimeout<T>(what: string, work: Promise<T>, timeoutMs: Millis, signal: AbortSignal, timeoutMode: LinkTimeoutMode = 'breaks'): Promise<T> {
+    let timeoutError: KdrError | null = null
+    const buildTimeoutError = (): KdrError => {
+      timeoutError = new KdrError(`${this.endpoint} did not answer ${what} within ${timeoutMs} ms`, { code: 'broker-silent' })
+      return timeoutError
+    }
+    try {
+      return await awaitResponse(this.#unlessBroken(work), timeoutMs, signal, buildTimeoutError)
+    } catch (error) {
+      const timedOut = timeoutError !== null && error === timeoutError
+      if (timeoutMode === 'lingers' && (signal.aborted || timedOut)) this.#abandon(work)
+      if (signal.aborted) throw signal.reason
+      if (timeoutMode === 'lingers' && timedOut) throw error
+      const reason = toConnectionError(this.endpoint, error)
+      this.destroy(reason)
+      throw this.#broken ?? reason
+    }
+  }
+
+  #abandon(work: Promise<unknown>): void {
+    this.#abandoned += 1
+    const settled = () => {
+      this.#abandoned -= 1
+    }
+    work.then(settled, settled)
+  }
+
+  async #connect(): Promise<ApiVersionRanges> {
+    const { clientId, tls, sasl, dial, requestTimeout } = this.#settings
+    const onCreated = (streams: readonly Duplex[]) => this.#adopt(streams)
+    const { broker, connection } = createKafkajsConnection({
+      ...parseBrokerEndpoint(this.endpoint),
+      clientId,
+      sasl,
+      tls: tls !== null,
+      socketFactory: createSocketFactory(dial, tls, onCreated),
+      timeout: requestTimeout,
+      unreadable: (cause) =>
+        this.destroy(new KdrError(`${this.endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })),
+    })
+    this.#connection = connection
+    await broker.connect()
+    return broker.versions ?? {}
+  }
+
+  /** kafkajs does not notice a stream that closes without end or error. */
+  #adopt(streams: readonly Duplex[]): void {
+    this.#streams = streams
+    for (const stream of streams) {
+      stream.on('error', (error) => this.destroy(toConnectionError(this.endpoint, error)))
+      stream.on('close', () => this.destroy(new KdrError(`${this.endpoint} closed the connection`, { code: 'broker-refused' })))
+      if (this.#broken !== null) stream.destroy(this.#broken)
+    }
+  }
+
+  #send<Q, A>(message: WireMessage<Q, A>, question: Q): Promise<Buffer> {
+    const { Encoder } = loadKafkajs()
+    const encode = async () => {
+      const writer = new WireWriter()
+      if (message.flexible) writer.tags() // of the request header
+      message.encode(writer, question)
+      const encoder = new Encoder()
+      encoder.writeBufferInternal(writer.finish())
+      return encoder
+    }
+    const passThrough = async (payload: Buffer) => payload
+    const request = { apiKey: message.key, apiVersion: message.version, apiName: message.name, encode }
+    if (this.#connection === null) return Promise.reject(new Error('not connected'))
+    return this.#connection.send({ request, response: { decode: passThrough, parse: passThrough }, logResponseError: false })
+  }
+}

@@ -1,0 +1,169 @@
+// The framing of a raw connection: the bytes of a request, and the response that its caller waits for.
+import type { Slab, SlabPool } from '../../../model/memory.ts'
+import type { ReceiveBuffer } from '../../../ports/platform.ts'
+import type { Millis } from '../../../units.ts'
+import type { WireMessage } from '../protocol/message.ts'
+import { WireWriter } from '../protocol/wire.ts'
+
+/** The speed of a slow line: the timeout of a request grows with its size. */
+const MIN_BYTES_PER_MS = 256
+
+export interface RawRequest {
+  readonly kind: Pick<WireMessage<never, unknown>, 'name' | 'key' | 'version' | 'flexible'>
+  readonly buffers: readonly Buffer[]
+  readonly correlationId: number
+  readonly timeoutMs: Millis
+}
+
+export interface PendingRawRequest extends RawRequest {
+  /** True once the request was answered or abandoned, or the connection broke. */
+  settled: boolean
+  readonly resolve: (frame: ResponseFrame) => void
+  readonly reject: (reason: unknown) => void
+}
+
+const countBytes = (buffers: readonly Buffer[]): number => buffers.reduce((sum, piece) => sum + piece.length, 0)
+
+/** Passes the request to `send` and waits for its response. Rejects as soon as the signal aborts. */
+export const awaitRawResponse = (request: RawRequest, signal: AbortSignal | null, send: (pending: PendingRawRequest) => void): Promise<ResponseFrame> =>
+  new Promise((resolve, reject) => {
+    const settle = () => {
+      pending.settled = true
+      signal?.removeEventListener('abort', abandon)
+    }
+    // The broker still answers a request that was sent; that answer is thrown away.
+    const abandon = () => {
+      settle()
+      reject(signal?.reason)
+    }
+    const pending: PendingRawRequest = {
+      ...request,
+      timeoutMs: request.timeoutMs + countBytes(request.buffers) / MIN_BYTES_PER_MS,
+      settled: false,
+      resolve: (frame) => {
+        settle()
+        resolve(frame)
+      },
+      reject: (reason) => {
+        settle()
+        reject(reason)
+      },
+    }
+    signal?.addEventListener('abort', abandon, { once: true })
+    send(pending)
+  })
+
+/** The length of the whole request, and its header. */
+export const encodeRequestHeader = ({ kind, buffers, correlationId }: RawRequest, clientId: string): Buffer => {
+  const writer = new WireWriter(64).i16(kind.key).i16(kind.version).i32(correlationId).oldString(clientId)
+  if (kind.flexible) writer.tags()
+  const header = writer.finish()
+  return new WireWriter(header.length + 4)
+    .i32(header.length + countBytes(buffers))
+    .raw(header)
+    .finish()
+}
+
+// Assembles a broker's responses in reused memory. A plain socket reads the body directly into that memory; data that comes in chunks (TLS, port-forwards) is
+// copied there once.
+
+/** Between two answers, the length of the next one is unknown, so kdr reads a little and copies it. */
+const READ_AHEAD_BYTES = 4096
+const LENGTH_FIELD_BYTES = 4
+const CORRELATION_ID_BYTES = 4
+/** kdr never asks for more, so a longer response does not come from a Kafka broker. */
+const MAX_FRAME_BYTES = 1024 * 1024 * 1024
+
+/** An answer without its length, but with its correlation id. Valid until `release`. */
+export interface ResponseFrame {
+  readonly bytes: Buffer
+  release(): void
+}
+
+export class ResponseFrameReader implements ReceiveBuffer {
+  readonly #slabs: SlabPool | null
+  readonly #onFrame: (frame: ResponseFrame) => void
+  readonly #readAhead = Buffer.allocUnsafe(READ_AHEAD_BYTES)
+  readonly #length = Buffer.alloc(LENGTH_FIELD_BYTES)
+  #lengthHeld = 0
+  #slab: Slab | null = null
+  #frameBytes = 0
+  #receivedBytes = 0
+
+  /** Without slabs, every answer gets its own memory: for small answers, of which dozens may arrive at once. */
+  constructor(slabs: SlabPool | null, onFrame: (frame: ResponseFrame) => void) {
+    this.#slabs = slabs
+    this.#onFrame = onFrame
+  }
+
+  buffer(): Buffer {
+    return this.#slab === null ? this.#readAhead : this.#slab.bytes.subarray(this.#receivedBytes, this.#frameBytes)
+  }
+
+  /** Throws RangeError for data that is no answer. */
+  filled(bytes: number): void {
+    if (this.#slab === null) this.take(this.#readAhead.subarray(0, bytes))
+    else this.#grow(this.#slab, bytes)
+  }
+
+  /** Takes data that did not come through `buffer`. */
+  take(chunk: Buffer): void {
+    for (let at = 0; at < chunk.length; ) {
+      if (this.#slab === null) at += this.#begin(chunk, at)
+      else {
+        const copied = chunk.copy(this.#slab.bytes, this.#receivedBytes, at, at + this.#frameBytes - this.#receivedBytes)
+        this.#grow(this.#slab, copied)
+        at += copied
+      }
+    }
+  }
+
+  /** Releases the memory of an unfinished answer. */
+  drop(): void {
+    this.#slab?.release()
+    this.#slab = null
+  }
+
+  #begin(chunk: Buffer, at: number): number {
+    const copied = chunk.copy(this.#length, this.#lengthHeld, at)
+    this.#lengthHeld += copied
+    if (this.#lengthHeld < LENGTH_FIELD_BYTES) return copied
+    const frameBytes = this.#length.readInt32BE(0)
+    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES) throw new RangeError(`an answer of ${frameBytes} bytes`)
+    this.#lengthHeld = 0
+    this.#receivedBytes = 0
+    this.#frameBytes = frameBytes
+    this.#slab = this.#slabs?.take(frameBytes) ?? { bytes: Buffer.allocUnsafe(frameBytes), release: () => {} }
+    return copied
+  }
+
+  #grow(slab: Slab, bytes: number): void {
+    this.#receivedBytes += bytes
+    if (this.#receivedBytes < this.#frameBytes) return
+    this.#slab = null
+    this.#onFrame({ bytes: slab.bytes.subarray(0, this.#frameBytes), release: slab.release })
+  }
+}
+
+/** Copying less than this costs less than a write of its own, which may be a packet or a TLS record. */
+const COALESCE_BELOW_BYTES = 4 * 1024
+
+/** Joins small parts that follow each other. Large ones stay as they are, without a copy. */
+export function* coalesceBuffers(buffers: readonly Buffer[]): Generator<Buffer> {
+  let small: Buffer[] = []
+  let bytes = 0
+  for (const buffer of buffers) {
+    const copied = buffer.length < COALESCE_BELOW_BYTES
+    if (small.length > 0 && (!copied || bytes >= COALESCE_BELOW_BYTES)) {
+      yield Buffer.concat(small, bytes)
+      small = []
+      bytes = 0
+    }
+    if (!copied) yield buffer
+    else {
+      small.push(buffer)
+      bytes += buffer.length
+    }
+  }
+  if (small.length > 0) yield Buffer.concat(small, bytes)
+}

@@ -1,0 +1,123 @@
+// The socket to a broker: its address, TLS, and what a connection error proves about the broker.
+import { isIP } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { type ConnectionOptions, connect } from 'node:tls'
+import { errorMessage, KdrError } from '../../../errors.ts'
+import type { KafkajsSocketFactory } from './kafkajs.ts'
+
+const REFUSED_ERROR_CODES = ['ECONNREFUSED', 'ECONNRESET', 'EPIPE']
+
+/** `host:port`, also `[::1]:9092`. */
+export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; readonly port: number } => {
+  const colon = endpoint.lastIndexOf(':')
+  return { host: endpoint.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(endpoint.slice(colon + 1)) }
+}
+
+/** Classifies errors of network, TLS and login by what they prove: only `broker-refused` proves that no broker listens there. */
+export const toConnectionError = (endpoint: string, error: unknown): KdrError => {
+  if (error instanceof KdrError) return error
+  const { name, code } = error as { name?: string; code?: string }
+  const text = errorMessage(error).replace(/^Connection error: /, '')
+  if (name === 'KafkaJSSASLAuthenticationError') {
+    return new KdrError(`${endpoint} refused the login: ${text}`, {
+      code: 'authentication-failed',
+      cause: error,
+      hint: 'Check the user, the password and the SASL mechanism.',
+    })
+  }
+  if (name === 'KafkaJSConnectionClosedError' || (code !== undefined && REFUSED_ERROR_CODES.includes(code))) {
+    return new KdrError(`${endpoint}: ${text}`, { code: 'broker-refused', cause: error })
+  }
+  return new KdrError(`${endpoint}: ${text}`, { code: 'broker-unreachable', cause: error })
+}
+
+export interface EndpointFailure {
+  readonly by: string
+  readonly error: unknown
+}
+
+/** Lists the endpoints with the same reason together. Most messages begin with their endpoint. */
+const formatFailures = (failures: readonly EndpointFailure[]): string => {
+  const endpoints = new Map<string, string[]>()
+  for (const { by, error } of failures) {
+    const text = errorMessage(error)
+    const reason = text.startsWith(by) ? text.slice(by.length) : `: ${text}`
+    endpoints.set(reason, [...(endpoints.get(reason) ?? []), by])
+  }
+  return Array.from(endpoints, ([reason, names]) => `${names.join(', ')}${reason}`).join('; ')
+}
+
+const getFailureHint = (error: unknown): string | undefined => {
+  if (!(error instanceof KdrError)) return undefined
+  // The endpoint answers: ApiVersions came before this error.
+  return error.code === 'api-not-offered' ? 'In kafka.bootstrap, name brokers of Kafka 2.8 or later, not controllers' : error.hint
+}
+
+/** The hint of a refused login comes first. */
+export const noBrokerAnsweredError = (failures: readonly EndpointFailure[]): KdrError => {
+  const hint = failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
+  return new KdrError(`no broker answered: ${failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)}`, {
+    code: 'no-broker-answered',
+    hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
+  })
+}
+
+// Makes the stream of `platform.dial` usable for kafkajs, which expects a net.Socket at once and a callback after
+// the connection. TLS runs over it and is verified against the advertised name, whatever address was dialled.
+
+export interface KafkaTlsSettings {
+  /** PEM texts; null for the system's certificate authorities or no client certificate. */
+  readonly ca: string | null
+  readonly cert: string | null
+  readonly key: string | null
+  readonly rejectUnauthorized: true
+  /** The certificate may have another host name, as with an empty ssl.endpoint.identification.algorithm. */
+  readonly anyHost?: true
+}
+
+type BrokerDial = (host: string, port: number) => Duplex
+
+/** Methods of net.Socket that kafkajs may call and a plain Duplex lacks. */
+const SOCKET_METHODS = ['setKeepAlive', 'setNoDelay', 'setTimeout', 'ref', 'unref'] as const
+
+const addSocketMethods = (stream: Duplex): Duplex => {
+  const socket = stream as Duplex & Partial<Record<(typeof SOCKET_METHODS)[number], () => Duplex>>
+  for (const method of SOCKET_METHODS) socket[method] ??= () => stream
+  return stream
+}
+
+const buildTlsOptions = (tls: KafkaTlsSettings, host: string, stream: Duplex): ConnectionOptions => ({
+  socket: stream,
+  host,
+  // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
+  ...(isIP(host) === 0 ? { servername: host } : {}),
+  ...(tls.ca === null ? {} : { ca: tls.ca }),
+  ...(tls.cert === null ? {} : { cert: tls.cert }),
+  ...(tls.key === null ? {} : { key: tls.key }),
+  rejectUnauthorized: tls.rejectUnauthorized,
+  ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
+})
+
+/** A Duplex that is still connecting has `connecting`, like net.Socket; any other accepts writes at once. */
+const onceConnected = (stream: Duplex, then: () => void): void => {
+  if ((stream as { connecting?: boolean }).connecting === true) stream.once('connect', then)
+  else queueMicrotask(then)
+}
+
+/** The callback gets every socket as soon as it exists, with the stream beneath it. */
+export const createSocketFactory =
+  (dial: BrokerDial, tls: KafkaTlsSettings | null, onCreated: (streams: readonly Duplex[]) => void): KafkajsSocketFactory =>
+  ({ host, port, onConnect }) => {
+    const stream = addSocketMethods(dial(host, port))
+    if (tls === null) {
+      onCreated([stream])
+      onceConnected(stream, onConnect)
+      return stream
+    }
+    const secure = connect(buildTlsOptions(tls, host, stream), onConnect)
+    // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
+    stream.once('error', (error) => secure.destroy(error))
+    stream.once('close', () => secure.destroy())
+    onCreated([secure, stream])
+    return secure
+  }

@@ -1,0 +1,209 @@
+// Record batches as stored, from the present leader or a nearby follower. A broker answers one request
+// of a connection at a time, so kdr opens more than one connection to each broker.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { measureCompleteBatches } from '../../../model/batches/batch.ts'
+import { SlabPool } from '../../../model/memory.ts'
+import { formatPartition } from '../../../model/partitions.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
+import { MAX_FETCHED_BYTES, type RawFetchOptions, type RawFetchResult } from '../../../ports/kafka-backup.ts'
+import type { Millis } from '../../../units.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import type { LinkSettings } from '../connection/link.ts'
+import { RawLink } from '../connection/raw-link.ts'
+import { sleepUnlessAborted } from '../connection/timeouts.ts'
+import { Fetch, type FetchRequest, type FetchResponse } from '../messages/records.ts'
+import { getKafkaErrorName } from '../protocol/error-codes.ts'
+import { WireReader, WireWriter } from '../protocol/wire.ts'
+import { RawLeaderCache } from './raw-leaders.ts'
+
+const CONNECTIONS_PER_BROKER = 2
+/**
+ * All that a backup holds at once, and a quarter more, since a response of just over 4 MiB takes a slab of 5. With less, memory is dropped whenever the disk
+ * has caught up, and stays allocated until the threads that hashed it collect their garbage.
+ */
+const SLAB_POOL_BYTES = MAX_FETCHED_BYTES * 1.25
+/** Short, because the caller knows whether there are more records: the broker need not wait for new ones. */
+const MAX_WAIT_MS: Millis = 50
+/** A broker that sends nothing at all for this long hangs. */
+const IDLE_TIMEOUT_MS: Millis = 4000
+/** How long kdr looks for a leader; within this time it asks a hung broker twice. */
+const FIND_LEADER_TIMEOUT_MS: Millis = 8000
+/** A broker that has just started does not know every topic yet. */
+const UNKNOWN_TOPIC_GRACE_MS: Millis = 2000
+const RETRY_INTERVAL_MS: Millis = 100
+/**
+ * How long kdr uses a follower before it asks the leader again (metadata.max.age.ms), and how long it
+ * uses only the leader after a follower has failed.
+ */
+const FOLLOWER_TTL_MS: Millis = 300_000
+const LEADER_ONLY_MS: Millis = 10_000
+
+/** Errors after which another broker, or the same one a moment later, may have a better answer. */
+const RETRIABLE_ERRORS = [
+  'UNKNOWN_TOPIC_OR_PARTITION',
+  'LEADER_NOT_AVAILABLE',
+  'NOT_LEADER_OR_FOLLOWER',
+  'REPLICA_NOT_AVAILABLE',
+  // Consumers also retry this one: tiered storage returns it after a failed read.
+  'UNKNOWN_SERVER_ERROR',
+  'KAFKA_STORAGE_ERROR',
+  'FENCED_LEADER_EPOCH',
+  'UNKNOWN_LEADER_EPOCH',
+  'OFFSET_NOT_AVAILABLE',
+]
+const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
+const FATAL_ERROR_CODES = ['authentication-failed', 'closed', 'malformed-answer', 'old-message-format', 'corrupt-batch']
+
+const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
+
+interface TransientFetchFailure {
+  readonly trouble: string
+  /** Whether the partition does not exist, as far as the brokers know. */
+  readonly gone: boolean
+}
+
+/** `again`: there was no error, but also no data. */
+type FetchAttempt = RawFetchResult | TransientFetchFailure | 'again'
+
+const transientFailure = (text: string, error: string | null = null): TransientFetchFailure => ({ trouble: text, gone: error === UNKNOWN_TOPIC_ERROR })
+
+interface PooledFetchResponse {
+  readonly answer: FetchResponse
+  release(): void
+}
+
+export class RawFetcher {
+  readonly #settings: LinkSettings
+  readonly #leaders: RawLeaderCache
+  readonly #slabs = new SlabPool(SLAB_POOL_BYTES)
+  readonly #links = new Map<string, RawLink[]>()
+  /** The endpoint to ask instead of the leader; null where only the leader may be asked. */
+  readonly #followers = new Map<string, { readonly endpoint: string | null; readonly until: number }>()
+
+  constructor(cluster: ClusterClient, settings: LinkSettings) {
+    this.#settings = settings
+    this.#leaders = new RawLeaderCache(cluster)
+  }
+
+  /** Errors: `no-leader`, with broker and partition. */
+  async fetch(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult> {
+    const began = performance.now()
+    let first: string | null = null
+    for (;;) {
+      const attempt = await this.#try(at, offset, options, signal)
+      if (attempt === 'again') continue
+      if (!('trouble' in attempt)) return attempt
+      first ??= attempt.trouble
+      const elapsed = performance.now() - began
+      if (attempt.gone && elapsed >= UNKNOWN_TOPIC_GRACE_MS) return { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR }
+      if (elapsed >= FIND_LEADER_TIMEOUT_MS) {
+        const text = first === attempt.trouble ? first : `${attempt.trouble}; before that, ${first}`
+        throw new KdrError(`${formatPartition(at)}: ${text}`, { code: 'no-leader', hint: 'Check its brokers: kdr diagnose' })
+      }
+      await sleepUnlessAborted(RETRY_INTERVAL_MS, signal)
+    }
+  }
+
+  /**
+   * Forgets the leaders of an earlier topic with the same name, perhaps in a cluster that was lost. The
+   * new topic's epochs start again, so the old leader would accept the request and answer as the
+   * follower that it is now: records that it has not fetched yet would seem missing.
+   */
+  forgetTopic(topic: string): void {
+    this.#leaders.forgetTopic(topic)
+    for (const name of this.#followers.keys()) if (name.slice(0, name.lastIndexOf('-')) === topic) this.#followers.delete(name)
+  }
+
+  close(): void {
+    for (const link of [...this.#links.values()].flat()) link.destroy(new KdrError('the Kafka connection was closed', { code: 'closed' }))
+    this.#links.clear()
+  }
+
+  async #try(at: TopicPartition, offset: bigint, { maxBytes, rack, wait = MAX_WAIT_MS }: RawFetchOptions, signal: AbortSignal): Promise<FetchAttempt> {
+    const leader = await this.#leaders.find(at, signal)
+    if ('why' in leader) return transientFailure(leader.why, leader.why)
+    const nearby = rack === null ? null : this.#getFollower(at)
+    const endpoint = nearby?.endpoint ?? leader.endpoint
+    const brokerLabel = nearby?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
+    try {
+      const request = { ...at, offset, maxBytes, maxWait: wait, leaderEpoch: leader.leaderEpoch, rack: nearby === null ? rack : null }
+      const response = await this.#ask(endpoint, request, signal)
+      const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
+      const follower = nearby?.endpoint != null
+      const empty = error === null && response.answer.batches.length === 0 && response.answer.throttle === 0
+      // A follower may lag behind. Only the leader can say that there are no records.
+      if (follower && empty) {
+        response.release()
+        this.#forget(at, true)
+        return 'again'
+      }
+      if (error === null || (!follower && !RETRIABLE_ERRORS.includes(error))) return this.#toAttempt(at, offset, response, error)
+      response.release()
+      this.#forget(at, nearby !== null)
+      return transientFailure(`${brokerLabel}, answers ${error}`, error)
+    } catch (error) {
+      signal.throwIfAborted()
+      this.#forget(at, nearby !== null)
+      this.#leaders.forgetEndpoint(endpoint)
+      if (error instanceof KdrError && FATAL_ERROR_CODES.includes(error.code)) throw error
+      return transientFailure(`${brokerLabel}: ${errorMessage(error)}`)
+    }
+  }
+
+  #getFollower(at: TopicPartition): { readonly endpoint: string | null } | null {
+    const nearby = this.#followers.get(formatPartition(at))
+    return nearby === undefined || nearby.until < performance.now() ? null : nearby
+  }
+
+  /** A follower may lag behind or be gone, so kdr asks only the leader for a while. */
+  #forget(at: TopicPartition, follower: boolean): void {
+    this.#leaders.forget(at)
+    if (follower) this.#followers.set(formatPartition(at), { endpoint: null, until: performance.now() + LEADER_ONLY_MS })
+  }
+
+  #toAttempt(at: TopicPartition, offset: bigint, { answer, release }: PooledFetchResponse, error: string | null): FetchAttempt {
+    const { logStart, lastStable, highWatermark, aborted } = answer
+    const batches = answer.batches.subarray(0, measureCompleteBatches(answer.batches))
+    if (batches.length > 0) return { error, logStart, lastStable, highWatermark, aborted, batches, release }
+    const cutOff = answer.batches.length > 0
+    release()
+    if (cutOff) throw new KdrError(`${formatPartition(at)}: the batch at offset ${offset} is incomplete`, { code: 'corrupt-batch' })
+    const nearer = answer.preferredReplica < 0 ? undefined : this.#leaders.endpoint(answer.preferredReplica)
+    if (error === null && nearer !== undefined) {
+      this.#followers.set(formatPartition(at), { endpoint: nearer, until: performance.now() + FOLLOWER_TTL_MS })
+      return 'again'
+    }
+    // Over its quota, kdr gets an empty answer, and asks again when the broker allows it.
+    if (error === null && answer.throttle > 0 && (lastStable < 0n || offset < lastStable)) return 'again'
+    return { ...EMPTY_FETCH, error, logStart, lastStable, highWatermark, aborted }
+  }
+
+  async #ask(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
+    const link = this.#link(endpoint)
+    const writer = new WireWriter()
+    Fetch.encode(writer, request)
+    const { bytes, release } = await link.request(Fetch, [writer.finish()], this.#idleTimeoutMs + request.maxWait, signal)
+    try {
+      const answer = Fetch.decode(new WireReader(bytes))
+      link.throttle(answer.throttle)
+      return { answer, release }
+    } catch (error) {
+      release()
+      throw new KdrError(`${endpoint} answered Fetch in a format that kdr cannot read: ${errorMessage(error)}`, { code: 'malformed-answer', cause: error })
+    }
+  }
+
+  get #idleTimeoutMs(): Millis {
+    return Math.max(IDLE_TIMEOUT_MS, this.#settings.requestTimeout)
+  }
+
+  /** The connection with the fewest open requests; a new one where all are busy. */
+  #link(endpoint: string): RawLink {
+    const links = (this.#links.get(endpoint) ?? []).filter((link) => !link.broken)
+    const best = links.reduce<RawLink | undefined>((least, link) => (least === undefined || link.open < least.open ? link : least), undefined)
+    if (best !== undefined && (best.open === 0 || links.length >= CONNECTIONS_PER_BROKER)) return best
+    const link = new RawLink(endpoint, this.#settings, this.#slabs, this.#idleTimeoutMs)
+    this.#links.set(endpoint, [...links, link])
+    return link
+  }
+}

@@ -1,0 +1,122 @@
+// The leaders of partitions, for requests that follow each other closely. They are cached until a broker reports a
+// change or does not answer. One answer has the leaders of all partitions of many topics, and all of them are cached.
+import { errorMessage } from '../../../errors.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
+import { type ClusterClient, formatBrokerEndpoint } from '../connection/cluster.ts'
+import type { MetadataPartition } from '../messages/metadata.ts'
+import { getKafkaErrorName, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
+
+export interface RawLeader {
+  readonly broker: number
+  readonly endpoint: string
+  readonly leaderEpoch: number
+}
+
+export type RawLeaderLookup = RawLeader | { readonly why: string }
+
+type RawTopicLeaders = Map<number, RawLeader>
+type RawTopicLookup = ReadonlyMap<number, RawLeaderLookup> | string
+
+/** A Metadata request that collects topics until it is sent. */
+interface PendingLeaderRequest {
+  readonly topics: string[]
+  readonly answer: Promise<ReadonlyMap<string, RawTopicLookup>>
+}
+
+export class RawLeaderCache {
+  readonly #cluster: ClusterClient
+  readonly #leaders = new Map<string, RawTopicLeaders>()
+  /** Lookups in flight, by topic. */
+  readonly #lookups = new Map<string, Promise<RawTopicLookup>>()
+  /** The next request; it collects all topics that are looked up in the same tick. */
+  #next: PendingLeaderRequest | null = null
+  #brokers: ReadonlyMap<number, string> = new Map()
+
+  constructor(cluster: ClusterClient) {
+    this.#cluster = cluster
+  }
+
+  /** The cached leader. */
+  getCached({ topic, partition }: TopicPartition): RawLeader | undefined {
+    return this.#leaders.get(topic)?.get(partition)
+  }
+
+  forget({ topic, partition }: TopicPartition): void {
+    this.#leaders.get(topic)?.delete(partition)
+  }
+
+  /** Forgets every partition of the topic. */
+  forgetTopic(topic: string): void {
+    this.#leaders.delete(topic)
+  }
+
+  /** Forgets every partition whose leader is at this endpoint, because it does not answer. */
+  forgetEndpoint(endpoint: string): void {
+    for (const topic of this.#leaders.values()) for (const [partition, leader] of topic) if (leader.endpoint === endpoint) topic.delete(partition)
+  }
+
+  endpoint(broker: number): string | undefined {
+    return this.#brokers.get(broker)
+  }
+
+  /** Asks for a leader that is not cached. Returns the reason if there is none; throws only the signal's reason. */
+  async find(at: TopicPartition, signal: AbortSignal): Promise<RawLeaderLookup> {
+    const cached = this.getCached(at)
+    if (cached !== undefined) return cached
+    const rows = await this.#topic(at.topic, signal)
+    signal.throwIfAborted()
+    return typeof rows === 'string' ? { why: rows } : (rows.get(at.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
+  }
+
+  #topic(topic: string, signal: AbortSignal): Promise<RawTopicLookup> {
+    const pending = this.#lookups.get(topic)
+    if (pending !== undefined) return pending
+    this.#next ??= this.#request(signal)
+    const { topics, answer } = this.#next
+    topics.push(topic)
+    const lookup = answer
+      .then(
+        (found) => this.#keep(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
+        (error: unknown) => errorMessage(error),
+      )
+      .finally(() => this.#lookups.delete(topic))
+    this.#lookups.set(topic, lookup)
+    return lookup
+  }
+
+  #request(signal: AbortSignal): PendingLeaderRequest {
+    const topics: string[] = []
+    const answer = Promise.resolve().then(() => {
+      this.#next = null
+      return this.#ask(topics, signal)
+    })
+    return { topics, answer }
+  }
+
+  #keep(topic: string, rows: RawTopicLookup): RawTopicLookup {
+    if (typeof rows !== 'string')
+      this.#leaders.set(topic, new Map([...rows].flatMap(([partition, found]) => ('endpoint' in found ? [[partition, found]] : []))))
+    return rows
+  }
+
+  async #ask(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, RawTopicLookup>> {
+    const { answer } = await this.#cluster.freshest(topics, signal)
+    const brokers = new Map(answer.brokers.map((broker) => [broker.id, formatBrokerEndpoint(broker)]))
+    this.#brokers = brokers
+    return new Map(
+      answer.topics.map(({ name, error, partitions }) => [
+        name,
+        partitions.length === 0 ? getKafkaErrorName(error || UNKNOWN_TOPIC_OR_PARTITION) : toLeaderLookups(partitions, brokers),
+      ]),
+    )
+  }
+}
+
+const toLeaderLookups = (partitions: readonly MetadataPartition[], brokers: ReadonlyMap<number, string>): ReadonlyMap<number, RawLeaderLookup> =>
+  new Map(
+    partitions.map(({ partition, leader, leaderEpoch, replicas }) => {
+      const endpoint = brokers.get(leader)
+      if (leader < 0) return [partition, { why: `it has no leader; its replicas are on brokers ${replicas.join(', ')}` }]
+      return [partition, endpoint === undefined ? { why: `its leader, broker ${leader}, is not registered` } : { broker: leader, endpoint, leaderEpoch }]
+    }),
+  )

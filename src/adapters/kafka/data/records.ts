@@ -1,0 +1,194 @@
+// Reads and writes single records at a partition's leader, as a read_committed consumer and a plain producer would.
+// kdr decodes the batches itself: kafkajs's decoder checks no CRC, merges headers into an object and needs its codecs
+// registered globally.
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { KdrError } from '../../../errors.ts'
+import { type BatchView, corruptBatchError, hasValidBatchCrc, walkBatches } from '../../../model/batches/batch.ts'
+import { createCommittedFilter } from '../../../model/batches/read-committed.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../model/batches/records.ts'
+import { formatPartition } from '../../../model/partitions.ts'
+import type { KafkaRecord, RecordInput, TopicPartition } from '../../../ports/kafka.ts'
+import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
+import type { Instant, Millis } from '../../../units.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import { awaitUnlessAborted } from '../connection/timeouts.ts'
+import { Fetch, type FetchResponse, Produce } from '../messages/records.ts'
+import { throwOnKafkaError } from '../protocol/error-codes.ts'
+
+/** Native decompressors free their output only in the next turn of the event loop. */
+const DECOMPRESSIONS_PER_TURN = 16
+
+/** Complete batches. Throws for a wrong checksum. */
+function* walkVerifiedBatches(bytes: Buffer): Generator<BatchView> {
+  for (const batch of walkBatches(bytes)) {
+    if (!hasValidBatchCrc(batch.bytes)) throw corruptBatchError('its checksum is wrong', batch.baseOffset)
+    yield batch
+  }
+}
+
+const toKafkaRecord = ({ offset, timestamp, key, value }: DecodedRecord): KafkaRecord => ({ offset, timestamp: Number(timestamp), key, value })
+
+let decompressions = 0
+
+/**
+ * Records from `from` on that a read_committed consumer sees. `next` is the offset after everything that was
+ * read, control and aborted batches included. Errors: `corrupt-batch`, `old-message-format`, `codec-unknown`.
+ */
+export const decodeCommittedRecords = async (
+  bytes: Buffer,
+  from: bigint,
+  aborted: readonly AbortedTransaction[],
+): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> => {
+  const visible = createCommittedFilter(aborted)
+  const records: KafkaRecord[] = []
+  let next = from
+  for (const batch of walkVerifiedBatches(bytes)) {
+    if (visible(batch)) {
+      for (const record of decodeRecords(batch)) if (record.offset >= from) records.push(toKafkaRecord(record))
+      if (batch.codec !== 0) {
+        decompressions += 1
+        if (decompressions % DECOMPRESSIONS_PER_TURN === 0) await nextTurn()
+      }
+    }
+    if (batch.lastOffset >= next) next = batch.lastOffset + 1n
+  }
+  return { records, next }
+}
+
+/** A batch as stored, whether or not its transaction committed. A control batch has no records of the topic. */
+interface DecodedLogBatch {
+  readonly lastOffset: bigint
+  readonly leaderEpoch: number
+  readonly records: readonly KafkaRecord[]
+}
+
+/** Complete batches in their order. Errors: `corrupt-batch`, `old-message-format`, `codec-unknown`. */
+export function* decodeLogBatches(bytes: Buffer): Generator<DecodedLogBatch> {
+  for (const batch of walkVerifiedBatches(bytes)) {
+    const { lastOffset, leaderEpoch } = batch
+    yield { lastOffset, leaderEpoch, records: batch.control ? [] : decodeRecords(batch).map(toKafkaRecord) }
+  }
+}
+
+/** One uncompressed batch without a producer id, with the time `at`. */
+export const encodePlainBatch = (records: readonly RecordInput[], at: Instant): Buffer => {
+  const stamped = records.map(({ key, value }, delta) => ({ offset: BigInt(delta), timestamp: at, key, value, headers: [] }))
+  const [encoded] = encodeBatches(stamped, { codec: 0, maxBytes: Number.POSITIVE_INFINITY })
+  if (encoded === undefined) throw new RangeError('a batch has at least one record')
+  return encoded.batch
+}
+
+/** Extra time, so that the leader itself can report late followers. */
+const RESPONSE_GRACE_MS: Millis = 500
+
+/** Throws `no-leader`. */
+const findLeaderEndpoint = async (cluster: ClusterClient, at: TopicPartition, signal: AbortSignal): Promise<string> => {
+  const [leader] = await cluster.leaders([at], signal)
+  if (leader === undefined || 'why' in leader) throw new KdrError(`${formatPartition(at)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })
+  return leader.endpoint
+}
+
+/**
+ * Caches leaders for a moment: with many fetches in a row, a Metadata request for each would double the
+ * work. After any error, the leader is forgotten.
+ */
+export class RecordLeaderCache {
+  readonly #cluster: ClusterClient
+  readonly #leaders = new Map<string, { readonly endpoint: string; readonly until: number }>()
+  readonly #queues = new Map<string, Promise<unknown>>()
+
+  constructor(cluster: ClusterClient) {
+    this.#cluster = cluster
+  }
+
+  /** Runs the requests to one endpoint one after the other. */
+  enqueue<T>(endpoint: string, work: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    const before = this.#queues.get(endpoint) ?? Promise.resolve()
+    const result = before.then(() => {
+      signal.throwIfAborted()
+      return work()
+    })
+    this.#queues.set(
+      endpoint,
+      result.catch(() => {}),
+    )
+    return awaitUnlessAborted(result, signal)
+  }
+
+  async withLeader<T>(at: TopicPartition, use: (endpoint: string) => Promise<T>, signal: AbortSignal): Promise<T> {
+    const key = formatPartition(at)
+    let leader = this.#leaders.get(key)
+    if (leader === undefined || leader.until < performance.now()) {
+      leader = { endpoint: await findLeaderEndpoint(this.#cluster, at, signal), until: performance.now() + 1000 }
+      this.#leaders.set(key, leader)
+    }
+    try {
+      return await use(leader.endpoint)
+    } catch (error) {
+      this.#leaders.delete(key)
+      throw error
+    }
+  }
+}
+
+/** A fetch that waits for records delays the next one on its connection. So each is sent after the answer to the one before. */
+const fetchOrDisconnect = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  request: TopicPartition & { readonly offset: bigint; readonly maxBytes: number; readonly maxWait: Millis },
+  signal: AbortSignal,
+): Promise<FetchResponse> => {
+  try {
+    return await cluster.ask(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
+  } catch (error) {
+    // The broker would still wait for records that the caller no longer needs.
+    if (signal.aborted) cluster.link(endpoint, 'fetch').destroy(new KdrError('the fetch was abandoned', { code: 'abandoned' }))
+    throw error
+  }
+}
+
+/** read_committed. Errors: `no-leader`, `kafka-offset-out-of-range` and others of Kafka's, `corrupt-batch`. */
+export const fetchCommittedRecords = (
+  cluster: ClusterClient,
+  leaders: RecordLeaderCache,
+  at: TopicPartition,
+  offset: bigint,
+  options: { readonly maxBytes: number; readonly maxWait: Millis },
+  signal: AbortSignal,
+): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> =>
+  leaders.withLeader(
+    at,
+    async (endpoint) => {
+      const request = { topic: at.topic, partition: at.partition, offset, ...options }
+      const answer = await leaders.enqueue(endpoint, () => fetchOrDisconnect(cluster, endpoint, request, signal), signal)
+      throwOnKafkaError(`Fetch of ${formatPartition(at)} from ${endpoint}`, answer.error)
+      return decodeCommittedRecords(answer.batches, offset, answer.aborted)
+    },
+    signal,
+  )
+
+/**
+ * With acks=all, sent only once: after a timeout, kdr cannot know whether the batch was stored. Errors:
+ * `no-leader`, `broker-silent`, Kafka's own by name.
+ */
+export const produceRecords = (
+  cluster: ClusterClient,
+  leaders: RecordLeaderCache,
+  at: TopicPartition,
+  records: readonly RecordInput[],
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<bigint> => {
+  const batch = encodePlainBatch(records, Date.now())
+  const { topic, partition } = at
+  return leaders.withLeader(
+    at,
+    async (endpoint) => {
+      const { rows } = await cluster.ask(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
+      const { error, message, baseOffset } = rows[0] ?? { error: -1, message: 'the answer lacks the partition', baseOffset: -1n }
+      throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
+      return baseOffset
+    },
+    signal,
+  )
+}

@@ -1,0 +1,137 @@
+// The Kafka adapter: all its ports over one set of connections, which are opened when first needed.
+import type { Duplex } from 'node:stream'
+import type { SaslCredentials } from '../../model/connection.ts'
+import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
+import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
+import type { ReceiveBuffer } from '../../ports/platform.ts'
+import type { Millis } from '../../units.ts'
+import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
+import { alterResourceConfigs, alterTopicConfigs, readDynamicBrokerConfigs, readEffectiveConfigs, readTopicOverrides } from './admin/configs.ts'
+import {
+  addRaftVoter,
+  alterReassignments,
+  listActiveReassignments,
+  readKraftQuorum,
+  readMetadataOffset,
+  removeRaftVoter,
+  requestLeaderElection,
+} from './admin/controller.ts'
+import { commitConsumerOffsets, describeConsumerGroup, fetchGroupOffsets, listConsumerGroups, listGroupIds } from './admin/groups.ts'
+import { readBackupTopics, readMetadataView, readPartialMetadata } from './admin/metadata.ts'
+import { MetadataLogReader } from './admin/metadata-log.ts'
+import { listPartitionOffsets, readEpochEndOffsets } from './admin/offsets.ts'
+import {
+  alterClientQuotas,
+  createAclBindings,
+  listAclBindings,
+  listClientQuotas,
+  listScramUsers,
+  readKafkaPermissions,
+  upsertScramUser,
+} from './admin/security.ts'
+import {
+  assertCanaryTopic,
+  createCanaryTopic,
+  createKafkaTopics,
+  deleteCanaryTopic,
+  deleteKafkaTopics,
+  deletePartitionRecords,
+  validateNewTopics,
+} from './admin/topics.ts'
+import { describeProducers, listAllTransactions } from './admin/transactions.ts'
+import { ClusterClient } from './connection/cluster.ts'
+import type { KafkaTlsSettings } from './connection/socket.ts'
+import { RawFetcher } from './data/raw-fetch.ts'
+import { initProducerId, RawProducer } from './data/raw-produce.ts'
+import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from './data/records.ts'
+
+export interface KafkaSettings {
+  /** `host:port`, as advertised inside the platform. */
+  readonly bootstrap: readonly string[]
+  readonly clientId: string
+  readonly tls: KafkaTlsSettings | null
+  readonly sasl: SaslCredentials | null
+  /** `platform.dial`, which opens every connection. */
+  readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
+  /** Time limit for one request to one broker: a hung broker costs no more than this. */
+  readonly requestTimeout: Millis
+}
+
+/** Connects only when called. All methods throw KdrErrors, or the signal's reason once it is aborted. */
+export const openKafka = (settings: KafkaSettings): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
+  const cluster = new ClusterClient(settings.bootstrap, settings)
+  const leaders = new RecordLeaderCache(cluster)
+  const log = new MetadataLogReader(cluster)
+  const fetcher = new RawFetcher(cluster, settings)
+  const producer = new RawProducer(cluster, settings)
+  return {
+    ping: (endpoints, signal) => pingBrokers(cluster, endpoints, signal),
+    metadata: (signal) => readMetadataView(cluster, signal),
+    partialMetadata: (topics, signal) => readPartialMetadata(cluster, topics, signal),
+    logDirs: (brokers, signal) => describeLogDirs(cluster, brokers, signal),
+    quorum: (controllers, signal) => readKraftQuorum(cluster, controllers, signal),
+    metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),
+    controllerMetadata: (controllers, signal) => log.view(controllers, signal),
+    offsets: (request, partitions, signal) => listPartitionOffsets(cluster, request, partitions, signal),
+    endOfEpoch: (partitions, signal) => readEpochEndOffsets(cluster, partitions, signal),
+    reassigning: (signal) => listActiveReassignments(cluster, settings.requestTimeout, signal),
+    configs: (type, names, keys, signal) => readEffectiveConfigs(cluster, type, names, keys, signal),
+    producers: (partitions, signal) => describeProducers(cluster, partitions, signal),
+    transactions: (signal) => listAllTransactions(cluster, signal),
+    groups: (signal) => listConsumerGroups(cluster, signal),
+    servers: (signal) => readAllBrokerFacts(cluster, signal),
+    describeGroup: (group, signal) => describeConsumerGroup(cluster, group, signal),
+    fetch: (at, offset, options, signal) => fetchCommittedRecords(cluster, leaders, at, offset, options, signal),
+    close: async () => {
+      fetcher.close()
+      producer.close()
+      cluster.close()
+    },
+    createTopic: async (name, assignments, configs, signal) => {
+      assertCanaryTopic(name)
+      await createCanaryTopic(cluster, name, assignments, configs, signal)
+    },
+    deleteTopic: async (name, signal) => {
+      assertCanaryTopic(name)
+      await deleteCanaryTopic(cluster, name, signal)
+    },
+    produce: async (at, records, signal) => {
+      assertCanaryTopic(at.topic)
+      return produceRecords(cluster, leaders, at, records, settings.requestTimeout, signal)
+    },
+    electLeaders: (kind, partitions, signal) => requestLeaderElection(cluster, kind, partitions, signal),
+    alterConfigs: (resource, changes, signal) => alterResourceConfigs(cluster, resource, changes, signal),
+    reassign: (moves, signal) => alterReassignments(cluster, moves, signal),
+    removeVoter: (voter, signal) => removeRaftVoter(cluster, voter, signal),
+    addVoter: (voter, signal) => addRaftVoter(cluster, voter, signal),
+    append: (at, records, signal) => produceRecords(cluster, leaders, at, records, settings.requestTimeout, signal),
+    topics: (names, signal) => readBackupTopics(cluster, names, signal),
+    topicOverrides: (topics, signal) => readTopicOverrides(cluster, topics, signal),
+    acls: (signal) => listAclBindings(cluster, signal),
+    quotas: (signal) => listClientQuotas(cluster, signal),
+    scramUsers: (signal) => listScramUsers(cluster, signal),
+    brokerSettings: (signal) => readDynamicBrokerConfigs(cluster, signal),
+    sizes: (signal) => readPartitionSizes(cluster, signal),
+    groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
+    groupNames: (signal) => listGroupIds(cluster, signal),
+    authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
+    validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),
+    fetchRaw: (at, offset, options, signal) => fetcher.fetch(at, offset, options, signal),
+    createTopics: async (topics, signal) => {
+      try {
+        return await createKafkaTopics(cluster, topics, signal)
+      } finally {
+        for (const { name } of topics) fetcher.forgetTopic(name)
+      }
+    },
+    alterTopics: (changes, signal) => alterTopicConfigs(cluster, changes, signal),
+    deleteTopics: (topics, signal) => deleteKafkaTopics(cluster, topics, signal),
+    deleteRecords: (rows, signal) => deletePartitionRecords(cluster, rows, signal),
+    createAcls: (bindings, signal) => createAclBindings(cluster, bindings, signal),
+    alterQuotas: (quotas, signal) => alterClientQuotas(cluster, quotas, signal),
+    setScramUser: (login, signal) => upsertScramUser(cluster, login, signal),
+    commitOffsets: (group, offsets, signal) => commitConsumerOffsets(cluster, group, offsets, signal),
+    producer: (signal) => initProducerId(cluster, signal),
+    produceRaw: (rows, signal) => producer.produce(rows, signal),
+  }
+}

@@ -1,0 +1,57 @@
+// The API server that a kubeconfig names, and whether anything listens there. This costs milliseconds; loading the client library costs a second, which is
+// wasted if the API server is dead.
+import { readFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { parse } from 'yaml'
+import { KdrError } from '../../errors.ts'
+import { resolveProxyUrl } from '../http/proxy.ts'
+import { type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
+
+interface RawKubeconfig {
+  readonly 'current-context'?: string
+  readonly contexts?: readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[] | null
+  readonly clusters?: readonly { readonly name: string; readonly cluster: { readonly server: string; readonly 'proxy-url'?: string } }[] | null
+  readonly users?: readonly { readonly name: string; readonly user?: { readonly exec?: object } | null }[] | null
+}
+
+export interface KubeApiServer {
+  readonly context: string
+  readonly url: string
+  /** A program gives the credentials. It may take seconds. */
+  readonly loginProgram: boolean
+  readonly proxied: boolean
+}
+
+/** null if the files name no API server. Only the client library can say why, and it knows the service account of a pod. */
+export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null => {
+  try {
+    const files = listKubeconfigFiles(choice).map((file) => (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig)
+    const context = choice.context ?? files.map((file) => file['current-context']).find((name) => name)
+    const named = files.flatMap(({ contexts }) => contexts ?? []).find(({ name }) => name === context)?.context
+    const cluster = files.flatMap(({ clusters }) => clusters ?? []).find(({ name }) => name === named?.cluster)?.cluster
+    const user = files.flatMap(({ users }) => users ?? []).find(({ name }) => name === named?.user)?.user
+    if (!context || cluster === undefined || !URL.canParse(cluster.server)) return null
+    const proxied = cluster['proxy-url'] !== undefined || resolveProxyUrl(cluster.server, choice.env) !== null
+    return { context, url: cluster.server, loginProgram: user?.exec !== undefined, proxied }
+  } catch {
+    return null
+  }
+}
+
+/** Opens a connection and closes it again. Throws `kubernetes-unreachable`, or the signal's reason. */
+export const assertApiServerListens = ({ url }: KubeApiServer, signal: AbortSignal): Promise<void> =>
+  new Promise((resolve, reject) => {
+    const { hostname, port, protocol } = new URL(url)
+    const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'https:' ? 443 : 80)) })
+    const end = (then: () => void) => {
+      socket.destroy()
+      signal.removeEventListener('abort', abort)
+      then()
+    }
+    const abort = () => end(() => reject(signal.reason))
+    signal.addEventListener('abort', abort, { once: true })
+    socket.once('connect', () => end(resolve))
+    socket.once('error', (cause: NodeJS.ErrnoException) =>
+      end(() => reject(new KdrError(`the API server ${url} does not answer (${cause.code ?? cause.message})`, { code: 'kubernetes-unreachable', cause }))),
+    )
+  })

@@ -1,0 +1,163 @@
+// Reads what is on a node's disks by shell commands inside a running pod: its id, its free space, its data directories
+// as tar archives, what they hold of each partition, and what fills them.
+import { KdrError } from '../../../errors.ts'
+import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
+import type { ClusterNode } from '../../../model/node.ts'
+import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader, ExecResult } from '../../../ports/platform.ts'
+import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
+import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
+import { parseDfLine } from '../../log-dir/shell.ts'
+import type { KubeClient } from '../client.ts'
+import { execInPodRaw } from '../network/exec.ts'
+import { getMainContainer, readPod } from '../read/pods.ts'
+import type { RosterEntry } from '../read/roster.ts'
+import { readClaimSize } from './claims.ts'
+import { listDataMounts, type PodDisk } from './volumes.ts'
+
+/**
+ * For a plain POSIX shell with df and ls, which every image has. Lines: @path, !unreadable, #df,
+ * +property, v and v<file of version-2>, c, m<myid>, -entry. Where a log directory's meta.properties is
+ * in the mount itself, a few entries are enough: beside its checkpoint files, they name a partition.
+ */
+const DISK_SCRIPT = `
+identity() {
+  [ -d "$1/version-2" ] && { echo v; ls "$1/version-2" | grep -E '^(snapshot|log)[.]' | head -n 2000 | while read -r f; do echo "v$f"; done; }
+  [ -d "$1/${METADATA_LOG_DIR}" ] && echo c
+  [ -f "$1/myid" ] && { read -r id < "$1/myid"; echo "m$id"; }
+  [ -f "$1/meta.properties" ] && while read -r line || [ -n "$line" ]; do echo "+$line"; done < "$1/meta.properties"
+}
+record() {
+  ls -A "$1" | grep -vE '^(meta[.]properties.*|bootstrap[.]checkpoint|lost[+]found|${METADATA_LOG_DIR})$' | head -n 12 | while read -r f; do echo "-$f"; done
+}
+for d in "$@"; do
+  echo "@$d"
+  ls -A "$d" > /dev/null 2>&1 || { echo '!'; continue; }
+  df -Pk "$d" 2>/dev/null | tail -n 1 | while read -r line; do echo "#$line"; done
+  identity "$d"
+  [ -f "$d/meta.properties" ] && { record "$d"; continue; }
+  for e in "$d"/* "$d"/.[!.]*; do
+    [ -e "$e" ] || continue
+    [ -d "$e" ] && identity "$e"
+    [ -f "$e/meta.properties" ] && { record "$e"; continue; }
+    [ -d "$e" ] && [ "\${e##*/}" != lost+found ] && [ -z "$(ls -A "$e" 2>/dev/null)" ] && continue
+    echo "-\${e##*/}"
+  done | head -n 100
+done
+`
+
+export const buildDiskCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', DISK_SCRIPT, 'kdr', ...paths]
+
+/** From `/root//folder`, takes the folder, or the root where the folder does not exist yet. */
+const FOLDER_OR_ROOT_SCRIPT = `
+n=$#
+while [ "$n" -gt 0 ]; do
+  d=$1; shift
+  [ -d "$d" ] || d=\${d%%//*}
+  set -- "$@" "$d"
+  n=$((n - 1))
+done
+`
+
+/** The same for volumes that are mounted whole. Each path is the volume's root, two slashes, and the folder in it. */
+export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => [
+  'sh',
+  '-c',
+  `${FOLDER_OR_ROOT_SCRIPT}${DISK_SCRIPT}`,
+  'kdr',
+  ...paths,
+]
+
+const parsePropertyLine = (line: string): readonly [string, string][] => {
+  const [, key, value] = /^\s*([^#!\s=:][^\s=:]*)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? []
+  return key === undefined || value === undefined ? [] : [[key, value.replace(/\\([:=#!\\])/g, '$1')]]
+}
+
+const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
+  const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))
+  const meta = linesWith('+').flatMap(parsePropertyLine)
+  const [myid] = linesWith('m').filter((text) => /^\d+$/.test(text))
+  return {
+    path,
+    ...parseDfLine(linesWith('#')[0]),
+    readable: !lines.includes('!'),
+    meta: meta.length === 0 ? null : new Map(meta),
+    zooKeeper: lines.includes('v') ? classifyZooKeeperFiles(linesWith('v')) : null,
+    zxid: findLastZxid(linesWith('v')),
+    metadataLog: lines.includes('c'),
+    myid: myid === undefined ? null : Number(myid),
+    entries: linesWith('-'),
+  }
+}
+
+/** Parses the script's output, by mount path. */
+export const parseDiskScriptOutput = ({ stdout }: Pick<ExecResult, 'stdout'>): readonly PodDisk[] =>
+  stdout
+    .split(/^@/m)
+    .slice(1)
+    .map((part) => {
+      const [path = '', ...lines] = part.split(/\r?\n/)
+      return parseDisk(path, lines)
+    })
+
+/** Printed last, as proof that the archive is complete: a shell does not report how the first command of a pipe ended. */
+const ARCHIVE_END_MARKER = ' end'
+const ARCHIVE_SCRIPT = `cd "$1" && tar -czf - . && printf '%s' '${ARCHIVE_END_MARKER}'`
+
+const copyFailedError = (podName: string, why: string): KdrError =>
+  new KdrError(`cannot copy the data of ${podName}: ${why}`, {
+    code: 'data-unreachable',
+    hint: 'mount its volume claim read-only in a separate pod (on the same Kubernetes node if the volume is ReadWriteOnce), and copy the data from there',
+  })
+
+/** Throws `data-unreachable`. An archive must fit into the output limit of an exec, 64 MiB. */
+async function* streamArchive(client: KubeClient, podName: string, container: string, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const { code, stdout, stderr } = await execInPodRaw(client, podName, container, ['sh', '-c', ARCHIVE_SCRIPT, 'kdr', path], signal)
+  if (code !== 0 || stdout.subarray(-ARCHIVE_END_MARKER.length).toString('latin1') !== ARCHIVE_END_MARKER)
+    throw copyFailedError(podName, `tar in it ended with ${code}: ${stderr.trim()}`)
+  yield stdout.subarray(0, -ARCHIVE_END_MARKER.length)
+}
+
+/** Throws `data-unreachable`, also where kdr may not run a command in the pod. */
+export const readReplicasInPod = async (client: KubeClient, entry: RosterEntry, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
+  const { name, pod, container } = entry
+  const refused = (why: string): KdrError => new KdrError(`cannot read the disks of ${name}: ${why}`, { code: 'data-unreachable' })
+  if (pod?.status?.phase !== 'Running' || container === undefined) throw refused('its pod does not run, and kdr has not mounted its volume claims yet')
+  const paths = listDataMounts(entry).map(({ path }) => path)
+  try {
+    return await readReplicasByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
+  } catch (error) {
+    if (error instanceof KdrError && ['forbidden', 'exec-failed'].includes(error.code)) throw refused(error.message)
+    throw error
+  }
+}
+
+/** `paths`: where the node's volume claims are mounted. */
+export const copyPodData = async (client: KubeClient, podName: string, paths: readonly string[], signal: AbortSignal): Promise<readonly DataDirArchive[]> => {
+  const pod = await readPod(client, podName, signal)
+  const container = pod === null ? undefined : getMainContainer(pod)
+  if (container === undefined || pod?.status?.phase !== 'Running') throw copyFailedError(podName, 'its pod does not run')
+  return paths.map((path) => ({ path, tar: streamArchive(client, podName, container.name, path, signal) }))
+}
+
+const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
+
+const readDiskUsage = async (client: KubeClient, { name, volumes, state }: ClusterNode, signal: AbortSignal): Promise<BrokerDiskUsage> => {
+  const pod = await readPod(client, name, signal)
+  const container = pod === null ? undefined : getMainContainer(pod)
+  if (container === undefined || !state.known || state.value !== 'running')
+    throw dataUnreachableError(`pod ${name} does not run, so kdr cannot read its disk from inside`)
+  return measureDiskUsageByShell(
+    (argv) => execInPodRaw(client, name, container.name, argv, signal),
+    volumes.map(({ path }) => path),
+  )
+}
+
+export const openPodDiskReader = (client: KubeClient, listNodes: (signal: AbortSignal) => Promise<readonly ClusterNode[]>): DiskUsageReader => ({
+  usage: async (name, _, signal) => {
+    const node = (await listNodes(signal)).find((each) => each.name === name)
+    if (node === undefined) throw dataUnreachableError(`there is no node ${name}`)
+    return readDiskUsage(client, node, signal)
+  },
+  claim: (name, signal) => readClaimSize(client, name, signal),
+  canClearUninspected: true,
+})

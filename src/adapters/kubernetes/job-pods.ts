@@ -1,0 +1,157 @@
+// The pods of an Indexed Job: which worker each one is, how far it has come, and why it does not start.
+// Pure functions of the pods and the events: `follow.ts` decides how long to wait.
+import type { CoreV1Event, V1ContainerStatus, V1Pod } from '@kubernetes/client-node'
+import type { KubectlFormatter } from './kubectl-commands.ts'
+import { getPodName } from './read/pods.ts'
+
+/** On the pods of kdr's Jobs: the Job's name. */
+export const JOB_NAME_LABEL = 'kdr.dev/job'
+/** On the Job: who has started it, and where. */
+export const STARTED_BY_ANNOTATION = 'kdr.dev/started-by'
+const COMPLETION_INDEX_KEY = 'batch.kubernetes.io/job-completion-index'
+
+/** From 1; null for a pod of another kind of Job. */
+export const getPodWorkerNumber = (pod: V1Pod): number | null => {
+  const index = pod.metadata?.annotations?.[COMPLETION_INDEX_KEY] ?? pod.metadata?.labels?.[COMPLETION_INDEX_KEY]
+  return index === undefined ? null : Number(index) + 1
+}
+const getWorkerStatus = (pod: V1Pod): V1ContainerStatus | undefined => pod.status?.containerStatuses?.[0]
+
+/** The container runtime could not run the program at all. */
+const START_ERROR_PATTERN = /^(?:StartError|ContainerCannotRun)$/
+
+const hasStartError = (pod: V1Pod): boolean => START_ERROR_PATTERN.test(getWorkerStatus(pod)?.state?.terminated?.reason ?? '')
+
+/** Whether kdr runs there, or did. */
+export const hasWorkerRun = (pod: V1Pod): boolean => {
+  const { running, terminated } = getWorkerStatus(pod)?.state ?? {}
+  return running !== undefined || (terminated !== undefined && !hasStartError(pod))
+}
+
+export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succeeded' || pod.status?.phase === 'Failed'
+
+/** `OOMKilled, exit 137`; `evicted: the node was low on memory`. null: the worker has not failed. */
+export const describeWorkerFailure = (pod: V1Pod): string | null => {
+  if (pod.status?.phase !== 'Failed') return null
+  const disruption = pod.status.conditions?.find(({ type, status }) => type === 'DisruptionTarget' && status === 'True')
+  const { reason, exitCode } = getWorkerStatus(pod)?.state?.terminated ?? {}
+  const parts = [disruption?.message ?? pod.status.message, reason === 'Error' ? undefined : reason, exitCode === undefined ? undefined : `exit ${exitCode}`]
+  return parts.filter((word) => word).join(', ') || 'no reason given'
+}
+
+export interface WorkerStartProblem {
+  /** null: Kubernetes refuses to create pods of the Job. */
+  readonly worker: number | null
+  readonly code: 'image-missing' | 'secret-missing' | 'account-missing' | 'start-failed' | 'pods-refused' | 'quota-exceeded' | 'no-room'
+  readonly message: string
+  readonly hint: string
+}
+
+interface JobPodsView {
+  readonly job: string
+  readonly pods: readonly V1Pod[]
+  /** Of the Job and its pods, oldest first. */
+  readonly events: readonly CoreV1Event[]
+  readonly workers: number
+  readonly kubectl: KubectlFormatter
+}
+
+const PULL_ERROR_PATTERN = /^(?:ErrImagePull|ImagePullBackOff|InvalidImageName|ErrImageNeverPull|RegistryUnavailable)$/
+const CANNOT_START_PATTERN = /^(?:CreateContainerError|RunContainerError|CreateContainerConfigError|CrashLoopBackOff)$/
+const NO_SECRET_PATTERN = /secrets? "?[\w.-]+"? not found|couldn't find key \S+ in Secret|references non-existent secret key/i
+/** Cluster autoscalers announce with these that a Kubernetes node is on its way. */
+const SCALE_UP_PATTERN = /^(?:TriggeredScaleUp|Nominated)$/
+
+/** Without the ids that the kubelet adds. */
+const cleanKubeletMessage = (text: string): string =>
+  text
+    .replaceAll(/\s+/g, ' ')
+    .replace(/^Back-off pulling image "[^"]*": /, '')
+    .replace(/^MountVolume\.SetUp failed for volume "[^"]*" : /, '')
+    .replace(/^Error: /, '')
+    .trim()
+
+const getImage = (pod: V1Pod): string => pod.spec?.containers[0]?.image ?? ''
+
+const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: JobPodsView): Omit<WorkerStartProblem, 'worker'> => {
+  const event = events.findLast(({ involvedObject, message }) => involvedObject.name === getPodName(pod) && message?.startsWith('Failed to pull image'))
+  const why = cleanKubeletMessage(event?.message?.replace(/^Failed to pull image "[^"]*": /, '') ?? waitingMessage)
+  const secured = /unauthorized|denied|forbidden|401|403/i.test(why)
+  return {
+    code: 'image-missing',
+    message: `the image ${getImage(pod)} cannot be pulled: ${why}`,
+    hint: secured
+      ? `let the cluster log in to the registry (kubectl create secret docker-registry), and name that Secret under imagePullSecrets of the service account ${pod.spec?.serviceAccountName ?? 'default'}`
+      : 'push the image, or name another one with --image; deploy/image/Dockerfile builds it',
+  }
+}
+
+const describeMissingSecret = (why: string, { kubectl }: JobPodsView): Omit<WorkerStartProblem, 'worker'> => ({
+  code: 'secret-missing',
+  message: `the credentials for the workers are missing: ${why}`,
+  hint: `create the Secret; ${kubectl('get secrets')} lists those that exist`,
+})
+
+/** null: the pod is on its way, or runs. */
+const findPodProblem = (pod: V1Pod, view: JobPodsView): Omit<WorkerStartProblem, 'worker'> | null => {
+  const { waiting, terminated } = getWorkerStatus(pod)?.state ?? {}
+  const own = view.events.filter(({ involvedObject }) => involvedObject.name === getPodName(pod))
+  const unschedulable = pod.status?.conditions?.find(({ type, status, reason }) => type === 'PodScheduled' && status === 'False' && reason === 'Unschedulable')
+  if (unschedulable !== undefined) {
+    if (own.some(({ reason }) => SCALE_UP_PATTERN.test(reason ?? ''))) return null
+    return {
+      code: 'no-room',
+      message: `no Kubernetes node is free for the workers: ${cleanKubeletMessage(unschedulable.message ?? '')}`,
+      hint: `${view.kubectl('describe nodes', 'cluster')} shows what is taken; fewer workers need less: --workers 1`,
+    }
+  }
+  const waitingMessage = waiting?.message ?? ''
+  if (PULL_ERROR_PATTERN.test(waiting?.reason ?? '')) return describePullProblem(pod, waitingMessage, view)
+  const unmounted = own.findLast(({ reason, message }) => reason === 'FailedMount' && NO_SECRET_PATTERN.test(message ?? ''))
+  const mounting = waiting?.reason === 'ContainerCreating' ? unmounted?.message : undefined
+  if (mounting !== undefined) return describeMissingSecret(cleanKubeletMessage(mounting), view)
+  if (NO_SECRET_PATTERN.test(waitingMessage)) return describeMissingSecret(cleanKubeletMessage(waitingMessage), view)
+  if (!CANNOT_START_PATTERN.test(waiting?.reason ?? '') && !hasStartError(pod)) return null
+  return {
+    code: 'start-failed',
+    message: `the container of the workers cannot start: ${cleanKubeletMessage(waitingMessage || (terminated?.message ?? terminated?.reason ?? ''))}`,
+    hint: `check that ${getImage(pod)} is an image of kdr: deploy/image/Dockerfile builds it`,
+  }
+}
+
+/** Kubernetes refuses to create pods; null: nothing says so. */
+const findCreationProblem = ({ job, events, kubectl }: JobPodsView): WorkerStartProblem | null => {
+  const why = cleanKubeletMessage(events.findLast(({ involvedObject, reason }) => involvedObject.name === job && reason === 'FailedCreate')?.message ?? '')
+  if (why === '') return null
+  if (/exceeded quota|must specify .*(?:limits|requests)/.test(why))
+    return {
+      worker: null,
+      code: 'quota-exceeded',
+      message: `the quota of the namespace has no room for the workers: ${why}`,
+      hint: `${kubectl('describe quota')} shows what is left; fewer workers need less: --workers 1`,
+    }
+  if (/service ?account/i.test(why))
+    return {
+      worker: null,
+      code: 'account-missing',
+      message: `the service account of the workers is missing: ${why}`,
+      hint: `kdr readiness install workers | ${kubectl('apply -f -')}`,
+    }
+  return {
+    worker: null,
+    code: 'pods-refused',
+    message: `Kubernetes refuses the pods of the workers: ${why}`,
+    hint: `${kubectl('get events')} shows what refused them`,
+  }
+}
+
+/** One for each worker that does not start; a pod that is merely slow has none. */
+export const findWorkerStartProblems = (view: JobPodsView): readonly WorkerStartProblem[] => {
+  const livePods = view.pods.filter(({ metadata }) => metadata?.deletionTimestamp === undefined)
+  const found = livePods.flatMap((pod): readonly WorkerStartProblem[] => {
+    const problem = findPodProblem(pod, view)
+    return problem === null ? [] : [{ ...problem, worker: getPodWorkerNumber(pod) }]
+  })
+  const missing = new Set(livePods.map(getPodWorkerNumber)).size < view.workers ? findCreationProblem(view) : null
+  return missing === null ? found : [...found, missing]
+}

@@ -1,0 +1,327 @@
+// Jobs of kdr's own image in one namespace: starts, follows and removes them.
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { CoreV1Event, V1Job, V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { JobResult, JobRunner, JobState, WorkerEvent } from '../../ports/workers.ts'
+import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { type KubeClient, openKubeClient } from './client.ts'
+import {
+  describeWorkerFailure,
+  findWorkerStartProblems,
+  getPodWorkerNumber,
+  hasPodEnded,
+  hasWorkerRun,
+  JOB_NAME_LABEL,
+  STARTED_BY_ANNOTATION,
+  type WorkerStartProblem,
+} from './job-pods.ts'
+import { createKubectlFormatter, type KubectlFormatter } from './kubectl-commands.ts'
+import type { KubernetesSettings } from './open-kubernetes.ts'
+import { checkKubePermissions } from './permissions.ts'
+import { getPodName } from './read/pods.ts'
+import { getEventTime, listAllPages } from './read/snapshot.ts'
+import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS, retryKubeRequest } from './retry.ts'
+
+// Tails the logs of workers by polling, and returns each line once.
+
+/** The kubelet counts whole seconds, and answers late. */
+const LOG_OVERLAP_MS: Millis = 3000
+
+interface PodLogCursor {
+  /** The timestamp of the last returned line, as the kubelet writes it. Its length never varies, so these texts compare like times. */
+  stamp: string
+  /** How many lines have exactly that timestamp. */
+  same: number
+  at: Millis
+  complete: boolean
+}
+
+/** The lines after the cursor. Advances the cursor. */
+export const takeNewLogLines = (text: string, cursor: Pick<PodLogCursor, 'stamp' | 'same'>): readonly string[] => {
+  const lines = text.split('\n').filter((line) => line !== '')
+  let skipped = 0
+  const { stamp: last, same: seen } = cursor
+  return lines.flatMap((line) => {
+    const end = line.indexOf(' ')
+    const [stamp, content] = [line.slice(0, end), line.slice(end + 1)]
+    if (stamp < last) return []
+    if (stamp === last && skipped < seen) {
+      skipped += 1
+      return []
+    }
+    cursor.same = stamp === cursor.stamp ? cursor.same + 1 : 1
+    cursor.stamp = stamp
+    return [content]
+  })
+}
+
+type PodLogTail = (pod: V1Pod, signal: AbortSignal) => Promise<readonly string[]>
+
+/** Empty for a pod that has not run, or whose log the kubelet no longer has. */
+const openLogTail = ({ call, core, namespace }: KubeClient): PodLogTail => {
+  const cursors = new Map<string, PodLogCursor>()
+  return async (pod, signal) => {
+    const name = getPodName(pod)
+    const before = cursors.get(name)
+    if (!hasWorkerRun(pod) || before?.complete === true) return []
+    const now = performance.now()
+    const bounds = before === undefined ? {} : { sinceSeconds: Math.ceil((now - before.at + LOG_OVERLAP_MS) / 1000) }
+    const action = { verb: 'get', resource: 'pods/log', name }
+    try {
+      const text = await call(signal, action, (options) => core.readNamespacedPodLog({ name, namespace, timestamps: true, ...bounds }, options))
+      const cursor: PodLogCursor = { stamp: '', same: 0, ...before, at: now, complete: hasPodEnded(pod) }
+      const lines = takeNewLogLines(text ?? '', cursor)
+      cursors.set(name, cursor)
+      return lines
+    } catch (error) {
+      if (error instanceof KdrError && /not-found|invalid/.test(error.code)) return []
+      if (/is waiting to start|unable to retrieve container logs/.test(String(error))) return []
+      throw error
+    }
+  }
+}
+
+// Follows a Job to its end: the logs of its workers, what Kubernetes does with them, and whether they start at all.
+
+const FOLLOW_INTERVAL_MS: Millis = seconds(1)
+/** Each poll reads the logs of all workers, so many workers are polled less often. */
+const EXTRA_MS_PER_WORKER: Millis = 30
+/** A problem that lasts this long is not transient. */
+const PROBLEM_GRACE_MS: Millis = seconds(12)
+const UNREACHABLE_TIMEOUT_MS: Millis = minutes(10)
+
+interface KubeJobSnapshot {
+  readonly job: V1Job
+  readonly pods: readonly V1Pod[]
+  readonly events: readonly CoreV1Event[]
+}
+
+const getJobEnd = ({ status }: V1Job): JobResult | null => {
+  const condition = status?.conditions?.find(({ type, status: is }) => (type === 'Complete' || type === 'Failed') && is === 'True')
+  if (condition === undefined) return null
+  return condition.type === 'Complete' ? { complete: true, why: null } : { complete: false, why: condition.message ?? condition.reason ?? 'no reason given' }
+}
+
+/** Reads the Job first: if it has ended, the logs that are read afterwards are complete. */
+const readJobSnapshot = async (client: KubeClient, name: string, signal: AbortSignal): Promise<KubeJobSnapshot> => {
+  const { core, batch, call, namespace } = client
+  const job = await call(signal, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options))
+  const pods = await listAllPages<V1Pod>(client, signal, { verb: 'list', resource: 'pods' }, (page, options) =>
+    core.listNamespacedPod({ namespace, labelSelector: `${JOB_NAME_LABEL}=${name}`, ...page }, options),
+  )
+  const starting = pods.filter((pod) => !hasWorkerRun(pod) && !hasPodEnded(pod)).length
+  if (starting === 0 && pods.length >= (job.spec?.completions ?? 1)) return { job, pods, events: [] }
+  const events = await listAllPages<CoreV1Event>(client, signal, { verb: 'list', resource: 'events' }, (page, options) =>
+    core.listNamespacedEvent({ namespace, ...page }, options),
+  )
+  const own = events.filter(({ involvedObject }) => involvedObject.name === name || involvedObject.name?.startsWith(`${name}-`) === true)
+  return { job, pods, events: own.sort((one, other) => getEventTime(one) - getEventTime(other)) }
+}
+
+/** The state that `followKubeJob` keeps from one poll to the next. */
+export class KubeJobFollower {
+  readonly #name: string
+  readonly #report: (news: WorkerEvent) => void
+  readonly #tail: PodLogTail
+  readonly #kubectl: KubectlFormatter
+  /** When each problem was first seen. */
+  readonly #firstSeenAt = new Map<string, Millis>()
+  readonly #reported = new Set<string>()
+  readonly #ran = new Set<number | null>()
+  /** Since when kdr cannot read the log of a worker. */
+  readonly #unreadableSince = new Map<number | null, Millis>()
+
+  constructor(client: KubeClient, kubectl: KubectlFormatter, name: string, report: (news: WorkerEvent) => void) {
+    this.#name = name
+    this.#report = report
+    this.#tail = openLogTail(client)
+    this.#kubectl = kubectl
+  }
+
+  #note(key: string, text: string): void {
+    if (this.#reported.has(key)) return
+    this.#reported.add(key)
+    this.#report({ type: 'note', text })
+  }
+
+  /** Throws if the Job cannot begin. Once any worker has run, a problem is only reported: it must not cost the work of hours. */
+  #checkProblem(problem: WorkerStartProblem): void {
+    const { worker, code, message, hint } = problem
+    const key = `${worker} ${code}`
+    const since = this.#firstSeenAt.get(key) ?? performance.now()
+    this.#firstSeenAt.set(key, since)
+    if (performance.now() - since < PROBLEM_GRACE_MS) return
+    if (this.#ran.size === 0) throw new KdrError(message, { code, exit: 'refused', hint })
+    this.#note(key, `${worker === null ? 'some workers wait' : `worker ${worker} waits`}: ${message}`)
+  }
+
+  /** The kubelet of a dead Kubernetes node gives no logs, though the API server answers. */
+  #checkLogFailure(worker: number | null, why: unknown, ended: boolean): void {
+    if (!isTransientKubeError(why)) throw why
+    const since = this.#unreadableSince.get(worker) ?? performance.now()
+    this.#unreadableSince.set(worker, since)
+    const silentMs = performance.now() - since
+    const text = `kdr cannot read the log of worker ${worker ?? 1}: ${errorMessage(why)}`
+    if (silentMs >= PROBLEM_GRACE_MS) this.#note(`log ${worker}`, `${text}; its Kubernetes node may be down`)
+    if (!ended || silentMs <= UNREACHABLE_TIMEOUT_MS) return
+    throw new KdrError(`Job ${this.#name} has ended, but ${text}`, {
+      code: 'outcome-unknown',
+      exit: 'unknown',
+      hint: this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`),
+      cause: why,
+    })
+  }
+
+  /** Returns the end of the Job, or null while it goes on. */
+  async update({ job, pods, events }: KubeJobSnapshot, signal: AbortSignal): Promise<JobResult | null> {
+    const logs = await Promise.allSettled(pods.map((pod) => this.#tail(pod, signal)))
+    for (const [at, pod] of pods.entries()) {
+      const worker = getPodWorkerNumber(pod)
+      if (hasWorkerRun(pod)) this.#ran.add(worker)
+      const log = logs[at]
+      if (log?.status === 'fulfilled') for (const text of log.value) this.#report({ type: 'line', worker: worker ?? 1, text })
+    }
+    const end = getJobEnd(job)
+    // This may throw, so it comes after the lines of the other logs were reported.
+    for (const [at, pod] of pods.entries()) {
+      const log = logs[at]
+      if (log?.status === 'rejected') this.#checkLogFailure(getPodWorkerNumber(pod), log.reason, end !== null)
+      else this.#unreadableSince.delete(getPodWorkerNumber(pod))
+    }
+    // The result may be in a log that kdr has yet to read.
+    if (end !== null) return logs.some(({ status }) => status === 'rejected') ? null : end
+    for (const pod of pods) {
+      const failure = hasWorkerRun(pod) ? describeWorkerFailure(pod) : null
+      if (failure !== null)
+        this.#note(getPodName(pod), `worker ${getPodWorkerNumber(pod)} ended before its work was done (${failure}); Kubernetes starts it again`)
+    }
+    const workers = job.spec?.completions ?? 1
+    const problems = findWorkerStartProblems({ job: this.#name, pods, events, workers, kubectl: this.#kubectl })
+    const currentKeys = new Set(problems.map(({ worker, code }) => `${worker} ${code}`))
+    for (const key of this.#firstSeenAt.keys()) if (!currentKeys.has(key)) this.#firstSeenAt.delete(key)
+    for (const problem of problems) this.#checkProblem(problem)
+    return null
+  }
+}
+
+/** As `JobRunner.follow`. */
+const followKubeJob = async (
+  client: KubeClient,
+  kubectl: KubectlFormatter,
+  name: string,
+  report: (news: WorkerEvent) => void,
+  signal: AbortSignal,
+): Promise<JobResult> => {
+  const follower = new KubeJobFollower(client, kubectl, name, report)
+  for (let lastResponseAt = performance.now(); ; ) {
+    let workers = 1
+    try {
+      const timeout = AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
+      const snapshot = await readJobSnapshot(client, name, timeout)
+      workers = snapshot.pods.length
+      const end = await follower.update(snapshot, timeout)
+      if (end !== null) return end
+      lastResponseAt = performance.now()
+    } catch (error) {
+      signal.throwIfAborted()
+      if (error instanceof KdrError && error.code === 'not-found')
+        throw new KdrError(`Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`, {
+          code: 'job-gone',
+          hint: 'if no other kdr has its result, start it again',
+        })
+      if (!isTransientKubeError(error)) throw error
+      const silentMs = performance.now() - lastResponseAt
+      if (silentMs > UNREACHABLE_TIMEOUT_MS)
+        throw new KdrError(`the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; Job ${name} goes on without kdr`, {
+          code: 'outcome-unknown',
+          exit: 'unknown',
+          hint: kubectl(`get job ${name}`),
+          cause: error,
+        })
+    }
+    await sleep(FOLLOW_INTERVAL_MS + EXTRA_MS_PER_WORKER * workers, undefined, { signal })
+  }
+}
+
+const DELETE_POLL_INTERVAL_MS: Millis = 500
+/** Workers stop writing to the store before they end: Kubernetes gives them 30 s. */
+const DELETE_TIMEOUT_MS: Millis = 90_000
+
+const deleteJobAndWait = async ({ batch, call, namespace }: KubeClient, kubectl: KubectlFormatter, name: string, signal: AbortSignal): Promise<void> => {
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(DELETE_TIMEOUT_MS)])
+  try {
+    await retryKubeRequest(deadline, (timeout) =>
+      call(timeout, { verb: 'delete', resource: 'jobs.batch', name }, (options) =>
+        batch.deleteNamespacedJob({ name, namespace, propagationPolicy: 'Foreground' }, options),
+      ),
+    )
+    for (;;) {
+      await retryKubeRequest(deadline, (timeout) =>
+        call(timeout, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options)),
+      )
+      await sleep(DELETE_POLL_INTERVAL_MS, undefined, { signal: deadline })
+    }
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'not-found') return
+    signal.throwIfAborted()
+    if (!deadline.aborted) throw error
+    throw new KdrError(`Job ${name} still has pods ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
+      code: 'not-removed',
+      hint: `${kubectl('get pods')} shows them; delete one with --force only if its Kubernetes node is gone for good`,
+      cause: error,
+    })
+  }
+}
+
+const getJobState = (job: V1Job): JobState => {
+  const end = getJobEnd(job)
+  return end === null ? 'at-work' : end.complete ? 'complete' : 'failed'
+}
+
+/** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws. */
+export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
+  const client = openKubeClient(settings)
+  const { batch, call, core, namespace } = client
+  const kubectl = createKubectlFormatter(settings)
+  return {
+    permissions: (signal) => checkKubePermissions(client, 'workers', signal),
+    claimModes: async (claim, signal) => {
+      const claims = await listAllPages<V1PersistentVolumeClaim>(client, signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (page, options) =>
+        core.listNamespacedPersistentVolumeClaim({ namespace, ...page }, options),
+      )
+      const found = claims.find(({ metadata }) => metadata?.name === claim)
+      return found === undefined ? null : (found.spec?.accessModes ?? [])
+    },
+    state: async (name, signal) => {
+      try {
+        return getJobState(
+          await call(signal, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options)),
+        )
+      } catch (error) {
+        if (error instanceof KdrError && error.code === 'not-found') return null
+        throw error
+      }
+    },
+    list: async (signal) => {
+      const jobs = await listAllPages<V1Job>(client, signal, { verb: 'list', resource: 'jobs.batch' }, (page, options) =>
+        batch.listNamespacedJob({ namespace, labelSelector: JOB_NAME_LABEL, ...page }, options),
+      )
+      return jobs
+        .filter((job) => getJobState(job) === 'at-work')
+        .map(({ metadata }) => ({ job: metadata?.name ?? '', by: metadata?.annotations?.[STARTED_BY_ANNOTATION] ?? null }))
+    },
+    start: async (manifest, signal) => {
+      const body = manifest as unknown as V1Job
+      const action = { verb: 'create', resource: 'jobs.batch', name: body.metadata?.name ?? '' }
+      await call(signal, action, (options) => batch.createNamespacedJob({ namespace, body, fieldManager: 'kdr' }, options))
+    },
+    follow: (job, report, signal) => followKubeJob(client, kubectl, job, report, signal),
+    remove: (job, signal) => deleteJobAndWait(client, kubectl, job, signal),
+    commands: {
+      list: kubectl(`get jobs,pods -l ${JOB_NAME_LABEL}`),
+      remove: (job) => kubectl(`delete job ${job}`),
+      logs: (job) => kubectl(`logs -l kdr.dev/job=${job} --prefix -f --max-log-requests 100`),
+    },
+    close: () => client.close(),
+  }
+}

@@ -1,0 +1,307 @@
+// Loads the kubeconfig and logs in to the API server, as kubectl does.
+import { spawn } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import type { RequestOptions } from 'node:https'
+import path from 'node:path'
+import { ApiException, KubeConfig, type User } from '@kubernetes/client-node'
+import { parse } from 'yaml'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { Millis } from '../../units.ts'
+import { resolveProxyUrl } from '../http/proxy.ts'
+import { isRunningInPod, type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
+
+// Gets credentials from a login program that the kubeconfig names (EKS, GKE, AKS, OIDC), as client-go
+// does (plugin/pkg/client/auth/exec): one program at a time, at the user's terminal.
+
+/** The `exec` entry of a kubeconfig. */
+interface ExecPluginConfig {
+  readonly apiVersion?: string
+  readonly command: string
+  readonly args?: readonly string[] | null
+  readonly env?: readonly { readonly name: string; readonly value: string }[] | null
+  readonly installHint?: string
+  readonly interactiveMode?: 'Never' | 'IfAvailable' | 'Always'
+  readonly provideClusterInfo?: boolean
+}
+
+interface KubeCredentials {
+  readonly token?: string
+  readonly clientCertificateData?: string
+  readonly clientKeyData?: string
+  readonly expirationTimestamp?: string
+}
+
+interface ExecPluginContext {
+  readonly env: Readonly<Record<string, string | undefined>>
+  /** Relative commands start from this folder: the kubeconfig's. */
+  readonly base: string
+  /** The API server, for programs that ask for it. */
+  readonly cluster: Readonly<Record<string, unknown>>
+  readonly atTerminal: boolean
+}
+
+const DEFAULT_EXEC_API_VERSION = 'client.authentication.k8s.io/v1beta1'
+
+const buildExecInfo = (
+  { apiVersion = DEFAULT_EXEC_API_VERSION, provideClusterInfo }: ExecPluginConfig,
+  interactive: boolean,
+  { cluster }: ExecPluginContext,
+): string => JSON.stringify({ apiVersion, kind: 'ExecCredential', spec: { interactive, ...(provideClusterInfo === true ? { cluster } : {}) } })
+
+const execPluginError = ({ command, installHint }: ExecPluginConfig, why: string, cause?: unknown): KdrError =>
+  new KdrError(`${command}, which the kubeconfig names to log in, ${why}`, {
+    code: 'login-failed',
+    exit: 'usage',
+    hint: installHint ?? `run it alone, or run kubectl auth whoami, to see what is wrong`,
+    cause,
+  })
+
+const parseExecCredential = (entry: ExecPluginConfig, stdout: string): KubeCredentials => {
+  try {
+    const { status } = JSON.parse(stdout) as { readonly status?: KubeCredentials }
+    if (status?.token || status?.clientCertificateData) return status
+  } catch (cause) {
+    throw execPluginError(entry, 'printed no ExecCredential', cause)
+  }
+  throw execPluginError(entry, 'printed neither a token nor a certificate')
+}
+
+/** The program's questions and device codes go to the terminal; kdr reads only its standard output. */
+const runExecPlugin = (entry: ExecPluginConfig, context: ExecPluginContext): Promise<KubeCredentials> =>
+  new Promise((resolve, reject) => {
+    const { command, args, env, interactiveMode = 'IfAvailable' } = entry
+    const interactive = interactiveMode !== 'Never' && context.atTerminal
+    if (interactiveMode === 'Always' && !interactive) return reject(execPluginError(entry, 'needs a terminal, and there is none'))
+    const program = command.includes('/') ? path.resolve(context.base, command) : command
+    const own = Object.fromEntries((env ?? []).map(({ name, value }) => [name, value]))
+    const child = spawn(program, [...(args ?? [])], {
+      env: { ...context.env, ...own, KUBERNETES_EXEC_INFO: buildExecInfo(entry, interactive, context) },
+      stdio: [interactive ? 'inherit' : 'ignore', 'pipe', 'inherit'],
+    })
+    let stdout = ''
+    child.stdout.setEncoding('utf8').on('data', (text: string) => {
+      stdout += text
+    })
+    child.on('error', (cause) => reject(execPluginError(entry, `cannot be started: ${errorMessage(cause)}`, cause)))
+    child.on('close', (code, signal) => {
+      if (code !== 0) return reject(execPluginError(entry, `ended with ${signal ?? `exit code ${code}`}`))
+      try {
+        resolve(parseExecCredential(entry, stdout))
+      } catch (error) {
+        reject(error)
+      }
+    })
+  })
+
+// Two logins of a kubeconfig that the library lacks or handles differently from kubectl: `tokenFile`,
+// which is read again and again because projected tokens change, and `exec`.
+
+/** client-go's own period (cachingTokenSource). */
+const TOKEN_FILE_TTL_MS: Millis = 60_000
+
+interface KubeLogin {
+  /** Logs in if the program may ask the user. Without a terminal it resolves at once, and the first request logs in. */
+  ready(): Promise<void>
+  /** Runs a request, and once more with new credentials if the API server refuses the cached ones (an ApiException with 401). */
+  withRenewal<T>(work: () => Promise<T>): Promise<T>
+}
+
+interface RawKubeconfigUser {
+  readonly name: string
+  readonly user?: { readonly tokenFile?: string }
+}
+
+/** Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use. */
+const listTokenFiles = (file: string): ReadonlyMap<string, string> => {
+  const { users } = (parse(readFileSync(file, 'utf8')) ?? {}) as { readonly users?: readonly RawKubeconfigUser[] | null }
+  return new Map((users ?? []).flatMap(({ name, user }) => (!user?.tokenFile ? [] : [[name, path.resolve(path.dirname(file), user.tokenFile)] as const])))
+}
+
+const readTokenFile = (file: string): string => {
+  try {
+    return readFileSync(file, 'utf8').trim()
+  } catch (cause) {
+    const hint = 'check that the program that writes it runs, and that your user may read it'
+    throw new KdrError(`the tokenFile of the kubeconfig, ${file}, cannot be read: ${errorMessage(cause)}`, { code: 'login-failed', exit: 'usage', hint, cause })
+  }
+}
+
+/**
+ * Runs one login at a time, and all callers share it: the first survey sends dozens of requests at once.
+ * Credentials without an expiry hold until a 401.
+ */
+const cacheCredentials = (run: () => Promise<KubeCredentials>) => {
+  let running: Promise<KubeCredentials> | null = null
+  let until = Number.POSITIVE_INFINITY
+  const get = (): Promise<KubeCredentials> => {
+    if (running !== null && until > Date.now()) return running
+    until = Number.POSITIVE_INFINITY
+    const begun = run().then((credentials) => {
+      const end = Date.parse(credentials.expirationTimestamp ?? '')
+      until = Number.isNaN(end) ? Number.POSITIVE_INFINITY : end
+      return credentials
+    })
+    running = begun
+    begun.catch(() => forget(begun))
+    return begun
+  }
+  /** Drops these credentials unless newer ones exist: a dozen requests may be refused at the same time. */
+  const forget = (used: Promise<KubeCredentials>): void => {
+    if (running === used) running = null
+  }
+  return { get, forget }
+}
+
+const cacheTokenFile = (file: string) =>
+  cacheCredentials(async () => ({ token: readTokenFile(file), expirationTimestamp: new Date(Date.now() + TOKEN_FILE_TTL_MS).toISOString() }))
+
+/** By program and API server: platform and lock each have a client, and a person should type a device code only once. */
+const execPluginCache = new Map<string, ReturnType<typeof cacheCredentials>>()
+
+const getExecPlugin = (exec: ExecPluginConfig, context: ExecPluginContext): ReturnType<typeof cacheCredentials> => {
+  const key = JSON.stringify([exec, context.base, context.cluster])
+  const program = execPluginCache.get(key) ?? cacheCredentials(() => runExecPlugin(exec, context))
+  execPluginCache.set(key, program)
+  return program
+}
+
+interface KubeLoginSettings {
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly tokenFile: string | undefined
+  readonly base: string
+}
+
+const buildClusterInfo = (config: KubeConfig): Readonly<Record<string, unknown>> => {
+  const cluster = config.getCurrentCluster()
+  const { server, caData, skipTLSVerify, tlsServerName } = cluster ?? {}
+  return { server, 'certificate-authority-data': caData, 'insecure-skip-tls-verify': skipTLSVerify, 'tls-server-name': tlsServerName }
+}
+
+const isUnauthorized = (error: unknown): boolean => error instanceof ApiException && error.code === 401
+
+/** Takes the current user's login over from the library: its tokenFile, else its exec. */
+const takeOverLogin = (config: KubeConfig, { env, tokenFile, base }: KubeLoginSettings): KubeLogin => {
+  const user = config.getCurrentUser()
+  const exec = user?.exec as ExecPluginConfig | undefined
+  const context = { env, base, cluster: buildClusterInfo(config), atTerminal: process.stdin.isTTY === true }
+  const program = tokenFile === undefined && exec !== undefined ? getExecPlugin(exec, context) : null
+  const login = tokenFile === undefined ? program : cacheTokenFile(tokenFile)
+  if (user === null || login === null) return { ready: async () => {}, withRenewal: (work) => work() }
+  const { exec: _, authProvider: __, token: ___, ...rest } = user
+  config.users = config.users.map((each): User => (each.name === user.name ? rest : each))
+  config.addAuthenticator({
+    isAuthProvider: ({ name }) => name === user.name,
+    applyAuthentication: async (_user, options) => {
+      const { token, clientCertificateData: cert, clientKeyData: key } = await login.get()
+      const request = options as RequestOptions
+      if (token) request.headers = { ...(request.headers as Record<string, string>), Authorization: `Bearer ${token}` }
+      if (cert && key) Object.assign(request, { cert, key })
+    },
+  })
+  return {
+    ready: async () => {
+      if (program !== null && context.atTerminal && exec?.interactiveMode !== 'Never') await program.get()
+    },
+    withRenewal: async (work) => {
+      const used = login.get()
+      await used
+      try {
+        return await work()
+      } catch (error) {
+        if (!isUnauthorized(error)) throw error
+        login.forget(used)
+        return work()
+      }
+    },
+  }
+}
+
+// Chooses kubeconfig, context and API server as kubectl does. It reads the files again for every call,
+// because a person may have switched the context since.
+
+interface LoadedKubeconfig {
+  readonly config: KubeConfig
+  readonly context: string
+  /** URL of the API server. */
+  readonly server: string
+  readonly inCluster: boolean
+  readonly logins: KubeLogin
+}
+
+/** Paths of a file's logins are relative to that file. */
+interface KubeconfigFile {
+  readonly config: KubeConfig
+  readonly file: string
+  readonly tokenFiles: ReadonlyMap<string, string>
+}
+
+const kubeconfigError = (message: string, code: string, hint: string, cause?: unknown): KdrError => new KdrError(message, { code, exit: 'usage', hint, cause })
+
+const readKubeconfigFile = (file: string): KubeconfigFile => {
+  const config = new KubeConfig()
+  try {
+    config.loadFromFile(file)
+    return { config, file, tokenFiles: listTokenFiles(file) }
+  } catch (cause) {
+    throw kubeconfigError(`cannot read the kubeconfig ${file}: ${errorMessage(cause)}`, 'kubeconfig-unreadable', 'check its path and its content', cause)
+  }
+}
+
+/** The first file that has a name wins (kubectl's rule). The library's own merge refuses duplicates instead. */
+const mergeKubeconfigs = (into: KubeConfig, from: KubeConfig): KubeConfig => {
+  const fresh = <T extends { readonly name: string }>(have: readonly T[], more: readonly T[]): T[] =>
+    more.filter(({ name }) => !have.some((known) => known.name === name))
+  into.clusters = [...into.clusters, ...fresh(into.clusters, from.clusters)]
+  into.users = [...into.users, ...fresh(into.users, from.users)]
+  into.contexts = [...into.contexts, ...fresh(into.contexts, from.contexts)]
+  into.currentContext = into.currentContext || from.currentContext
+  return into
+}
+
+/** The login of the first file that has this user, as in `mergeKubeconfigs`. */
+const createLogin = (config: KubeConfig, files: readonly KubeconfigFile[], env: KubeconfigChoice['env']): KubeLogin => {
+  const name = config.getCurrentUser()?.name ?? ''
+  const own = files.find((each) => each.config.getUser(name) !== null)
+  return takeOverLogin(config, { env, tokenFile: own?.tokenFiles.get(name), base: path.dirname(own?.file ?? '.') })
+}
+
+const loadInClusterConfig = (env: KubeconfigChoice['env']): KubeConfig | null => {
+  if (!isRunningInPod(env)) return null
+  const config = new KubeConfig()
+  config.loadFromCluster()
+  return config
+}
+
+/** Throws `no-kubeconfig`, `kubeconfig-unreadable`, `no-such-context` (all exit 2). Reads files only. */
+export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
+  const files = listKubeconfigFiles(choice).map(readKubeconfigFile)
+  const [first, ...others] = files
+  const fromFiles = first === undefined ? null : others.reduce((into, from) => mergeKubeconfigs(into, from.config), first.config)
+  const config = fromFiles ?? loadInClusterConfig(choice.env)
+  if (config === null)
+    throw kubeconfigError(
+      'no kubeconfig was found: neither KUBECONFIG nor ~/.kube/config names one',
+      'no-kubeconfig',
+      'set platform.kubernetes.kubeconfig of the cluster, or KUBECONFIG',
+    )
+  const context = choice.context ?? config.currentContext
+  const names = config.contexts.map(({ name }) => name).join(', ')
+  if (!context) throw kubeconfigError('the kubeconfig has no current context', 'no-such-context', `set platform.kubernetes.context to one of ${names}`)
+  if (config.getContextObject(context) === null)
+    throw kubeconfigError(
+      `the kubeconfig has no context ${context}`,
+      'no-such-context',
+      `set platform.kubernetes.context to one of ${names || '(it has none)'}`,
+    )
+  config.setCurrentContext(context)
+  const cluster = config.getCurrentCluster()
+  if (cluster === null) throw kubeconfigError(`context ${context} names no cluster`, 'no-such-context', 'repair the kubeconfig: kubectl config view')
+  if (!/^https?:/i.test(cluster.server) || !URL.canParse(cluster.server))
+    throw kubeconfigError(`the kubeconfig has no URL as the server of context ${context}`, 'kubeconfig-unreadable', 'write it as https://host:port')
+  const proxyUrl = cluster.proxyUrl ?? resolveProxyUrl(cluster.server, choice.env)
+  if (proxyUrl !== null) config.clusters = config.clusters.map((each) => (each === cluster ? { ...each, proxyUrl } : each))
+  return { config, context, server: cluster.server, inCluster: fromFiles === null, logins: createLogin(config, files, choice.env) }
+}
+
+/** Waits until a login program that asks the user is done: a survey gives up before a person has typed a device code. */
+export const awaitKubeLogin = (choice: KubeconfigChoice): Promise<void> => loadKubeconfig(choice).logins.ready()

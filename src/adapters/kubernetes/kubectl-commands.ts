@@ -1,0 +1,78 @@
+// The kubectl commands that a person would type.
+import { shellQuote } from '../../model/escaping.ts'
+import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
+import type { Millis } from '../../units.ts'
+
+/** What a command needs to know of a node; all empty for a node that kdr has not seen yet. */
+export interface KubectlNode {
+  readonly container: string | null
+  readonly image: string
+  readonly isBroker: boolean
+  readonly running: boolean
+  /** The address by which the container reaches itself. */
+  readonly address: string | null
+  /**
+   * Set when the pod is missing because its workload is scaled down: the scale that brings it back;
+   * `first` is set where the StatefulSet must begin at another ordinal.
+   */
+  readonly scale: { readonly kind: 'statefulset' | 'deployment'; readonly name: string; readonly replicas: number; readonly first: number | null } | null
+}
+
+export interface KubectlTarget {
+  readonly namespace: string
+  readonly context: string | null
+  readonly kubeconfig: string | null
+  /** From the last survey, by the node's name. */
+  seen(): ReadonlyMap<string, KubectlNode>
+}
+
+/** In the images of Apache, Bitnami and Strimzi the scripts end in .sh; Apache's and Strimzi's are not on the PATH. */
+const getToolScript = (tool: string, image: string): string => {
+  if (/(?:^|\/)apache\/kafka(?:-native)?[:@]/.test(image)) return `/opt/kafka/bin/${tool}.sh`
+  if (/strimzi/.test(image)) return `bin/${tool}.sh`
+  return /bitnami/.test(image) ? `${tool}.sh` : tool
+}
+
+/** Formats a kubectl command for this cluster; `cluster`: about an object that has no namespace. */
+export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
+
+export const createKubectlFormatter = ({ namespace, context, kubeconfig }: Omit<KubectlTarget, 'seen'>): KubectlFormatter => {
+  const where = [...(context === null ? [] : [`--context ${shellQuote(context)}`]), ...(kubeconfig === null ? [] : [`--kubeconfig ${shellQuote(kubeconfig)}`])]
+  return (command, scope = 'namespace') => ['kubectl', ...(scope === 'cluster' ? [] : [`-n ${shellQuote(namespace)}`]), ...where, command].join(' ')
+}
+
+export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
+  const format = createKubectlFormatter(kubectl)
+  const containerFlag = (node: KubectlNode | undefined): string => (node?.container ? ` -c ${node.container}` : '')
+  const remove = (node: string, grace: Millis): string => format(`delete pod ${node} --grace-period=${Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000)}`)
+  const anyBroker = (): readonly [string, KubectlNode | undefined] => {
+    const brokers = [...kubectl.seen()].filter(([, { isBroker }]) => isBroker)
+    return brokers.find(([, { running }]) => running) ?? brokers[0] ?? ['kafka-0', undefined]
+  }
+  return {
+    list: () => format('get pods -o wide'),
+    logs: (node) => format(`logs ${node}${containerFlag(kubectl.seen().get(node))} --tail=200`),
+    stop: remove,
+    start: (node) => {
+      const scale = kubectl.seen().get(node)?.scale
+      if (!scale) return format(`delete pod ${node}  # its controller creates it again`)
+      const { kind, name, replicas, first } = scale
+      if (first === null) return format(`scale ${kind} ${name} --replicas=${replicas}`)
+      return format(`patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`)
+    },
+    restart: remove,
+    reconnect: (node) => `# pod ${node} cannot lose its network by itself`,
+    // The images' own entrypoints format an empty disk.
+    format: () => null,
+    kafka: (tool, args, input) => {
+      const [pod, broker] = anyBroker()
+      const argv = [
+        ...KAFKA_TOOL_ENV_PREFIX,
+        getToolScript(tool, broker?.image ?? ''),
+        ...addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092'),
+      ]
+      return pipeToolInput(format(`exec ${input === undefined ? '' : '-i '}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`), input)
+    },
+  }
+}

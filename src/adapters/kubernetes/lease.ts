@@ -1,0 +1,297 @@
+// The run lock as a Lease in the cluster's own namespace. It locks out every kdr that works on this cluster, on any
+// machine. An expired lease is not free: its holder may still work behind a broken network. So another run gets the
+// lock only when a person says so (resume or --take-over).
+import { createHash } from 'node:crypto'
+import { type V1Lease, V1MicroTime } from '@kubernetes/client-node'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
+import { formatDuration, isInstant, type Millis, seconds } from '../../units.ts'
+import { targetLockedError } from '../system/file-lock.ts'
+import { isKubeError, KDR_FIELD_MANAGER, type KubeAction, type KubeClient, openKubeClient } from './client.ts'
+import type { KubernetesSettings } from './open-kubernetes.ts'
+
+// A lock as a coordination.k8s.io Lease stores it: the holder in annotations, the fence in
+// leaseTransitions, and the time of the last renewal by the API server's own clock.
+
+/** Roughly as long as kube-controller-manager's leases: three renewals may fail before the lease counts as given up. */
+export const LEASE_DURATION_MS: Millis = seconds(30)
+
+const ANNOTATION_PREFIX = 'kdr.dev'
+
+/**
+ * One lease per namespace UID, which is the last part of a Kubernetes identity: two kubeconfigs may name
+ * the same cluster by different contexts and addresses, and must still lock each other out.
+ */
+export const buildLeaseName = ({ identity }: TargetIdentity): string =>
+  `kdr-${createHash('sha256')
+    .update(identity.split('|').at(-1) ?? identity)
+    .digest('hex')
+    .slice(0, 16)}`
+
+/** null: no run holds the lock. */
+export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
+  const run = lease.spec?.holderIdentity
+  if (!run) return null
+  const annotation = (key: string): string => lease.metadata?.annotations?.[`${ANNOTATION_PREFIX}/${key}`] ?? ''
+  return {
+    run,
+    user: annotation('user') || 'unknown',
+    host: annotation('host') || 'unknown',
+    pid: Number(annotation('pid')) || 0,
+    processStart: annotation('process-start'),
+    since: [Number(annotation('since')), new Date(lease.spec?.acquireTime ?? 0).getTime()].find((at) => at > 0 && isInstant(at)) ?? 0,
+    fence: getLeaseFence(lease),
+  }
+}
+
+const getLeaseFence = (lease: V1Lease): number => lease.spec?.leaseTransitions ?? 0
+
+/** The lease as this holder writes it, based on `before` if there was one. */
+export const buildHeldLease = (holder: LockHolder, name: string, namespace: string, before: V1Lease | null): V1Lease => {
+  const annotations = Object.fromEntries(
+    Object.entries({ user: holder.user, host: holder.host, pid: holder.pid, 'process-start': holder.processStart, since: holder.since }).map(([key, value]) => [
+      `${ANNOTATION_PREFIX}/${key}`,
+      String(value),
+    ]),
+  )
+  const metadata = { ...before?.metadata, name, namespace, annotations: { ...before?.metadata?.annotations, ...annotations } }
+  return {
+    apiVersion: 'coordination.k8s.io/v1',
+    kind: 'Lease',
+    metadata,
+    spec: {
+      holderIdentity: holder.run,
+      leaseDurationSeconds: LEASE_DURATION_MS / 1000,
+      acquireTime: new V1MicroTime(holder.since),
+      renewTime: new V1MicroTime(),
+      leaseTransitions: holder.fence,
+    },
+  }
+}
+
+const toRenewedLease = (lease: V1Lease): V1Lease => ({ ...lease, spec: { ...lease.spec, renewTime: new V1MicroTime() } })
+
+/** Without a holder. The fence stays: it must only ever rise. */
+export const toReleasedLease = (lease: V1Lease): V1Lease => ({ ...lease, spec: { ...lease.spec, holderIdentity: '', renewTime: new V1MicroTime() } })
+
+/**
+ * How long ago the holder last renewed the lease. Both times are from the API server's clock: its record of the last
+ * update (whole seconds) and the Date of its answer. The clocks of two laptops may differ by more than a lease.
+ */
+export const computeRenewalAge = (lease: V1Lease, serverTime: number): Millis => {
+  const updates = (lease.metadata?.managedFields ?? []).filter(({ manager }) => manager === KDR_FIELD_MANAGER)
+  const times = updates.flatMap(({ time }) => (time === undefined ? [] : [new Date(time).getTime()]))
+  const last = times.length > 0 ? Math.max(...times) : new Date(lease.spec?.renewTime ?? 0).getTime()
+  return Math.max(0, serverTime - last)
+}
+
+const RENEW_INTERVAL_MS: Millis = seconds(10)
+const RENEW_RETRY_MS: Millis = seconds(2)
+const LEASE_REQUEST_TIMEOUT_MS: Millis = seconds(5)
+
+interface KubeLeaseReading {
+  readonly lease: V1Lease
+  /** Time since the last renewal, by the API server's clock. */
+  readonly renewalAge: Millis
+}
+
+/** Reads and writes the Lease; a write fails with `conflict` if the Lease has changed since it was read. */
+const openLeaseApi = (client: KubeClient, name: string) => {
+  const { leases, namespace } = client
+  const action = (verb: string): KubeAction => ({ verb, resource: 'leases.coordination.k8s.io', name })
+  const timeout = () => AbortSignal.timeout(LEASE_REQUEST_TIMEOUT_MS)
+  return {
+    read: async (): Promise<KubeLeaseReading | null> => {
+      try {
+        const answer = await client.call(timeout(), action('get'), (options) => leases.readNamespacedLeaseWithHttpInfo({ name, namespace }, options))
+        const date = Date.parse(answer.headers['date'] ?? '')
+        return { lease: answer.data, renewalAge: computeRenewalAge(answer.data, Number.isNaN(date) ? Date.now() : date) }
+      } catch (error) {
+        if (isKubeError(error, 'not-found')) return null
+        throw error
+      }
+    },
+    create: (body: V1Lease): Promise<V1Lease> =>
+      client.call(timeout(), action('create'), (options) => leases.createNamespacedLease({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options)),
+    replace: (body: V1Lease): Promise<V1Lease> =>
+      client.call(timeout(), action('update'), (options) => leases.replaceNamespacedLease({ name, namespace, body, fieldManager: KDR_FIELD_MANAGER }, options)),
+  }
+}
+
+type KubeLeaseApi = ReturnType<typeof openLeaseApi>
+
+const lockLostError = (run: string, cluster: string, why: string): KdrError =>
+  new KdrError(`run ${run} no longer holds the lock on ${cluster}: ${why}`, {
+    code: 'lock-lost',
+    hint: 'this run has stopped; find out who works on the cluster',
+  })
+
+/** Renews one lease, and knows at any moment whether the run still holds it. */
+class HeldKubeLease implements HeldLock {
+  readonly holder: LockHolder
+  readonly #api: KubeLeaseApi
+  readonly #cluster: string
+  #lease: V1Lease
+  /** By both clocks: the monotonic one stops while a laptop sleeps, and the wall clock may be set back. */
+  #renewedAt: { readonly wall: number; readonly monotonic: number }
+  #lost: string | null = null
+  #timer: NodeJS.Timeout | null = null
+  #renewal: Promise<void> = Promise.resolve()
+
+  constructor(api: KubeLeaseApi, cluster: string, holder: LockHolder, lease: V1Lease, requestedAt: { readonly wall: number; readonly monotonic: number }) {
+    this.#api = api
+    this.#cluster = cluster
+    this.holder = holder
+    this.#lease = lease
+    this.#renewedAt = requestedAt
+    this.#schedule(RENEW_INTERVAL_MS)
+  }
+
+  #schedule(after: Millis): void {
+    if (this.#lost !== null) return
+    this.#timer = setTimeout(() => {
+      this.#renewal = this.#renew()
+    }, after).unref()
+  }
+
+  async #renew(): Promise<void> {
+    const requestedAt = readClocks()
+    try {
+      this.#lease = await this.#api.replace(toRenewedLease(this.#lease))
+      this.#renewedAt = requestedAt
+      this.#schedule(RENEW_INTERVAL_MS)
+    } catch (error) {
+      if (isKubeError(error, 'conflict') || isKubeError(error, 'not-found')) await this.#reread().catch(() => {})
+      this.#schedule(RENEW_RETRY_MS)
+    }
+  }
+
+  /** Another client wrote to the Lease: another run took it over, or a person only annotated it. */
+  async #reread(): Promise<void> {
+    const read = await this.#api.read()
+    const other = read === null ? null : getLeaseHolder(read.lease)
+    if (read !== null && this.#isMine(read.lease)) this.#lease = read.lease
+    else if (read === null) this.#lost = 'its Lease was deleted'
+    else this.#lost = other === null ? 'its Lease was emptied' : `run ${other.run} (${other.user}@${other.host}) took it over`
+  }
+
+  #isMine(lease: V1Lease): boolean {
+    return lease.spec?.holderIdentity === this.holder.run && getLeaseFence(lease) === this.holder.fence
+  }
+
+  check(): void {
+    const { wall, monotonic } = readClocks()
+    const age = Math.max(wall - this.#renewedAt.wall, monotonic - this.#renewedAt.monotonic)
+    if (this.#lost !== null) throw lockLostError(this.holder.run, this.#cluster, this.#lost)
+    if (age >= LEASE_DURATION_MS) throw lockLostError(this.holder.run, this.#cluster, `it could not renew its Lease for ${formatDuration(age)}`)
+  }
+
+  /** Never throws: a lease that cannot be emptied expires, because it is no longer renewed. */
+  async release(): Promise<void> {
+    this.#lost ??= 'it was released'
+    if (this.#timer !== null) clearTimeout(this.#timer)
+    await this.#renewal
+    try {
+      const read = await this.#api.read()
+      if (read !== null && this.#isMine(read.lease)) await this.#api.replace(toReleasedLease(read.lease))
+    } catch {
+      // The Lease expires by itself.
+    }
+  }
+}
+
+const readClocks = () => ({ wall: Date.now(), monotonic: performance.now() })
+
+/** Two writes at the same moment are rare: after three conflicts, another run has the lock. */
+const MAX_ACQUIRE_ATTEMPTS = 3
+
+/** The user who asks, and how to recognise a process of this machine. */
+interface KubeLockRequester {
+  readonly user: string
+  readonly host: string
+  readonly pid: number
+  processStartOf(pid: number): string | null
+}
+
+/** Two machines may share a host name. So a process start begins with the boot id, where the machine has one. */
+const isOnThisMachine = (holder: LockHolder, requester: KubeLockRequester): boolean => {
+  const own = requester.processStartOf(requester.pid) ?? ''
+  const boot = (start: string) => (start.includes('/') ? start.slice(0, start.indexOf('/')) : '')
+  return holder.host === requester.host && boot(holder.processStart) === boot(own)
+}
+
+/** False only where it is proven: on the holder's own machine. */
+const checkHolderAlive = (holder: LockHolder, renewalAge: Millis, requester: KubeLockRequester): boolean | 'unknown' => {
+  if (isOnThisMachine(holder, requester)) return requester.processStartOf(holder.pid) === holder.processStart
+  return renewalAge < LEASE_DURATION_MS ? true : 'unknown'
+}
+
+const lockTakenError = (target: TargetIdentity, holder: LockHolder, renewalAge: Millis, requester: KubeLockRequester): KdrError => {
+  const alive = checkHolderAlive(holder, renewalAge, requester)
+  const quiet = `it has not renewed its lease for ${formatDuration(renewalAge)}`
+  const state = alive === 'unknown' ? `${quiet}; kdr cannot see from here whether it still runs` : alive ? 'it is running' : `its process is gone; ${quiet}`
+  return targetLockedError(target, holder, alive, state)
+}
+
+const acquireLease = async (
+  api: KubeLeaseApi,
+  client: KubeClient,
+  target: TargetIdentity,
+  run: string,
+  takeOver: string | null,
+  requester: KubeLockRequester,
+): Promise<HeldLock> => {
+  for (let attempt = 1; ; attempt += 1) {
+    const read = await api.read()
+    const before = read === null ? null : getLeaseHolder(read.lease)
+    const renewalAge = read?.renewalAge ?? 0
+    if (before !== null) {
+      const mine = before.run === run && checkHolderAlive(before, renewalAge, requester) !== true
+      if (before.run !== takeOver && !mine) throw lockTakenError(target, before, renewalAge, requester)
+    }
+    const { user, host, pid } = requester
+    const fence = (read === null ? 0 : getLeaseFence(read.lease)) + 1
+    const holder: LockHolder = { run, user, host, pid, processStart: requester.processStartOf(pid) ?? 'unknown', since: Date.now(), fence }
+    const body = buildHeldLease(holder, buildLeaseName(target), client.namespace, read?.lease ?? null)
+    const requestedAt = readClocks()
+    try {
+      const lease = await (read === null ? api.create(body) : api.replace(body))
+      return new HeldKubeLease(api, target.cluster, holder, lease, requestedAt)
+    } catch (error) {
+      if (!isKubeError(error, 'conflict') || attempt >= MAX_ACQUIRE_ATTEMPTS) throw error
+    }
+  }
+}
+
+const translateLeaseTimeout = async <T>(work: Promise<T>, client: KubeClient): Promise<T> => {
+  try {
+    return await work
+  } catch (error) {
+    if (error instanceof KdrError) throw error
+    throw new KdrError(`cannot reach the Lease on ${client.server}: ${errorMessage(error)}`, {
+      code: 'kubernetes-unreachable',
+      hint: 'check the network up to the API server: kubectl cluster-info',
+      cause: error,
+    })
+  }
+}
+
+/** Connects at its first use. Throws `forbidden` where the principal may not write leases, `kubernetes-unreachable`. */
+export const openKubernetesLock = (settings: KubernetesSettings, requester: KubeLockRequester): RunLock => {
+  let opened: KubeClient | null = null
+  const client = (): KubeClient => {
+    opened ??= openKubeClient(settings)
+    return opened
+  }
+  return {
+    covers: `every kdr that works on namespace ${settings.namespace} of this cluster, by a Lease`,
+    acquire: async (target, run, takeOver) =>
+      translateLeaseTimeout(acquireLease(openLeaseApi(client(), buildLeaseName(target)), client(), target, run, takeOver, requester), client()),
+    inspect: async (target) => {
+      const read = await translateLeaseTimeout(openLeaseApi(client(), buildLeaseName(target)).read(), client())
+      const holder = read === null ? null : getLeaseHolder(read.lease)
+      return read === null || holder === null ? null : { holder, alive: checkHolderAlive(holder, read.renewalAge, requester) }
+    },
+  }
+}

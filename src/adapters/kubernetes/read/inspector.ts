@@ -1,0 +1,238 @@
+// Reads a node's disks and id, which are only visible inside its pod or in its log. Both are cached for an
+// incarnation: kdr surveys every few seconds, and a command in a pod costs it CPU.
+import { performance } from 'node:perf_hooks'
+import type { V1Container, V1Pod } from '@kubernetes/client-node'
+import { errorMessage, KdrError } from '../../../errors.ts'
+import type { ReplicaOnDisk } from '../../../model/disks.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { NodeRole } from '../../../model/node.ts'
+import { seconds } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { buildDiskCommand, parseDiskScriptOutput } from '../disks/contents.ts'
+import type { UnmountedDiskContents } from '../disks/disk-pod.ts'
+import { listDataMounts, type PodDisk } from '../disks/volumes.ts'
+import { execInPod } from '../network/exec.ts'
+import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
+import { getContainerEnv, type RosterEntry } from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
+
+// A node's id by observation: from its disk, else its own log, else its container's environment. Never
+// from the ordinal: pod kafka-2 may be broker 3.
+
+/**
+ * Where brokers and controllers print their own id: in the configuration that they log at start, and in
+ * the prefix of nearly every later line (LogContext). ReplicaFetcher names two brokers, its own first.
+ */
+const KAFKA_ID_PATTERNS = [
+  /^\s*(?:broker|node)\.id\s*=\s*(\d+)\s*$/,
+  /\[(?:KafkaServer|BrokerServer|ControllerServer|KafkaRaftServer|RaftManager|BrokerLifecycleManager|QuorumController|ReplicaManager|BrokerMetadataPublisher|SharedServer|Controller|ReplicaStateMachine|PartitionStateMachine) (?:id|nodeId|broker|controllerId)=(\d+)\]/,
+  /\[SocketServer listenerType=\w+, nodeId=(\d+)\]/,
+  /\[Partition \S+ broker=(\d+)\]/,
+  /\[(?:GroupCoordinator|TransactionCoordinator|GroupMetadataManager) (?:id=|brokerId=)?(\d+)\]/,
+  /\[(?:ReplicaFetcher replicaId|ReplicaAlterLogDirsThread replicaId)=(\d+),/,
+]
+const ZOOKEEPER_ID_PATTERNS = [/\[myid:(\d+)\]/]
+
+/** The one id in these lines; null when they have none, or several. */
+export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRole[]): number | null => {
+  const patterns = roles.includes('zookeeper') ? ZOOKEEPER_ID_PATTERNS : KAFKA_ID_PATTERNS
+  const found = new Set<number>()
+  for (const line of lines) {
+    for (const pattern of patterns) {
+      const id = pattern.exec(line)?.[1]
+      if (id !== undefined) found.add(Number(id))
+    }
+  }
+  const [only, ...others] = found
+  return only === undefined || others.length > 0 ? null : only
+}
+
+const KAFKA_ID_VARIABLES = ['KAFKA_BROKER_ID', 'KAFKA_NODE_ID', 'KAFKA_CFG_BROKER_ID', 'KAFKA_CFG_NODE_ID']
+const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
+
+export const findNodeIdInEnv = (container: V1Container | undefined, roles: readonly NodeRole[]): Known<number> => {
+  const by = 'environment of its container'
+  const text = getContainerEnv(container, ...(roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES))
+  return text !== undefined && /^\d+$/.test(text) ? known(Number(text), by) : unknown('kdr found no id on its disk, in its log or in its environment', by)
+}
+
+/** Time limit for one pod, disks and log together: a whole survey has 8 s. */
+const INSPECT_TIMEOUT_MS = seconds(3)
+/** How long kdr waits before it asks a kubelet again that did not answer. */
+const KUBELET_BACKOFF_MS = seconds(10)
+/** How long kdr keeps free space, and a log without an id. */
+const CACHE_TTL_MS = seconds(30)
+const LOG_TAIL_LINES = 2000
+/** A broker prints its configuration with its id at start, well within this. */
+const LOG_HEAD_BYTES = 256 << 10
+
+interface InspectorCacheEntry<T> {
+  readonly value: T
+  readonly until: number
+}
+
+const createTtlCache = <T>() => {
+  const cache = new Map<string, InspectorCacheEntry<T>>()
+  return {
+    get: (key: string): T | null => {
+      const found = cache.get(key)
+      return found !== undefined && found.until > performance.now() ? found.value : null
+    },
+    set: (key: string, value: T, ttlMs: number): T => {
+      cache.set(key, { value, until: performance.now() + ttlMs })
+      return value
+    },
+  }
+}
+
+interface PodInspection {
+  readonly disks: Known<readonly PodDisk[]>
+  readonly id: Known<number>
+}
+
+export interface PodInspector {
+  /** `reporting`: the kubelet still reports. `claims`: see `getClaimsFingerprint`. Rejects only with the signal's reason. */
+  inspect(entry: RosterEntry, running: boolean, reporting: boolean, claims: string | null, signal: AbortSignal): Promise<PodInspection>
+  /** Caches the contents of the disks of a node that does not run. They are valid until it runs, or until the claims change. */
+  remember(name: string, claims: string, contents: UnmountedDiskContents): void
+  /** The cached replicas of such a broker, while they are valid; null: kdr has not read them. */
+  replicas(entry: RosterEntry, claims: string | null): readonly ReplicaOnDisk[] | null
+}
+
+/** The UIDs of a node's volume claims; null where one is missing, or kdr cannot see them. */
+export const getClaimsFingerprint = (entry: RosterEntry, { claims }: KubeSnapshot): string | null => {
+  const names = listDataMounts(entry).flatMap(({ claim }) => claim ?? [])
+  const uids = names.map((name) => (claims.known ? claims.value.find(({ metadata }) => metadata?.name === name)?.metadata?.uid : undefined))
+  return uids.length === 0 || uids.includes(undefined) ? null : uids.join()
+}
+
+const areDisksIntact = (disks: readonly PodDisk[]): boolean => disks.length > 0 && disks.every(({ meta, zooKeeper }) => meta !== null || zooKeeper === 'data')
+
+/** A broker whose log directories have different ids has another broker's disk. */
+const findNodeIdOnDisk = (entry: RosterEntry, disks: Known<readonly PodDisk[]>): Known<number> | null => {
+  if (!disks.known) return null
+  const isZooKeeper = entry.roles.includes('zookeeper')
+  const rawIds = disks.value.flatMap(({ meta, myid }) => (isZooKeeper ? (myid ?? []) : (meta?.get('node.id') ?? meta?.get('broker.id') ?? [])))
+  const ids = [...new Set(rawIds.map(Number))].filter((id) => Number.isInteger(id) && id >= 0)
+  const [only, ...others] = ids
+  if (only === undefined) return null
+  const by = `${isZooKeeper ? 'myid' : 'meta.properties'} of ${entry.name}`
+  return others.length === 0 ? known(only, by) : unknown(`its disks have different ids: ${ids.join(', ')}`, by)
+}
+
+/** `signal` ends one inspection; the other signal is the part of it that is the timeout. */
+interface InspectionSignals {
+  readonly signal: AbortSignal
+  readonly timeout: AbortSignal
+}
+
+/** Whether the caller cancelled the inspection. That says nothing about the kubelet. */
+const wasCancelled = (error: unknown, { signal, timeout }: InspectionSignals): boolean => signal.aborted && !timeout.aborted && error === signal.reason
+
+const describeFailure = (error: unknown): string => (error instanceof DOMException ? `no answer within ${INSPECT_TIMEOUT_MS / 1000} s` : errorMessage(error))
+
+/** `read` never rejects; a cache miss is null. */
+const createDiskReader = (client: KubeClient) => {
+  const cache = createTtlCache<Known<readonly PodDisk[]>>()
+  // Data does not vanish while a server runs: an earlier result counts when a busy kubelet is too slow for another read.
+  const intact = new Map<string, Known<readonly PodDisk[]>>()
+  // A missing permission stays missing for this command; the next command asks again.
+  let refused: Known<never> | null = null
+  const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
+  const getCached = ({ pod }: RosterEntry): Known<readonly PodDisk[]> | null => cache.get((pod === null ? null : getPodIncarnation(pod)) ?? '')
+  const getUnmounted = ({ name, pod }: RosterEntry, claims: string | null): Known<readonly PodDisk[]> | null => {
+    const runs = pod !== null && getPodIncarnation(pod) !== null
+    const found = unmounted.get(name)
+    if (!runs && found !== undefined && found.claims === claims) {
+      // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
+      const disks = pod === null ? found.disks : found.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
+      return known(disks, `its volume claims, mounted in pod kdr-look-${name}`)
+    }
+    unmounted.delete(name)
+    return null
+  }
+  const remember = (name: string, claims: string, contents: UnmountedDiskContents): void => void unmounted.set(name, { claims, ...contents })
+  const replicas = (entry: RosterEntry, claims: string | null): readonly ReplicaOnDisk[] | null =>
+    getUnmounted(entry, claims) === null ? null : (unmounted.get(entry.name)?.replicas ?? null)
+  const read = async (entry: RosterEntry, running: boolean, claims: string | null, signals: InspectionSignals): Promise<Known<readonly PodDisk[]>> => {
+    const by = `disks of ${entry.name}, from inside it`
+    const contents = getUnmounted(entry, claims)
+    if (contents !== null) return contents
+    const uid = entry.pod === null ? null : getPodIncarnation(entry.pod)
+    const paths = listDataMounts(entry).map(({ path }) => path)
+    if (!running || uid === null || entry.container === undefined) return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
+    if (paths.length === 0) return unknown('no volume is mounted that could hold its data', by)
+    const before = getCached(entry)
+    if (before !== null) return before
+    if (refused !== null) return refused
+    try {
+      const result = await execInPod(client, entry.name, entry.container.name, buildDiskCommand(paths), signals.signal)
+      const disks = parseDiskScriptOutput(result)
+      if (disks.length < paths.length) return unknown(`the command that reads the disks ended with exit code ${result.code}: ${result.stderr.trim()}`, by)
+      if (!areDisksIntact(disks)) return known(disks, by)
+      intact.set(uid, known(disks, by))
+      return cache.set(uid, known(disks, by), CACHE_TTL_MS)
+    } catch (error) {
+      if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', by)
+      if (!(error instanceof KdrError && error.code === 'forbidden'))
+        return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
+      refused = unknown(`pods/exec is not permitted: ${error.message}`, by)
+      return refused
+    }
+  }
+  return { read, recall: getCached, remember, replicas }
+}
+
+/** Pod UID and restart counts identify an incarnation: a container that has ended has no id of its own to go by. */
+const getLogCacheKey = (pod: V1Pod): string => `${pod.metadata?.uid}/${(pod.status?.containerStatuses ?? []).map(({ restartCount }) => restartCount).join('.')}`
+
+const createLogIdReader = (client: KubeClient) => {
+  const cache = createTtlCache<number | null>()
+  const missed = createTtlCache<true>()
+  const searchLog = async (pod: V1Pod, roles: RosterEntry['roles'], signal: AbortSignal): Promise<number | null> => {
+    for (const part of [{ tail: LOG_TAIL_LINES }, { head: LOG_HEAD_BYTES }]) {
+      const id = findNodeIdInLog(await readPodLog(client, pod, { previous: false, part }, signal), roles)
+      if (id !== null) return id
+    }
+    return null
+  }
+  return async (pod: V1Pod, roles: RosterEntry['roles'], signals: InspectionSignals): Promise<number | null> => {
+    const key = getLogCacheKey(pod)
+    const before = cache.get(key)
+    if (before !== null || missed.get(key) === true) return before
+    try {
+      const id = await searchLog(pod, roles, signals.signal)
+      if (id === null) missed.set(key, true, CACHE_TTL_MS)
+      else cache.set(key, id, Number.POSITIVE_INFINITY)
+      return id
+    } catch (error) {
+      if (!wasCancelled(error, signals)) missed.set(key, true, KUBELET_BACKOFF_MS)
+      return null
+    }
+  }
+}
+
+/** Has a cache of its own: open one for each opening of the platform. */
+export const openPodInspector = (client: KubeClient): PodInspector => {
+  const diskReader = createDiskReader(client)
+  const readId = createLogIdReader(client)
+  return {
+    remember: diskReader.remember,
+    replicas: diskReader.replicas,
+    inspect: async (entry, running, reporting, claims, signal) => {
+      const { pod, container, roles } = entry
+      const timeout = AbortSignal.timeout(INSPECT_TIMEOUT_MS)
+      const logAbort = new AbortController()
+      const before = diskReader.recall(entry)
+      const needsLog = reporting && (before === null || findNodeIdOnDisk(entry, before) === null)
+      const inLog = needsLog && pod !== null ? readId(pod, roles, { signal: AbortSignal.any([signal, timeout, logAbort.signal]), timeout }) : null
+      const disks = await diskReader.read(entry, running, claims, { signal: AbortSignal.any([signal, timeout]), timeout })
+      const onDisk = findNodeIdOnDisk(entry, disks)
+      if (onDisk !== null) logAbort.abort()
+      const id = await inLog
+      signal.throwIfAborted()
+      const otherwise = id === null ? findNodeIdInEnv(container, roles) : known(id, `log of ${getPodName(pod ?? {})}`)
+      return { disks, id: onDisk ?? otherwise }
+    },
+  }
+}

@@ -1,0 +1,225 @@
+// Builds every node of the Kafka cluster from one snapshot of the API, from its disks and logs, and, for nodes that do
+// not run, from their events.
+import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
+import { formatHostPort } from '../../../model/connection.ts'
+import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
+import { type ClusterNode, type NodeRole, type NodeSettings, type NodeVolume, readContainerSettings } from '../../../model/node.ts'
+import type { KubeClient } from '../client.ts'
+import { buildPodVolumes } from '../disks/volumes.ts'
+import { getClaimsFingerprint, type PodInspector } from './inspector.ts'
+import { findEntryManager, getEntryWorkload, getRevivalPolicy } from './owners.ts'
+import { type EventsByObject, explainPodWaiting, findKubeletProblem, findKubeNodeProblem, findPodKubeNode, listEventObjectNames } from './placement.ts'
+import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
+import { buildRoster, getContainerEnv, matchesObjectSelector, type RoleSelectors, type RosterEntry } from './roster.ts'
+import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
+
+// Every name by which clients inside the cluster may know a node, so that kdr recognises what a broker
+// advertises in any spelling.
+
+interface PodNetworkIdentity {
+  readonly pod: string
+  /** The StatefulSet's governing service, which is the pod's subdomain; null: the pod has no DNS name of its own. */
+  readonly service: string | null
+  readonly namespace: string
+  readonly ip: string | null
+}
+
+/** Ports that no client of Kafka or ZooKeeper uses: metrics, agents, and traffic between nodes. */
+const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin|peer|server|election|controller|control-?plane/i
+/** Where no port is declared, kdr assumes the usual ones. */
+const DEFAULT_PORTS: Readonly<Partial<Record<NodeRole, readonly number[]>>> = { broker: [9092], zookeeper: [2181], 'schema-registry': [8081], connect: [8083] }
+/** ZooKeeper's ports for peers and elections. */
+const ZOOKEEPER_PEER_PORTS = [2888, 3888]
+
+const isClientPort = (port: V1ContainerPort, role: NodeRole, jmx: number): boolean => {
+  if ((port.protocol ?? 'TCP') !== 'TCP' || port.containerPort === jmx) return false
+  if (role === 'zookeeper' && ZOOKEEPER_PEER_PORTS.includes(port.containerPort)) return false
+  // The HTTP port of Schema Registry or Connect is the one that clients use.
+  return role === 'broker' || role === 'zookeeper' ? !NON_CLIENT_PORT_PATTERN.test(port.name ?? '') : true
+}
+
+const CONTROLLER_PORT_PATTERN = /controller|control-?plane|ctrlplane|kraft/i
+
+/** A controller's port: from its own listeners, else the port with such a name, else the only one. */
+const listControllerPorts = (container: V1Container | undefined): readonly number[] => {
+  const listeners = getContainerEnv(container, 'KAFKA_LISTENERS', 'KAFKA_CFG_LISTENERS') ?? ''
+  const configured = Array.from(listeners.matchAll(/:(\d+)\s*(?:,|$)/g), ([, port]) => Number(port))
+  if (configured.length > 0) return configured
+  const declared = (container?.ports ?? []).filter(({ protocol = 'TCP' }) => protocol === 'TCP')
+  const named = declared.filter(({ name = '' }) => CONTROLLER_PORT_PATTERN.test(name))
+  const found = named.length > 0 ? named : declared.filter(({ name = '' }) => !NON_CLIENT_PORT_PATTERN.test(name))
+  return found.length > 0 ? found.map(({ containerPort }) => containerPort) : [9093]
+}
+
+const listPorts = (roles: readonly NodeRole[], container: V1Container | undefined): readonly number[] => {
+  const role = roles.find((candidate) => candidate !== 'controller')
+  if (role === undefined) return roles.includes('controller') ? listControllerPorts(container) : []
+  const declared = container?.ports ?? []
+  const jmx = Number(getContainerEnv(container, 'JMX_PORT', 'KAFKA_JMX_PORT') ?? 0)
+  const found = declared.filter((port) => isClientPort(port, role, jmx)).map(({ containerPort }) => containerPort)
+  return declared.length === 0 ? (DEFAULT_PORTS[role] ?? []) : found
+}
+
+/** `host:port`, the full name first. For a pod without a DNS name, the IP address first. */
+export const listPodAddresses = (identity: PodNetworkIdentity, roles: readonly NodeRole[], container: V1Container | undefined): readonly string[] => {
+  const { pod, service, namespace, ip } = identity
+  const short = service === null ? null : `${pod}.${service}`
+  const names =
+    short === null
+      ? [...(ip === null ? [] : [ip]), pod]
+      : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
+  return listPorts(roles, container).flatMap((port) => names.map((name) => formatHostPort(name, port)))
+}
+
+// Whether a PodDisruptionBudget allows kdr to take a pod down, by the rules of the eviction API
+// (pkg/registry/core/pod/storage/eviction.go). kdr deletes pods, and no budget stops a delete, so kdr checks the budget itself.
+
+/** Pods that do not count for a budget: finished, not running yet, or being deleted. */
+const isExemptFromBudget = (pod: V1Pod): boolean =>
+  ['Succeeded', 'Failed', 'Pending'].includes(pod.status?.phase ?? '') || pod.metadata?.deletionTimestamp !== undefined
+
+const checkBudget = (pod: V1Pod, budget: V1PodDisruptionBudget): string | null => {
+  const { metadata, spec, status } = budget
+  const name = `PodDisruptionBudget ${metadata?.name}`
+  const numbers = `${status?.currentHealthy ?? 0} of ${status?.expectedPods ?? 0} pods are healthy, ${status?.desiredHealthy ?? 0} must be`
+  if (!isPodReady(pod)) {
+    if (spec?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return null
+    const desired = status?.desiredHealthy ?? 0
+    if (desired > 0 && (status?.currentHealthy ?? 0) >= desired) return null
+  }
+  if (status === undefined || (status.observedGeneration ?? 0) < (metadata?.generation ?? 0))
+    return `${name} is not up to date yet: its controller has not processed the last change`
+  if (status.disruptionsAllowed > 0) return null
+  return `${name} allows no disruption now: ${numbers}`
+}
+
+/** Why kdr must not take this pod down now, with the budget and its numbers; null when no budget forbids it. */
+export const checkDisruptionBudgets = (pod: V1Pod, budgets: Known<readonly V1PodDisruptionBudget[]>): Known<string | null> =>
+  mapKnown(budgets, (all) => {
+    if (isExemptFromBudget(pod)) return null
+    const own = all.filter(({ spec }) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}))
+    const [first, ...others] = own.map((budget) => checkBudget(pod, budget))
+    if (first === undefined) return null
+    if (others.length > 0)
+      return `PodDisruptionBudgets ${own.map(({ metadata }) => metadata?.name).join(' and ')} cover the same pod: the eviction API refuses to evict a pod with more than one budget`
+    return first
+  })
+
+const API_SOURCE = 'Kubernetes API'
+
+type PodLifecycle = Pick<ClusterNode, 'uid' | 'state' | 'startedAt' | 'restarts' | 'lastExit'>
+
+/** On a Kubernetes node that is lost, everything that its kubelet reported is out of date, so it is unknown. */
+const getLifecycle = ({ pod, name }: RosterEntry, kubeletProblem: string | null): PodLifecycle => {
+  if (pod === null)
+    return {
+      uid: known(null, API_SOURCE),
+      state: known('stopped', API_SOURCE),
+      startedAt: known(null, API_SOURCE),
+      restarts: known(0, API_SOURCE),
+      lastExit: unknown('its pod is gone, and so is its exit code', API_SOURCE),
+    }
+  const restarts = pod.status?.containerStatuses?.reduce((sum, { restartCount }) => sum + restartCount, 0) ?? 0
+  const state = getPodState(pod, kubeletProblem)
+  const by = `status of pod ${name}`
+  if (!state.known) return { uid: state, state, startedAt: state, restarts: known(restarts, by), lastExit: state }
+  const uid = known(getPodIncarnation(pod), by)
+  return { uid, state, startedAt: getPodStartTime(pod), restarts: known(restarts, by), lastExit: getPodLastExit(pod) }
+}
+
+interface KubeNodeReadContext {
+  readonly client: KubeClient
+  readonly snapshot: KubeSnapshot
+  readonly inspector: PodInspector
+  readonly signal: AbortSignal
+}
+
+const readNodeEvents = async ({ client, signal }: KubeNodeReadContext, entry: RosterEntry, volumes: readonly NodeVolume[]): Promise<EventsByObject> => {
+  const names = listEventObjectNames(entry, volumes)
+  return new Map(await Promise.all(names.map(async (name) => [name, await listObjectEvents(client, signal, name)] as const)))
+}
+
+const getNetworkIdentity = ({ pod, statefulSet, name }: RosterEntry, namespace: string) => ({
+  pod: name,
+  service: pod?.spec?.subdomain ?? statefulSet?.spec?.serviceName ?? null,
+  namespace,
+  ip: pod?.status?.podIP ?? null,
+})
+
+const hasStatefulRole = ({ roles }: RosterEntry): boolean => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
+
+const STATELESS_INSPECTION: Awaited<ReturnType<PodInspector['inspect']>> = {
+  disks: unknown('it keeps no data', API_SOURCE),
+  id: unknown('services have no id', API_SOURCE),
+}
+
+const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promise<ClusterNode> => {
+  const { client, snapshot, inspector, signal } = context
+  const { namespace } = client
+  const { name, roles, pod, container } = entry
+  const kubeletProblem = findKubeletProblem(entry, snapshot)
+  const lifecycle = getLifecycle(entry, kubeletProblem)
+  const running = lifecycle.state.known && lifecycle.state.value === 'running'
+  const { disks, id } = hasStatefulRole(entry)
+    ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
+    : STATELESS_INSPECTION
+  const volumes = hasStatefulRole(entry) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
+  const events: EventsByObject = running && pod?.metadata?.deletionTimestamp === undefined ? new Map() : await readNodeEvents(context, entry, volumes)
+  const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
+  const node = findPodKubeNode(entry, backings, events)
+  return {
+    name,
+    roles,
+    id,
+    ...lifecycle,
+    waiting: explainPodWaiting(entry, volumes, snapshot, events, Date.now()),
+    revives: getRevivalPolicy(entry),
+    node,
+    nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
+    disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
+    workload: getEntryWorkload(entry, snapshot),
+    addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
+    volumes,
+    configured: getContainerSettings(container, roles),
+    ...getZooKeeperConnect(entry),
+    owner: findEntryManager(entry, snapshot, namespace),
+    signals: unknown('logs were not read', API_SOURCE),
+  }
+}
+
+const ZOOKEEPER_OVERRIDE_PATTERN = /^(?:--override=)?zookeeper\.connect=(.+)$/
+
+/** From its variables or its command line; kdr does not read mounted files. */
+const getZooKeeperConnect = ({ container, roles }: RosterEntry): Pick<ClusterNode, 'zookeeperConnect'> => {
+  const args = [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/))
+  const own =
+    getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') ??
+    args.flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
+  return roles.includes('broker') && own !== undefined ? { zookeeperConnect: own } : {}
+}
+
+/** A container without such variables is configured by its image, and kdr does not read images. */
+export const getContainerSettings = (container: RosterEntry['container'], roles: RosterEntry['roles']): Known<NodeSettings> => {
+  const env = container?.env ?? []
+  if (!env.some(({ name }) => /^(?:KAFKA|SCHEMA_REGISTRY|ZOOKEEPER|ZOO)_/.test(name)))
+    return unknown("its container's environment has no configuration", API_SOURCE)
+  return readContainerSettings(roles, {
+    variable: (name) => env.find((each) => each.name === name)?.value,
+    mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
+    args: [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/)),
+    unread: [...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])), ...((container?.envFrom ?? []).length > 0 ? ['*'] : [])],
+  })
+}
+
+/** Throws what listing the pods throws. Also returns the roster, for callers that need more than the nodes. */
+export const readPodNodes = async (
+  client: KubeClient,
+  inspector: PodInspector,
+  selectors: RoleSelectors,
+  signal: AbortSignal,
+): Promise<{ readonly members: readonly ClusterNode[]; readonly roster: readonly RosterEntry[] }> => {
+  const snapshot = await takeKubeSnapshot(client, signal)
+  const context = { client, snapshot, inspector, signal }
+  const roster = buildRoster(snapshot, selectors)
+  return { members: await Promise.all(roster.map((entry) => readNode(context, entry))), roster }
+}

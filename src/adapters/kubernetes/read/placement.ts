@@ -1,0 +1,180 @@
+// On which Kubernetes node a pod runs or last ran, and why it does not run there now. That depends on scheduling,
+// volumes and the Kubernetes node, which the pod's own status covers only in part. While a Kubernetes node is not
+// ready, the state of its pods is out of date.
+import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
+import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
+import { getPodWaitReason, getUnschedulableReason, type PodWaitReason } from './pods.ts'
+import type { RosterEntry } from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
+
+const formatSince = (time: Date | undefined): string => {
+  const at = toInstantOrNull(time)
+  return at === null ? '' : ` since ${formatInstant(at)}`
+}
+
+/** managedFields says what cordoned the Kubernetes node: kubectl or the autoscaler. */
+const formatCordonedBy = (node: V1Node): string => {
+  const entry = node.metadata?.managedFields?.find(({ fieldsV1 }) => {
+    const spec: unknown = fieldsV1 === undefined ? undefined : Reflect.get(fieldsV1, 'f:spec')
+    return typeof spec === 'object' && spec !== null && 'f:unschedulable' in spec
+  })
+  return entry?.manager === undefined ? '' : ` by ${entry.manager}`
+}
+
+const describeCordon = (node: V1Node): string => {
+  const taint = node.spec?.taints?.find(({ key }) => key === 'node.kubernetes.io/unschedulable')
+  return `cordoned${formatCordonedBy(node)}${formatSince(taint?.timeAdded)}`
+}
+
+/** Why the kubelet no longer reports or cannot run pods; null when the Kubernetes node is ready. */
+export const describeNotReady = (node: V1Node): string | null => {
+  const ready = node.status?.conditions?.find(({ type }) => type === 'Ready')
+  if (ready?.status === 'True') return null
+  const word = ready?.status === 'Unknown' || ready === undefined ? 'unreachable' : 'NotReady'
+  const message = ready?.message === undefined ? '' : `: ${ready.message}`
+  return `${word}${formatSince(ready?.lastTransitionTime)}${message}`
+}
+
+const describeKubeNodeProblem = (node: V1Node): string | null => {
+  const parts = [describeNotReady(node), node.spec?.unschedulable === true ? describeCordon(node) : null].filter((part) => part !== null)
+  return parts.length === 0 ? null : parts.join('; ')
+}
+
+/** For a Kubernetes node by name; a name that the API server does not know means that it is gone. */
+export const findKubeNodeProblem = (name: Known<string | null>, nodes: Known<readonly V1Node[]>): Known<string | null> => {
+  if (!name.known) return unknown(name.why, name.by)
+  if (name.value === null) return known(null, name.by)
+  if (!nodes.known) return unknown(nodes.why, nodes.by)
+  const node = nodes.value.find(({ metadata }) => metadata?.name === name.value)
+  return known(node === undefined ? 'gone: the cluster no longer has this Kubernetes node' : describeKubeNodeProblem(node), nodes.by)
+}
+
+/** Every Kubernetes node with trouble, for a pod that cannot be scheduled. */
+const listKubeNodeProblems = (nodes: Known<readonly V1Node[]>): readonly string[] =>
+  nodes.known
+    ? nodes.value.flatMap((node) => {
+        const problem = describeKubeNodeProblem(node)
+        return problem === null ? [] : [`${node.metadata?.name}: ${problem}`]
+      })
+    : []
+
+/** Events of the pod, of its StatefulSet and of its claims that are not bound, by the object's name. */
+export type EventsByObject = ReadonlyMap<string, Known<readonly CoreV1Event[]>>
+
+const getEventsByName = (objectEvents: EventsByObject, name: string): readonly CoreV1Event[] => {
+  const events = objectEvents.get(name)
+  return events?.known ? events.value : []
+}
+
+/** Events of exactly this object: events live for an hour, so an earlier object of the same name may have some. */
+const getEventsByUid = (objectEvents: EventsByObject, { name = '', uid }: V1ObjectMeta = {}): readonly CoreV1Event[] =>
+  getEventsByName(objectEvents, name).filter(({ involvedObject }) => uid !== undefined && involvedObject.uid === uid)
+
+const findLastWarning = (events: readonly CoreV1Event[]): CoreV1Event | undefined => events.findLast(({ type }) => type === 'Warning')
+
+const ASSIGNED_PATTERN = /Successfully assigned \S+ to (\S+)/
+
+/** The Kubernetes node that the scheduler last chose, for this pod or an earlier one of the same name. */
+const findScheduledNode = (events: readonly CoreV1Event[]): string | null => {
+  const last = events.findLast(({ reason, message }) => reason === 'Scheduled' && ASSIGNED_PATTERN.test(message ?? ''))
+  return ASSIGNED_PATTERN.exec(last?.message ?? '')?.[1] ?? null
+}
+
+export const findPodKubeNode = ({ name, pod }: RosterEntry, backings: readonly VolumeBacking[], objectEvents: EventsByObject): Known<string | null> => {
+  if (pod?.spec?.nodeName !== undefined) return known(pod.spec.nodeName, `spec of pod ${name}`)
+  const pinned = backings.find(({ node }) => node !== null)?.node
+  if (pinned != null) return known(pinned, 'node affinity of its volume')
+  const events = objectEvents.get(name)
+  if (events?.known === false) return unknown(events.why, events.by)
+  const last = findScheduledNode(getEventsByName(objectEvents, name))
+  return last === null ? unknown('it is on no Kubernetes node, and no event says where it last was', 'Events') : known(last, `events of pod ${name}`)
+}
+
+/** Why the kubelet's reports are out of date; null while it reports, or where kdr cannot read the Kubernetes node. */
+export const findKubeletProblem = ({ pod }: RosterEntry, { nodes }: KubeSnapshot): string | null => {
+  const name = pod?.spec?.nodeName
+  if (name === undefined || !nodes.known) return null
+  const node = nodes.value.find(({ metadata }) => metadata?.name === name)
+  return node === undefined ? 'gone: the cluster no longer has this Kubernetes node' : describeNotReady(node)
+}
+
+const describeClaim = ({ claim, phase, volume }: VolumeBacking, { claims }: KubeSnapshot, objectEvents: EventsByObject): string => {
+  if (phase === 'Missing') return `PersistentVolumeClaim ${claim} does not exist`
+  if (phase === 'Released') return `PersistentVolumeClaim ${claim} does not exist, but its volume ${volume} still exists and is kept for it`
+  if (phase === 'Lost') return `PersistentVolumeClaim ${claim} is Lost: its volume ${volume} no longer exists`
+  const found = claims.known ? claims.value.find(({ metadata }) => metadata?.name === claim) : undefined
+  const events = getEventsByUid(objectEvents, found?.metadata)
+  const event = findLastWarning(events) ?? events.at(-1)
+  const text = event === undefined ? '' : `: ${event.reason}: ${event.message}`
+  return `PersistentVolumeClaim ${claim} is ${phase} (storage class ${found?.spec?.storageClassName ?? 'default'})${text}`
+}
+
+const explainUnboundClaims = (backings: readonly VolumeBacking[], snapshot: KubeSnapshot, objectEvents: EventsByObject): PodWaitReason | null => {
+  const bad = backings.filter(({ phase }) => phase !== 'Bound' && phase !== 'Unknown')
+  return bad.length === 0 ? null : { reason: 'PersistentVolumeClaim', message: bad.map((backing) => describeClaim(backing, snapshot, objectEvents)).join('; ') }
+}
+
+const explainUnschedulable = (message: string, backings: readonly VolumeBacking[], snapshot: KubeSnapshot, objectEvents: EventsByObject): PodWaitReason => {
+  const claim = /persistentvolumeclaim/i.test(message) ? explainUnboundClaims(backings, snapshot, objectEvents) : null
+  if (claim !== null) return claim
+  const problems = listKubeNodeProblems(snapshot.nodes)
+  return { reason: 'Unschedulable', message: `${message}${problems.length === 0 ? '' : ` (${problems.join('; ')})`}` }
+}
+
+/**
+ * A volume must be detached from one Kubernetes node before it can be attached to another. That waits for the old pod to end, and
+ * 6 min more where that Kubernetes node is dead.
+ */
+const ATTACH_TIMEOUT_MS: Millis = minutes(5)
+const ATTACH_FAILED_REASON = 'FailedAttachVolume'
+
+/** The attach controller tries again and again, so this counts as a failure only after a while. */
+const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, now: Instant): PodWaitReason | null => {
+  const first = events.find(({ type, reason }) => type === 'Warning' && reason === ATTACH_FAILED_REASON)
+  // During that time, the kubelet reports a mount that timed out, which has the same cause.
+  if (first === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? ''))) return null
+  const since = new Date(first.firstTimestamp ?? first.eventTime ?? first.metadata.creationTimestamp ?? first.lastTimestamp ?? now).getTime()
+  return { reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : ATTACH_FAILED_REASON, message: warning.message ?? ATTACH_FAILED_REASON }
+}
+
+/** While a container is in ContainerCreating, only events report failed mounts and attachments. */
+const explainContainerCreating = (metadata: V1ObjectMeta | undefined, own: PodWaitReason, objectEvents: EventsByObject, now: Instant): PodWaitReason => {
+  const events = own.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
+  const warning = findLastWarning(events)
+  if (warning === undefined) return own
+  return explainAttaching(events, warning, now) ?? { reason: warning.reason ?? own.reason, message: warning.message ?? own.message }
+}
+
+/** Why the controller could not create the pod, for example a quota or an admission hook. */
+const addCreationFailure = (absent: PodWaitReason, statefulSet: V1StatefulSet | null, objectEvents: EventsByObject): PodWaitReason => {
+  const failed = getEventsByUid(objectEvents, statefulSet?.metadata).findLast(({ reason }) => reason === 'FailedCreate')
+  return failed === undefined || absent.reason !== 'NotCreated' ? absent : { ...absent, message: `${absent.message}; FailedCreate: ${failed.message}` }
+}
+
+export const explainPodWaiting = (
+  entry: RosterEntry,
+  volumes: readonly NodeVolume[],
+  snapshot: KubeSnapshot,
+  objectEvents: EventsByObject,
+  now: Instant,
+): Known<PodWaitReason | null> => {
+  const { pod, absent, statefulSet } = entry
+  const by = 'status and events'
+  const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
+  if (absent !== null || pod === null) return known(absent === null ? null : addCreationFailure(absent, statefulSet, objectEvents), by)
+  const kubeletProblem = findKubeletProblem(entry, snapshot)
+  if (kubeletProblem !== null) return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, by)
+  const unschedulable = getUnschedulableReason(pod)
+  if (unschedulable !== null) return known(explainUnschedulable(unschedulable, backings, snapshot, objectEvents), by)
+  const own = getPodWaitReason(pod)
+  return known(own === null ? null : explainContainerCreating(pod.metadata, own, objectEvents, now), by)
+}
+
+/** Objects whose events may explain why a node does not run as it should. */
+export const listEventObjectNames = ({ name, statefulSet, absent }: RosterEntry, volumes: readonly NodeVolume[]): readonly string[] => [
+  name,
+  ...(absent === null || statefulSet?.metadata?.name === undefined ? [] : [statefulSet.metadata.name]),
+  ...volumes.flatMap(({ backing }) => (backing === null || backing.phase === 'Bound' ? [] : [backing.claim])),
+]

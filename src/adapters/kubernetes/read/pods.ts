@@ -1,0 +1,277 @@
+// One pod: its main container (the node itself), its status, its log, and how to read it from the API server.
+import { constants } from 'node:os'
+import type { V1Container, V1ContainerStateTerminated, V1ContainerStatus, V1Pod, V1PodSpec } from '@kubernetes/client-node'
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
+import { formatDuration, formatInstant, type Instant, type Millis, toInstantOrNull } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS } from '../retry.ts'
+
+type PodAnnotations = Readonly<Record<string, string>>
+
+/** Names that charts, operators and manifests give the main container; a service mesh may put its own container first. */
+const MAIN_CONTAINER_NAMES = [
+  'kafka',
+  'broker',
+  'controller',
+  'kafka-broker',
+  'kafka-controller',
+  'zookeeper',
+  'schema-registry',
+  'schemaregistry',
+  'connect',
+  'kafka-connect',
+  'cp-kafka',
+]
+
+/** Charts put the release before such a name, or the role behind it: cp-kafka-broker. */
+const MAIN_CONTAINER_PATTERN = /kafka|broker|controller|zookeeper|registry|connect/i
+const SIDECAR_PATTERN = /exporter|jmx|metric|agent|proxy|sidecar/i
+
+/** First kubectl's rule (the default-container annotation), then the usual names, then similar ones, then the first. */
+export const findMainContainer = (spec: V1PodSpec | undefined, annotations: PodAnnotations = {}): V1Container | undefined => {
+  const containers = spec?.containers ?? []
+  const named = annotations['kubectl.kubernetes.io/default-container']
+  return (
+    containers.find(({ name }) => name === named) ??
+    containers.find(({ name }) => MAIN_CONTAINER_NAMES.includes(name)) ??
+    containers.find(({ name }) => MAIN_CONTAINER_PATTERN.test(name) && !SIDECAR_PATTERN.test(name)) ??
+    containers[0]
+  )
+}
+
+export const getMainContainer = (pod: V1Pod): V1Container | undefined => findMainContainer(pod.spec, pod.metadata?.annotations)
+
+export const getMainContainerStatus = (pod: V1Pod): V1ContainerStatus | undefined => {
+  const name = getMainContainer(pod)?.name
+  return pod.status?.containerStatuses?.find((status) => status.name === name)
+}
+
+/** `containerd://0123…` → its first 12 digits, as crictl and docker print them. */
+const shortenContainerId = (containerId: string): string => containerId.replace(/^.*:\/\//, '').slice(0, 12)
+
+/** Pod UID and container id: a restart in place changes only the container id. null when the node's container does not run. */
+export const getPodIncarnation = (pod: V1Pod): string | null => {
+  const status = getMainContainerStatus(pod)
+  const uid = pod.metadata?.uid
+  return uid === undefined || status?.state?.running === undefined || !status.containerID ? null : `${uid}/${shortenContainerId(status.containerID)}`
+}
+
+export const isPodReady = (pod: V1Pod): boolean => (pod.status?.conditions ?? []).some(({ type, status }) => type === 'Ready' && status === 'True')
+
+// What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When the kubelet no longer reports, the
+// status is out of date and counts as unknown.
+
+export interface PodWaitReason {
+  readonly reason: string
+  readonly message: string
+}
+
+/**
+ * Waiting reasons of a container that has ended and that the kubelet will start again. All other reasons
+ * mean a start that is in progress or stuck.
+ */
+const RESTART_PENDING_REASONS = ['CrashLoopBackOff', 'Completed', 'Error']
+
+export const getPodName = (pod: V1Pod): string => pod.metadata?.name ?? ''
+const formatStatusSource = (pod: V1Pod): string => `status of pod ${getPodName(pod)}`
+
+/** The second argument says what is wrong with the Kubernetes node, when its kubelet no longer reports. */
+export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<NodeState> => {
+  const { phase, reason } = pod.status ?? {}
+  const placed = pod.spec?.nodeName
+  if (placed !== undefined && (kubeletProblem !== null || reason === 'NodeLost' || phase === 'Unknown'))
+    return unknown(`its Kubernetes node ${placed} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`, formatStatusSource(pod))
+  if (phase === 'Failed' || phase === 'Succeeded') return known('stopped', formatStatusSource(pod))
+  const { running, terminated, waiting } = getMainContainerStatus(pod)?.state ?? {}
+  if (running !== undefined) return known('running', formatStatusSource(pod))
+  if (terminated !== undefined || RESTART_PENDING_REASONS.includes(waiting?.reason ?? '')) return known('stopped', formatStatusSource(pod))
+  if (phase === 'Pending' || waiting !== undefined || placed === undefined) return known('pending', formatStatusSource(pod))
+  return unknown(`phase ${phase ?? 'unknown'}, and no state of its container`, formatStatusSource(pod))
+}
+
+export const getPodStartTime = (pod: V1Pod): Known<Instant | null> => {
+  const running = getMainContainerStatus(pod)?.state?.running
+  const at = toInstantOrNull(running?.startedAt)
+  return running?.startedAt !== undefined && at === null
+    ? unknown('it runs, but the API server does not say since when', formatStatusSource(pod))
+    : known(at, formatStatusSource(pod))
+}
+
+const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
+
+const toExitStatus = ({ exitCode, signal, reason }: V1ContainerStateTerminated): NodeExitStatus => ({
+  code: exitCode,
+  signal: SIGNAL_NAMES.get(signal || (exitCode > 128 ? exitCode - 128 : 0)) ?? null,
+  oomKilled: reason === 'OOMKilled',
+})
+
+const getLastTermination = (status: V1ContainerStatus | undefined): V1ContainerStateTerminated | undefined =>
+  status?.state?.terminated ?? status?.lastState?.terminated
+
+/** For a running node, the exit of the run before. The record of an earlier pod is gone with that pod. */
+export const getPodLastExit = (pod: V1Pod): Known<NodeExitStatus | null> => {
+  const status = getMainContainerStatus(pod)
+  const ended = getLastTermination(status)
+  if (ended !== undefined) return known(toExitStatus(ended), formatStatusSource(pod))
+  if ((status?.restartCount ?? 0) > 0) return unknown('the kubelet no longer knows how it ended', formatStatusSource(pod))
+  return pod.status?.phase === 'Failed'
+    ? unknown(`the pod failed (${pod.status.reason ?? 'no reason given'}) and took its record with it`, formatStatusSource(pod))
+    : known(null, formatStatusSource(pod))
+}
+
+/** Init containers run one after the other; this finds the first that is stuck. */
+const findStuckInitContainer = (pod: V1Pod): PodWaitReason | null => {
+  for (const { name, state, lastState } of pod.status?.initContainerStatuses ?? []) {
+    const { waiting } = state ?? {}
+    const ended = state?.terminated ?? lastState?.terminated
+    if (waiting?.reason !== undefined && waiting.reason !== 'PodInitializing')
+      return { reason: waiting.reason, message: `init container ${name}: ${waiting.message ?? waiting.reason}${formatLastRun(ended)}` }
+    if (state?.terminated !== undefined && state.terminated.exitCode !== 0)
+      return { reason: state.terminated.reason ?? 'Error', message: `init container ${name}${formatLastRun(ended)}` }
+  }
+  return null
+}
+
+const formatLastRun = (ended: V1ContainerStateTerminated | undefined): string => {
+  if (ended === undefined) return ''
+  const message = ended.message === undefined ? '' : `: ${ended.message.trim()}`
+  return `; its last run ended with exit ${ended.exitCode}${ended.reason === undefined ? '' : ` (${ended.reason})`}${message}`
+}
+
+export const getUnschedulableReason = (pod: V1Pod): string | null => {
+  const placed = pod.status?.conditions?.find(({ type }) => type === 'PodScheduled')
+  return placed?.status === 'False' && (placed.reason === 'Unschedulable' || placed.reason === 'SchedulingGated')
+    ? (placed.message ?? 'the scheduler found no Kubernetes node for it')
+    : null
+}
+
+const describeTermination = (pod: V1Pod): PodWaitReason | null => {
+  const { deletionTimestamp } = pod.metadata ?? {}
+  if (deletionTimestamp === undefined) return null
+  const at = toInstantOrNull(deletionTimestamp)
+  const grace = pod.metadata?.deletionGracePeriodSeconds ?? 0
+  return { reason: 'Terminating', message: `the pod is being deleted${at === null ? '' : `, and has until ${formatInstant(at)}`} (grace ${grace} s)` }
+}
+
+/** What the pod's own status says it waits for. Scheduling and volumes need more than that: see placement.ts. */
+export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
+  const status = getMainContainerStatus(pod)
+  const { waiting } = status?.state ?? {}
+  const own =
+    waiting?.reason === undefined || waiting.reason === 'PodInitializing'
+      ? null
+      : { reason: waiting.reason, message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}` }
+  const { phase, reason, message } = pod.status ?? {}
+  const failed = phase === 'Failed' && reason !== undefined ? { reason, message: message ?? reason } : null
+  return describeTermination(pod) ?? findStuckInitContainer(pod) ?? own ?? failed
+}
+
+// A node's log as the kubelet keeps it: of the present or last run, and of the run before. When a pod is
+// deleted, its log is gone, too.
+
+/** Enough for any `tail` that kdr asks for; a line may be very long. */
+const MAX_LOG_BYTES = 8 << 20
+
+interface PodLogQuery {
+  readonly previous: boolean
+  /** The last lines, or the first bytes, where the beginning says more. */
+  readonly part: { readonly tail: number } | { readonly head: number }
+}
+
+const splitLogLines = (text: string): readonly string[] => {
+  const lines = text.split(/\r?\n/)
+  if (lines.at(-1) === '') lines.pop()
+  return lines
+}
+
+const hasEverRun = (status: V1ContainerStatus | undefined): boolean =>
+  status?.state?.running !== undefined || status?.state?.terminated !== undefined || status?.lastState?.terminated !== undefined
+
+/** For a container that waits for its next start, the kubelet calls the last run current and previous. Here it is current. */
+const hasPreviousRun = (status: V1ContainerStatus | undefined): boolean => status?.lastState?.terminated !== undefined && status.state?.waiting === undefined
+
+/** Oldest line first; empty where there was no such run, or the kubelet no longer has its log. */
+export const readPodLog = async (client: KubeClient, pod: V1Pod, { previous, part }: PodLogQuery, signal: AbortSignal): Promise<readonly string[]> => {
+  const status = getMainContainerStatus(pod)
+  if (!hasEverRun(status) || (previous && !hasPreviousRun(status))) return []
+  const name = getPodName(pod)
+  const container = getMainContainer(pod)?.name ?? ''
+  const bounds = 'tail' in part ? { tailLines: part.tail, limitBytes: MAX_LOG_BYTES } : { limitBytes: part.head }
+  if ('tail' in part && part.tail <= 0) return []
+  try {
+    const params = { name, namespace: client.namespace, container, previous, ...bounds }
+    return splitLogLines(
+      (await client.call(signal, { verb: 'get', resource: 'pods/log', name }, (options) => client.core.readNamespacedPodLog(params, options))) ?? '',
+    )
+  } catch (error) {
+    const text = error instanceof KdrError ? error.message : ''
+    // 400: the container was restarted in between or waits for its first start, or the kubelet has removed the dead container.
+    if (/previous terminated container .* not found|is waiting to start|unable to retrieve container logs/.test(text)) return []
+    throw error
+  }
+}
+
+// Reads one pod: once, or repeatedly during a wait. An API server that restarts, or a network that drops
+// a request, must not end such a wait.
+
+/** null when there is no such pod. */
+export const readPod = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1Pod | null> => {
+  const { core, namespace } = client
+  try {
+    return await client.call(signal, { verb: 'get', resource: 'pods', name }, (options) => core.readNamespacedPod({ name, namespace }, options))
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'not-found') return null
+    throw error
+  }
+}
+
+type PodReadResult = { readonly pod: V1Pod | null } | { readonly trouble: KdrError }
+
+/** For polling: returns a transient error instead of throwing it. Rejects with the signal's reason, and with every other error. */
+export const tryReadPod = async (client: KubeClient, name: string, signal: AbortSignal): Promise<PodReadResult> => {
+  try {
+    return { pod: await readPod(client, name, AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])) }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (!isTransientKubeError(error)) throw error
+    if (error instanceof KdrError) return { trouble: error }
+    const text = `cannot get pods ${name}: no answer within ${formatDuration(KUBE_REQUEST_TIMEOUT_MS)}: ${errorMessage(error)}`
+    return { trouble: new KdrError(text, { code: 'kubernetes-unreachable', cause: error }) }
+  }
+}
+
+/** The error for a time limit that passed while the API server did not answer. */
+export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError =>
+  new KdrError(`cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`, {
+    code: 'outcome-unknown',
+    exit: 'unknown',
+    hint: 'once the API server answers, check the cluster: kdr diagnose',
+    cause,
+  })
+
+/** A pod may end once or twice while others do not serve yet. */
+const MAX_STARTUP_RESTARTS = 5
+const FAILURE_LOG_LINES = 8
+const PULL_ERROR_PATTERN = /^(?:ErrImagePull|ImagePullBackOff|InvalidImageName|ErrImageNeverPull)$/
+
+/** Why a new pod will not become ready, as soon as its status shows it: `image-missing` or `start-failed`. null: it may still become ready. */
+export const findPodStartFailure = async ({ core, call, namespace }: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<KdrError | null> => {
+  const name = pod.metadata?.name ?? ''
+  const status = getMainContainerStatus(pod)
+  const waiting = status?.state?.waiting
+  if (waiting?.reason !== undefined && PULL_ERROR_PATTERN.test(waiting.reason))
+    return new KdrError(`${name} has no image: ${waiting.message ?? waiting.reason}`, {
+      code: 'image-missing',
+      hint: `kubectl -n ${namespace} describe pod ${name}`,
+    })
+  if ((status?.restartCount ?? 0) < MAX_STARTUP_RESTARTS) return null
+  const action = { verb: 'get', resource: 'pods/log', name }
+  const log = await call(signal, action, (options) =>
+    core.readNamespacedPodLog({ name, namespace, previous: true, tailLines: FAILURE_LOG_LINES }, options),
+  ).catch(errorMessage)
+  return new KdrError(`${name} exits right after each start; the last lines of its log:\n${log}`, { code: 'start-failed' })
+}
+
+export const getPodController = (pod: V1Pod) => pod.metadata?.ownerReferences?.find(({ controller }) => controller === true)

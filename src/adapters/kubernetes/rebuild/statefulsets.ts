@@ -1,0 +1,202 @@
+// The cluster's StatefulSets during a rebuild: which they are, how many pods each needs, their volume claims, and the
+// mark that lets an interrupted rebuild continue.
+import type { V1Deployment, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
+import { KdrError } from '../../../errors.ts'
+import type { NodeRole } from '../../../model/node.ts'
+import { formatInstant, hours, type Instant, type Millis, parseInstant } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { getDeclaredReplicas } from '../objects.ts'
+import { findMainContainer } from '../read/pods.ts'
+import { buildClaimName, getPodRoles, listPeerOrdinals, type RoleSelectors, STATEFUL_POD_ROLES } from '../read/roster.ts'
+import { listAllPages } from '../read/snapshot.ts'
+
+export type ScalableKubeWorkload =
+  | { readonly kind: 'Deployment'; readonly object: V1Deployment }
+  | { readonly kind: 'StatefulSet'; readonly object: V1StatefulSet }
+
+export const getTemplateRoles = ({ spec }: V1Deployment | V1StatefulSet, selectors: RoleSelectors): readonly NodeRole[] => {
+  const template = spec?.template
+  return getPodRoles(template?.metadata?.labels ?? {}, findMainContainer(template?.spec, template?.metadata?.annotations), selectors)
+}
+
+/** Whether the workload keeps data of the cluster itself. */
+export const isClusterWorkload = (object: V1Deployment | V1StatefulSet, selectors: RoleSelectors): boolean =>
+  getTemplateRoles(object, selectors).some((role) => STATEFUL_POD_ROLES.includes(role))
+
+/** Whether the StatefulSet is the quorum: kdr starts brokers after it is ready. */
+export const isQuorumStatefulSet = (statefulSet: V1StatefulSet, selectors: RoleSelectors): boolean =>
+  getTemplateRoles(statefulSet, selectors).some((role) => role === 'controller' || role === 'zookeeper')
+
+export const listStatefulSets = (client: KubeClient, signal: AbortSignal): Promise<readonly V1StatefulSet[]> =>
+  listAllPages<V1StatefulSet>(client, signal, { verb: 'list', resource: 'statefulsets.apps' }, (page, options) =>
+    client.apps.listNamespacedStatefulSet({ namespace: client.namespace, ...page }, options),
+  )
+
+export const listDeployments = (client: KubeClient, signal: AbortSignal): Promise<readonly V1Deployment[]> =>
+  listAllPages<V1Deployment>(client, signal, { verb: 'list', resource: 'deployments.apps' }, (page, options) =>
+    client.apps.listNamespacedDeployment({ namespace: client.namespace, ...page }, options),
+  )
+
+/** StatefulSets of the cluster itself, sorted by name. */
+export const listClusterStatefulSets = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly V1StatefulSet[]> =>
+  (await listStatefulSets(client, signal)).filter((statefulSet) => isClusterWorkload(statefulSet, selectors))
+
+// Without manifests, a cluster is rebuilt from its StatefulSets, which outlive their pods and claims.
+
+export interface StatefulSetScale {
+  readonly statefulSet: V1StatefulSet
+  readonly replicas: number
+}
+
+const ORDINAL_TO_COUNT = 1
+
+/** The nodes of a quorum name each other in their settings, even while their StatefulSet is scaled to 0. null: unknown. */
+const inferReplicas = (statefulSet: V1StatefulSet): number | null => {
+  const now = statefulSet.spec?.replicas ?? 1
+  if (now > 0) return now
+  const template = statefulSet.spec?.template
+  const peers = listPeerOrdinals(statefulSet, findMainContainer(template?.spec, template?.metadata?.annotations))
+  const first = statefulSet.spec?.ordinals?.start ?? 0
+  return getDeclaredReplicas(statefulSet) || (peers.length === 0 ? null : Math.max(...peers) + ORDINAL_TO_COUNT - first)
+}
+
+const noDeploymentError = (message: string, namespace: string): KdrError =>
+  new KdrError(message, {
+    code: 'no-deployment',
+    exit: 'usage',
+    hint: `name the manifests of the cluster: --deployment PATH; for a Helm chart, write them with helm -n ${namespace} get manifest RELEASE > kafka.yaml`,
+  })
+
+/** An operator owns this StatefulSet, and only that operator may scale it. */
+const isOperatorOwned = ({ metadata }: V1StatefulSet): boolean => metadata?.ownerReferences?.some(({ controller }) => controller === true) === true
+
+/** Throws `no-deployment` (exit usage) where no StatefulSet is left, or where the number of its pods is unknown. */
+export const planStatefulSetScales = (statefulSets: readonly V1StatefulSet[], selectors: RoleSelectors, namespace: string): readonly StatefulSetScale[] => {
+  const counted = statefulSets
+    .filter((statefulSet) => !isOperatorOwned(statefulSet))
+    .map((statefulSet) => ({ set: statefulSet, replicas: inferReplicas(statefulSet), roles: getTemplateRoles(statefulSet, selectors) }))
+  if (!counted.some(({ roles }) => roles.includes('broker'))) throw noDeploymentError(`namespace ${namespace} has no StatefulSet of brokers`, namespace)
+  return counted.flatMap(({ set: statefulSet, replicas, roles }) => {
+    if (replicas !== null) return [{ statefulSet, replicas }]
+    // Another StatefulSet has replaced this old one, so it stays at 0.
+    if (counted.some((other) => other.replicas !== null && roles.every((role) => other.roles.includes(role)))) return []
+    throw noDeploymentError(`StatefulSet ${statefulSet.metadata?.name} is scaled to 0, and kdr cannot find out how many pods it had`, namespace)
+  })
+}
+
+// Finds the volume claims of the cluster's StatefulSets, and deletes claims whose volume is gone: no pod
+// can start on such a claim, and the StatefulSet creates a new one only after that.
+
+/** By the claim's name, <template>-<set>-<ordinal>: nothing else in a claim names its StatefulSet. */
+export const isStatefulSetClaim = ({ metadata, spec }: V1StatefulSet, claim: string): boolean =>
+  (spec?.volumeClaimTemplates ?? []).some((template) => {
+    const prefix = buildClaimName(template.metadata?.name ?? '', metadata?.name ?? '', 0).slice(0, -1)
+    return claim.startsWith(prefix) && /^\d+$/.test(claim.slice(prefix.length))
+  })
+
+/** Kubernetes calls a claim `Lost` when its volume object no longer exists. */
+export const isClaimLost = ({ status }: V1PersistentVolumeClaim): boolean => status?.phase === 'Lost'
+
+/** Claims that these StatefulSets created, or would use. */
+export const listStatefulSetClaims = async (
+  client: KubeClient,
+  statefulSets: readonly V1StatefulSet[],
+  signal: AbortSignal,
+): Promise<readonly V1PersistentVolumeClaim[]> => {
+  const { core, namespace } = client
+  const claims = await listAllPages<V1PersistentVolumeClaim>(client, signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (page, options) =>
+    core.listNamespacedPersistentVolumeClaim({ namespace, ...page }, options),
+  )
+  return claims.filter(({ metadata }) => statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, metadata?.name ?? '')))
+}
+
+/** Also deletes the claim's pod: Kubernetes keeps a claim while a scheduled pod uses it. */
+export const deleteLostClaim = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, signal: AbortSignal): Promise<void> => {
+  const { core, namespace } = client
+  const { name = '', uid = '' } = metadata ?? {}
+  const action = { verb: 'delete', resource: 'persistentvolumeclaims', name }
+  await client.call(signal, action, (options) => core.deleteNamespacedPersistentVolumeClaim({ name, namespace, body: { preconditions: { uid } } }, options))
+  const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
+  for (const pod of items) {
+    if (pod.spec?.volumes?.some(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName === name) !== true) continue
+    const params = { name: pod.metadata?.name ?? '', namespace, body: { preconditions: { uid: pod.metadata?.uid ?? '' } } }
+    await client.call(signal, { verb: 'delete', resource: 'pods', name: params.name }, (options) => core.deleteNamespacedPod(params, options))
+  }
+}
+
+/** For the StatefulSets to create. Throws `old-data`, exit refused: an old broker would start on new metadata. */
+export const refuseOrphanedClaims = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
+  const bound = (await listStatefulSetClaims(client, statefulSets, signal))
+    .filter(({ status }) => status?.phase === 'Bound')
+    .map(({ metadata }) => metadata?.name)
+  if (bound.length === 0) return
+  throw new KdrError(`volume claims without a StatefulSet still have volumes, which may hold data: ${bound.join(', ')}`, {
+    code: 'old-data',
+    exit: 'refused',
+    hint: `create their StatefulSets again, then kdr diagnose shows what is left; or delete the data for good: kubectl -n ${client.namespace} delete pvc ${bound.join(' ')}`,
+  })
+}
+
+// The mark on the StatefulSets of a cluster that is being rebuilt. It names the claims that hold the new cluster's
+// data. An interrupted rebuild continues with those, however old they are; any other disk belongs to the old cluster.
+
+export const REBUILD_ANNOTATION = 'kdr.dev/rebuilding'
+
+/**
+ * How long a mark counts that names no claim of the quorum. An older kdr wrote it, or one that ended too
+ * early; later, the cluster may already be in use.
+ */
+const EMPTY_MARK_TTL_MS: Millis = hours(24)
+
+type KubeVolumeClaim = V1PersistentVolumeClaim
+
+const getClaimUid = ({ metadata }: KubeVolumeClaim): string => metadata?.uid ?? ''
+const isClaimBound = ({ status }: KubeVolumeClaim): boolean => status?.phase === 'Bound'
+const listBoundClaims = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): readonly KubeVolumeClaim[] =>
+  claims.filter((claim) => isClaimBound(claim) && isStatefulSetClaim(statefulSet, claim.metadata?.name ?? ''))
+
+/** The time of writing, and the UIDs of the StatefulSet's claims that have a volume by then. A claim never changes its volume. */
+export const formatRebuildMark = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[], now: Instant): string =>
+  [formatInstant(now), ...listBoundClaims(statefulSet, claims).map(getClaimUid)].join(' ')
+
+interface KubeRebuildMark {
+  readonly since: Instant
+  /** UIDs of claims. */
+  readonly claims: readonly string[]
+}
+
+const parseRebuildMark = ({ metadata }: V1StatefulSet): KubeRebuildMark | null => {
+  const [since, ...claims] = metadata?.annotations?.[REBUILD_ANNOTATION]?.split(' ') ?? []
+  return since === undefined ? null : { since: parseInstant(since), claims }
+}
+
+export const hasRebuildMark = (statefulSet: V1StatefulSet): boolean => parseRebuildMark(statefulSet) !== null
+
+const isClaimInMark = (statefulSet: V1StatefulSet, claim: KubeVolumeClaim): boolean =>
+  parseRebuildMark(statefulSet)?.claims.includes(getClaimUid(claim)) === true
+
+/** Whether the StatefulSet has claims with a volume that its mark does not name yet. */
+export const isRebuildMarkStale = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): boolean =>
+  listBoundClaims(statefulSet, claims).some((claim) => !isClaimInMark(statefulSet, claim))
+
+/** Provisioners name a volume after the UID of its first claim, so a volume with another name had another claim before. */
+const isFirstClaimOfVolume = (claim: KubeVolumeClaim): boolean => getClaimUid(claim) !== '' && claim.spec?.volumeName?.includes(getClaimUid(claim)) === true
+
+/**
+ * Whether a rebuild was interrupted and every disk is from that rebuild. Brokers' disks belong to the
+ * quorum that was built with them: if a claim of that quorum is gone, they are old.
+ */
+export const isRebuildResumable = (
+  statefulSets: readonly V1StatefulSet[],
+  claims: readonly KubeVolumeClaim[],
+  isQuorum: (statefulSet: V1StatefulSet) => boolean,
+  now: Instant,
+): boolean => {
+  const quorum = statefulSets.filter(isQuorum).flatMap((statefulSet) => parseRebuildMark(statefulSet)?.claims ?? [])
+  const isYoung = statefulSets.some((statefulSet) => now - (parseRebuildMark(statefulSet)?.since ?? Number.NEGATIVE_INFINITY) < EMPTY_MARK_TTL_MS)
+  if (quorum.length === 0 && !isYoung) return false
+  const bound = claims.filter(isClaimBound).map(getClaimUid)
+  const isOwn = (statefulSet: V1StatefulSet) =>
+    listBoundClaims(statefulSet, claims).every((claim) => hasRebuildMark(statefulSet) && (isClaimInMark(statefulSet, claim) || isFirstClaimOfVolume(claim)))
+  return quorum.every((uid) => bound.includes(uid)) && statefulSets.every(isOwn)
+}

@@ -1,0 +1,56 @@
+// Retries requests after transient failures: a run must survive an API server that restarts, or that is busy while all its clients reconnect.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { ApiException } from '@kubernetes/client-node'
+import { KdrError } from '../../errors.ts'
+import type { Millis } from '../../units.ts'
+
+/** As in client-go (rest/with_retry.go). */
+const MAX_RETRIES = 10
+const MAX_RETRY_AFTER_MS: Millis = 30_000
+const RETRY_INTERVAL_MS: Millis = 500
+/** The library has no time limit for a request; an API server answers within 1 s. */
+export const KUBE_REQUEST_TIMEOUT_MS: Millis = 10_000
+
+/** No response, too many requests, and the API server's own errors (5xx). */
+export const isTransientKubeError = (error: unknown): boolean => {
+  if (error instanceof DOMException) return error.name === 'TimeoutError'
+  if (!(error instanceof KdrError)) return false
+  if (error.code === 'kubernetes-unreachable' || error.code === 'too-many-requests') return true
+  return error.cause instanceof ApiException && error.cause.code >= 500
+}
+
+/** null: the API server does not ask for a retry. If it does, it has not carried out the request, so even a write may be retried. */
+const getRetryAfter = (error: unknown): Millis | null => {
+  if (!(error instanceof ApiException) || (error.code !== 429 && error.code < 500)) return null
+  const headers = error.headers as Readonly<Record<string, string | undefined>> | undefined
+  const after = headers?.['retry-after'] ?? headers?.['Retry-After']
+  return after === undefined || !/^\d+$/.test(after) ? null : Math.min(Number(after) * 1000, MAX_RETRY_AFTER_MS)
+}
+
+/** Retries a request when the API server sends Retry-After, ten times at most. */
+export const honourRetryAfter = async <T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> => {
+  for (let retries = 0; ; retries += 1) {
+    try {
+      return await work()
+    } catch (error) {
+      const delay = getRetryAfter(error)
+      if (delay === null || retries >= MAX_RETRIES) throw error
+      await sleep(delay, undefined, { signal })
+    }
+  }
+}
+
+/** Retries transient errors until the deadline; then rejects with the last error. */
+export const retryKubeRequest = async <T>(deadline: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+  for (;;) {
+    const timeout = AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)
+    try {
+      return await work(AbortSignal.any([deadline, timeout]))
+    } catch (error) {
+      if (deadline.aborted || !(timeout.aborted || isTransientKubeError(error))) throw error
+      await sleep(RETRY_INTERVAL_MS, undefined, { signal: deadline }).catch(() => {
+        throw error
+      })
+    }
+  }
+}

@@ -1,0 +1,317 @@
+// Changes StatefulSets and Deployments: replicas, rolling restarts, server-side apply, and recreation. Each write names
+// the version of the spec that kdr saw, and is refused if the spec has changed since. The resourceVersion would not do:
+// it also rises with the status, which the controller writes whenever a pod becomes ready.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet } from '@kubernetes/client-node'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { Millis } from '../../units.ts'
+import { getKubeStatusBody, isKubeError, KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
+import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, patchKubeObject, readKubeObject } from './objects.ts'
+import { isTransientKubeError, retryKubeRequest } from './retry.ts'
+
+export interface KubeWorkloadRef {
+  readonly kind: string
+  readonly name: string
+  readonly version: string
+}
+
+/** Between two tries, so that the controller can finish its writes of the status. */
+const CONFLICT_RETRY_MS: Millis = 100
+const RESOURCE_BY_KIND: Readonly<Record<string, 'statefulsets.apps' | 'deployments.apps'>> = {
+  StatefulSet: 'statefulsets.apps',
+  Deployment: 'deployments.apps',
+}
+
+export const getWorkloadResource = ({ kind, name }: Pick<KubeWorkloadRef, 'kind' | 'name'>): 'statefulsets.apps' | 'deployments.apps' => {
+  const resource = RESOURCE_BY_KIND[kind]
+  if (resource !== undefined) return resource
+  throw new KdrError(`kdr cannot scale ${kind} ${name}`, { code: 'not-on-this-platform', hint: 'kdr scales StatefulSets and Deployments' })
+}
+
+const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, now: string): KdrError =>
+  new KdrError(`${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${now})`, {
+    code: 'workload-changed',
+    exit: 'refused',
+    hint: 'Look again: kdr diagnose',
+  })
+
+/**
+ * Lists instead of getting: every role that may see workloads may list them. The workload is plain JSON with every field, also those that
+ * the client library does not know, so it can be written back.
+ */
+export const readKubeWorkload = async (
+  client: KubeClient,
+  workload: Pick<KubeWorkloadRef, 'kind' | 'name'>,
+  signal: AbortSignal,
+): Promise<V1StatefulSet | V1Deployment | null> => {
+  const { namespace } = client
+  const resource = getWorkloadResource(workload)
+  const path = `/apis/apps/v1/namespaces/${encodeURIComponent(namespace)}/${resource.replace('.apps', '')}`
+  const { items } = await client.request<{ readonly items: readonly (V1StatefulSet | V1Deployment)[] }>(
+    signal,
+    { verb: 'list', resource, name: workload.name, namespace },
+    { method: 'GET', path, query: { fieldSelector: `metadata.name=${workload.name}` } },
+  )
+  return items[0] ?? null
+}
+
+/**
+ * Calls `write` with the present resourceVersion and the object that has it. Calls it again if anything
+ * but the spec has changed meanwhile. Throws `workload-changed`, and what `write` throws.
+ */
+export const writeAtSpecVersion = async <T>(
+  client: KubeClient,
+  workload: KubeWorkloadRef,
+  signal: AbortSignal,
+  write: (resourceVersion: string, now: V1StatefulSet | V1Deployment) => Promise<T>,
+): Promise<T> => {
+  for (;;) {
+    const now = await readKubeWorkload(client, workload, signal)
+    if (now === null) throw workloadChangedError(workload, 'gone')
+    const { metadata } = now
+    if (getSpecVersion(metadata) !== workload.version) throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
+    try {
+      return await write(metadata?.resourceVersion ?? '', now)
+    } catch (error) {
+      if (!(error instanceof KdrError && error.code === 'conflict')) throw error
+      await sleep(CONFLICT_RETRY_MS, undefined, { signal })
+    }
+  }
+}
+
+/** Throws `workload-changed`. */
+export const scaleKubeWorkload = async (client: KubeClient, workload: KubeWorkloadRef, replicas: number, signal: AbortSignal): Promise<void> => {
+  const { apps, namespace } = client
+  const { name } = workload
+  const resource = getWorkloadResource(workload)
+  await writeAtSpecVersion(client, workload, signal, (resourceVersion) => {
+    const body = { apiVersion: 'autoscaling/v1', kind: 'Scale', metadata: { name, namespace, resourceVersion }, spec: { replicas } }
+    const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
+    return client.call(signal, { verb: 'update', resource: `${resource}/scale`, name }, (options) =>
+      resource === 'statefulsets.apps' ? apps.replaceNamespacedStatefulSetScale(params, options) : apps.replaceNamespacedDeploymentScale(params, options),
+    )
+  })
+}
+
+/**
+ * Lets a StatefulSet begin at ordinal `first` (spec.ordinals.start, KEP-3335). A dry run comes first: an API server that does
+ * not know the field drops it, and would create the lowest ordinals instead. Throws `workload-changed`, `no-start-ordinals`.
+ */
+export const setOrdinalRange = async (
+  client: KubeClient,
+  workload: KubeWorkloadRef,
+  { first, replicas }: { readonly first: number; readonly replicas: number },
+  signal: AbortSignal,
+): Promise<void> => {
+  const { apps, namespace } = client
+  const { name } = workload
+  const patch = (resourceVersion: string, dryRun?: 'All') => {
+    const body = { metadata: { resourceVersion }, spec: { ordinals: first === 0 ? null : { start: first }, replicas } }
+    return client.call(signal, { verb: 'patch', resource: 'statefulsets.apps', name }, (options) =>
+      apps.patchNamespacedStatefulSet(
+        { name, namespace, body, fieldManager: KDR_FIELD_MANAGER, ...(dryRun === undefined ? {} : { dryRun }) },
+        setHeaderOptions('Content-Type', PatchStrategy.StrategicMergePatch, options),
+      ),
+    )
+  }
+  await writeAtSpecVersion(client, workload, signal, async (resourceVersion) => {
+    const { spec } = await patch(resourceVersion, 'All')
+    if ((spec?.ordinals?.start ?? 0) !== first)
+      throw new KdrError(
+        `this API server has no start ordinals (Kubernetes 1.27 and later), so StatefulSet ${name} would create other pods than the one to start`,
+        {
+          code: 'no-start-ordinals',
+          exit: 'refused',
+          hint: 'scale it up by hand, as soon as all brokers that it will create may start',
+        },
+      )
+    await patch(resourceVersion)
+  })
+}
+
+/** Does what `kubectl rollout restart` does: an annotation changes the template. Throws `workload-changed`, `rollout-paused`. */
+export const restartDeployment = async (client: KubeClient, workload: KubeWorkloadRef, signal: AbortSignal): Promise<void> => {
+  const { apps, namespace } = client
+  const { kind, name } = workload
+  if (kind !== 'Deployment')
+    throw new KdrError(`${kind} ${name} is not a Deployment: kdr restarts its nodes one by one, each after its own checks`, { code: 'not-on-this-platform' })
+  const action = { verb: 'get', resource: 'deployments.apps', name }
+  const found = await client.call(signal, action, (options) => apps.readNamespacedDeployment({ name, namespace }, options))
+  if (found.spec?.paused === true)
+    throw new KdrError(`Deployment ${name} is paused: a restart would never begin`, {
+      code: 'rollout-paused',
+      hint: `kubectl rollout resume deployment/${shellQuote(name)}`,
+    })
+  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
+  await writeAtSpecVersion(client, workload, signal, (resourceVersion) => {
+    const body = { metadata: { resourceVersion }, spec: { template: { metadata: { annotations } } } }
+    return client.call(signal, { verb: 'patch', resource: 'deployments.apps', name }, (options) =>
+      apps.patchNamespacedDeployment(
+        { name, namespace, body, fieldManager: KDR_FIELD_MANAGER },
+        setHeaderOptions('Content-Type', PatchStrategy.StrategicMergePatch, options),
+      ),
+    )
+  })
+}
+
+interface KubeStatusCause {
+  readonly reason?: string
+  readonly message?: string
+  readonly field?: string
+}
+
+/** `conflict with "argocd-controller" using apps/v1` on `.spec.replicas`. */
+const listFieldConflicts = (error: KdrError): readonly string[] => {
+  const details = getKubeStatusBody(error)?.['details'] as { readonly causes?: readonly KubeStatusCause[] } | undefined
+  return (details?.causes ?? [])
+    .filter(({ reason }) => reason === 'FieldManagerConflict')
+    .map(({ field, message }) => `${field ?? 'a field'} (${(message ?? '').replace(/^conflict with /, '')})`)
+}
+
+/**
+ * Server-side apply as field manager `kdr`, never forced: another manager keeps its fields. The manifest
+ * has kind, name and namespace. Throws `field-conflict` with the fields and their owners.
+ */
+export const applyServerSide = async (client: KubeClient, manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void> => {
+  const { apiVersion, kind, metadata } = manifest as { apiVersion?: string; kind?: string; metadata?: { name?: string; namespace?: string } }
+  if (!apiVersion || !kind || !metadata?.name) throw new KdrError('the manifest lacks its apiVersion, kind or name', { code: 'bad-manifest' })
+  const spec = { ...manifest, apiVersion, kind, metadata: { ...metadata, name: metadata.name, namespace: metadata.namespace ?? client.namespace } }
+  try {
+    await patchKubeObject(client, spec, { type: 'apply-patch+yaml', body: spec }, signal)
+  } catch (error) {
+    const conflicts = error instanceof KdrError && error.code === 'conflict' ? listFieldConflicts(error) : []
+    if (conflicts.length === 0) throw error
+    throw new KdrError(`${kind} ${metadata.name} was not applied, because other managers own these fields: ${conflicts.join('; ')}`, {
+      code: 'field-conflict',
+      exit: 'refused',
+      hint: `change these fields at their owner's source; ${errorMessage(error)}`,
+      cause: error,
+    })
+  }
+}
+
+// Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the deletion, kdr must recreate it, so only
+// errors of the API server can stop it.
+
+const POLL_INTERVAL_MS: Millis = 200
+/** For the deletion and for the creation, each. */
+const RECREATE_TIMEOUT_MS: Millis = 60_000
+const STATEFUL_SET_RESOURCE = 'statefulsets.apps'
+
+interface StatefulSetSpecChange {
+  readonly podManagementPolicy: 'Parallel' | 'OrderedReady'
+  readonly replicas: number
+}
+
+/** The manifest as written, without the API server's own fields, so that it can be created again. */
+const toCreatableManifest = ({ metadata, spec }: V1StatefulSet): V1StatefulSet => {
+  const { name, namespace, labels, annotations, ownerReferences, finalizers } = metadata ?? {}
+  const kept = Object.fromEntries(
+    Object.entries({ name, namespace, labels, annotations, ownerReferences, finalizers }).filter(([, value]) => value !== undefined),
+  )
+  return { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: kept, ...(spec === undefined ? {} : { spec }) }
+}
+
+const withSpecChange = (statefulSet: V1StatefulSet, change: StatefulSetSpecChange): V1StatefulSet => ({
+  ...statefulSet,
+  ...(statefulSet.spec === undefined ? {} : { spec: { ...statefulSet.spec, ...change } }),
+})
+
+const createStatefulSet = (client: KubeClient, statefulSet: V1StatefulSet, signal: AbortSignal, dryRun = false): Promise<unknown> =>
+  createKubeObject(client, statefulSet as KubeManifest, signal, { dryRun })
+
+/** Finds out by a dry run what the API server would refuse, before the deletion. Its own name is taken, so it uses another. */
+const dryRunCreate = (client: KubeClient, { metadata, ...rest }: V1StatefulSet, signal: AbortSignal): Promise<unknown> =>
+  createStatefulSet(client, { ...rest, metadata: { ...metadata, name: `${metadata?.name?.slice(0, 40)}-kdr-rehearsal` } }, signal, true)
+
+/** As plain JSON, with the fields that the client library does not know. */
+const readStatefulSet = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1StatefulSet | null> =>
+  nullIfNotFound(readKubeObject<V1StatefulSet>(client, { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name } }, signal))
+
+/** Ignores the caller's signal: if an answer was lost, the StatefulSet may already be gone. A repeated request finds out. */
+const deleteOrphaningPods = async (client: KubeClient, { metadata }: V1StatefulSet, resourceVersion: string): Promise<void> => {
+  const { apps, namespace } = client
+  const { name = '', uid = '' } = metadata ?? {}
+  const body = { propagationPolicy: 'Orphan', preconditions: { uid, resourceVersion } }
+  // Counted here, because the client itself also repeats requests.
+  let sent = 0
+  const send = (options: Parameters<typeof apps.deleteNamespacedStatefulSet>[1]) => {
+    sent += 1
+    return apps.deleteNamespacedStatefulSet({ name, namespace, body }, options)
+  }
+  await retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
+    try {
+      await client.call(signal, { verb: 'delete', resource: STATEFUL_SET_RESOURCE, name }, send)
+    } catch (error) {
+      // An earlier try succeeded, though its answer was lost: the StatefulSet is gone or being deleted.
+      const now = sent > 1 && (isKubeError(error, 'not-found') || isKubeError(error, 'conflict')) ? await readStatefulSet(client, name, signal) : undefined
+      if (now === undefined || (now?.metadata?.uid === uid && now.metadata.deletionTimestamp === undefined)) throw error
+    }
+  })
+}
+
+const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet): Promise<void> => {
+  const deadline = AbortSignal.timeout(RECREATE_TIMEOUT_MS)
+  return retryKubeRequest(deadline, async (signal) => {
+    while ((await readStatefulSet(client, metadata?.name ?? '', signal))?.metadata?.uid === metadata?.uid) await sleep(POLL_INTERVAL_MS, undefined, { signal })
+  })
+}
+
+/** If the name is taken, an earlier try has created the StatefulSet, unless another client has created a different one. */
+const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promise<void> =>
+  retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
+    try {
+      await createStatefulSet(client, statefulSet, signal)
+    } catch (error) {
+      const now = isKubeError(error, 'conflict') ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal) : null
+      if (now === null || now.spec?.podManagementPolicy !== statefulSet.spec?.podManagementPolicy) throw error
+    }
+  })
+
+/** The StatefulSet is gone: a person must create it by hand from the kept manifest. */
+const workloadLostError = (name: string, cause: unknown): KdrError =>
+  new KdrError(`StatefulSet ${name} was deleted and cannot be created again; its pods still run: ${errorMessage(cause)}`, {
+    code: 'workload-lost',
+    hint: 'create it at once from its manifest, which kdr has saved: kubectl create -f FILE',
+    cause,
+  })
+
+const deletionUnknownError = (name: string, cause: unknown): KdrError =>
+  new KdrError(`cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`, {
+    code: 'outcome-unknown',
+    exit: 'unknown',
+    hint: `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: kubectl create -f FILE`,
+    cause,
+  })
+
+/**
+ * Pods and claims stay and keep their UIDs: the new StatefulSet adopts them by its selector. Throws
+ * `workload-changed`, the reason why its creation would be refused, `outcome-unknown`, and
+ * `workload-lost` when it was deleted and cannot be created again.
+ */
+export const recreateKubeStatefulSet = async (
+  client: KubeClient,
+  target: { readonly name: string; readonly version: string },
+  change: StatefulSetSpecChange,
+  saveManifest: (manifest: string) => void,
+  signal: AbortSignal,
+): Promise<void> => {
+  const workload: KubeWorkloadRef = { kind: 'StatefulSet', ...target }
+  const before = await writeAtSpecVersion(client, workload, signal, async (_, now) => now)
+  await dryRunCreate(client, withSpecChange(toCreatableManifest(before as V1StatefulSet), change), signal)
+  const deleted = await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
+    const own = now as V1StatefulSet
+    saveManifest(`${JSON.stringify(toCreatableManifest(own), null, 2)}\n`)
+    await deleteOrphaningPods(client, own, resourceVersion).catch((error: unknown) => {
+      throw isTransientKubeError(error) ? deletionUnknownError(target.name, error) : error
+    })
+    return own
+  })
+  try {
+    await waitForStatefulSetGone(client, deleted)
+    await createWithRetry(client, withSpecChange(toCreatableManifest(deleted), change))
+  } catch (error) {
+    throw workloadLostError(target.name, error)
+  }
+}

@@ -1,0 +1,129 @@
+// Measures log directories and deletes their leftovers by shell scripts, in the broker's container or on its host.
+// Leftovers are the files that Kafka deletes itself when it starts: a broker that starts meanwhile deletes the same.
+import { KdrError } from '../../errors.ts'
+import { isDiskFull } from '../../model/disks.ts'
+import type { BrokerDiskUsage, DeletableFiles, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
+import { isKafkaLogDirEntry } from './disk-usage.ts'
+import { parsePartitionDirName } from './replicas.ts'
+import { type DiskShell, parseDfLine } from './shell.ts'
+
+/**
+ * `marked DIRECTORY COMMAND`: runs the command for each file and folder of a log directory that Kafka would delete. These are the same as
+ * in disk-usage.ts.
+ */
+const MARKED_FUNCTION = `
+marked() {
+  for p in "$1"/*; do
+    [ -d "$p" ] && [ ! -L "$p" ] || continue
+    case \${p##*/} in
+      *[[:space:]]* | __cluster_metadata-*) continue ;;
+      ?*-?*.?*-delete) "$2" "$p"; continue ;;
+    esac
+    case \${p##*-} in '' | *[!0-9]*) continue ;; esac
+    for f in "$p"/*.deleted; do
+      case $f in *.checkpoint.deleted) continue ;; esac
+      [ -f "$f" ] && [ ! -L "$f" ] && "$2" "$f"
+    done
+  done
+}
+`
+
+/** Each path is a log directory, or a mount with log directories one folder below. Prints du's line for each deleted entry, then # and df's line. */
+const DELETE_SCRIPT = `${MARKED_FUNCTION}
+gone() { du -sk "$1" && rm -rf "$1" || exit 1; }
+for d in "$@"; do
+  for l in "$d" "$d"/*; do [ -f "$l/meta.properties" ] && marked "$l" gone; done
+  df -Pk "$d" | tail -n 1 | while read -r line; do echo "#$line"; done
+done
+echo end
+`
+
+/** Throws `data-unreachable`, and the shell's errors. */
+export const deleteLeftoversByShell = async (run: DiskShell, paths: readonly string[]): Promise<DiskCleanupResult> => {
+  const { code, stdout, stderr } = await run(['sh', '-c', DELETE_SCRIPT, 'kdr', ...paths])
+  const lines = stdout.toString('utf8').trimEnd().split('\n')
+  if (lines.at(-1) !== 'end') throw new KdrError(`not everything was deleted: ${stderr.trim() || `exit ${code}`}`, { code: 'data-unreachable' })
+  const kib = lines.reduce((sum, line) => sum + Number(/^(\d+)\s/.exec(line)?.[1] ?? 0), 0)
+  const spaces = lines.flatMap((line) => (line.startsWith('#') ? [parseDfLine(line)] : []))
+  const measured = spaces.length > 0 && spaces.every(({ usableBytes }) => usableBytes !== null)
+  return { bytes: kib * 1024, enough: measured ? !spaces.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes)) : null }
+}
+
+/**
+ * Each path is a log directory, or a mount with log directories one folder below. Lines: @path, /log directory, then what du says of its
+ * folders, of its files, and of what is beside it on the mount; -, then what Kafka would delete itself.
+ */
+const USAGE_SCRIPT = `${MARKED_FUNCTION}
+tell() { echo "-$(du -sk "$1")"; }
+for d in "$@"; do
+  echo "@$d"
+  for l in "$d" "$d"/*; do
+    [ -f "$l/meta.properties" ] || continue
+    echo "$l"
+    du -k "$l"
+    marked "$l" tell
+    for f in "$l"/* "$d"/*; do
+      [ -f "$f" ] && du -k "$f"
+      [ -d "$f" ] && [ "\${f%/*}" != "$l" ] && [ ! -f "$f/meta.properties" ] && du -skx "$f"
+    done
+  done
+done 2>/dev/null
+echo end
+`
+
+const buildUsageCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', USAGE_SCRIPT, 'kdr', ...paths]
+
+interface DuEntry extends PathSize {
+  readonly name: string
+  /** The entry is in a log directory itself, not deeper. */
+  readonly top: boolean
+}
+
+const parseDuEntries = (lines: readonly string[]): readonly DuEntry[] => {
+  const logDirs = lines.filter((line) => line.startsWith('/'))
+  return lines.flatMap((line): DuEntry[] => {
+    const [, kib, path = ''] = /^(\d+)\s+(\/.*)$/.exec(line) ?? []
+    if (kib === undefined || logDirs.includes(path)) return []
+    const [parent, name] = [path.slice(0, path.lastIndexOf('/')), path.slice(path.lastIndexOf('/') + 1)]
+    const within = logDirs.some((dir) => path.startsWith(`${dir}/`))
+    return within && !logDirs.includes(parent) ? [] : [{ path, name, bytes: Number(kib) * 1024, top: within }]
+  })
+}
+
+/** Smaller entries do not explain why a disk is full. */
+const MIN_FOREIGN_FILE_BYTES = 1 << 28
+const MAX_FOREIGN_FILES = 5
+
+/** null: the script was cut short. */
+export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
+  const text = stdout.trimEnd()
+  if (!text.endsWith('end')) return null
+  const parts = text
+    .split(/^@/m)
+    .slice(1)
+    .map((part) => part.split('\n'))
+  const partitions = parts.flatMap(([path = '', ...lines]) =>
+    parseDuEntries(lines).flatMap(({ name, bytes, top }): PartitionSize[] => {
+      const partition = top ? parsePartitionDirName(name) : null
+      return partition === null ? [] : [{ path, ...partition, bytes }]
+    }),
+  )
+  const leftovers = parts.flatMap(([path = '', ...lines]): DeletableFiles[] => {
+    const sizes = lines.flatMap((line) => /^-(\d+)\s/.exec(line)?.[1] ?? [])
+    return sizes.length === 0 ? [] : [{ path, count: sizes.length, bytes: sizes.reduce((sum, kib) => sum + Number(kib) * 1024, 0) }]
+  })
+  const others = parts.flatMap(([, ...lines]) =>
+    parseDuEntries(lines).filter(({ name, top, bytes }) => bytes >= MIN_FOREIGN_FILE_BYTES && !(top && isKafkaLogDirEntry(name))),
+  )
+  const byPath = new Map(others.map(({ path, bytes }) => [path, { path, bytes }]))
+  const largest = [...byPath.values()].sort((one, other) => other.bytes - one.bytes).slice(0, MAX_FOREIGN_FILES)
+  return { partitions, leftovers, others: largest, reserved: [] }
+}
+
+/** Throws `data-unreachable`, and the shell's errors. */
+export const measureDiskUsageByShell = async (run: DiskShell, paths: readonly string[]): Promise<BrokerDiskUsage> => {
+  const { stdout, stderr } = await run(buildUsageCommand(paths))
+  const diskUsage = parseDiskUsage(stdout.toString('utf8'))
+  if (diskUsage !== null) return diskUsage
+  throw new KdrError(`cannot read what fills ${paths.join(', ')}: ${stderr.trim()}`, { code: 'data-unreachable' })
+}

@@ -1,0 +1,206 @@
+// What fills a log directory on this machine: partitions, leftovers, and files that are not Kafka's.
+// Leftovers are the files that Kafka deletes itself when it starts. kdr deletes only those.
+// Foreign files are searched in the directory and beside it, up to the root of its file system. du measures them,
+// because a folder may hold millions of files.
+import { execFile } from 'node:child_process'
+import { lstat, readdir, realpath, rm, stat, statfs } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { BrokerDiskUsage, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
+import { parsePartitionDirName } from './replicas.ts'
+
+/** Folders of replicas that Kafka deletes or copies, and its own small files. Replicas that it keeps as `-stray` are left out: Kafka no longer uses them. */
+const KAFKA_ENTRY_PATTERN =
+  /-(?:delete|future)$|^(?:remote-log-index-cache|__cluster_metadata-0|meta\.properties.*|.*checkpoint.*|\.lock|\.kafka_cleanshutdown)$/
+
+export const isKafkaLogDirEntry = (name: string): boolean => parsePartitionDirName(name) !== null || KAFKA_ENTRY_PATTERN.test(name)
+
+/** A folder may have more entries than a command line takes. */
+const PATHS_PER_DU = 500
+const DU_TIMEOUT_MS = 30_000
+/** Fractions of a disk's size. */
+interface DiskUsageRatios {
+  /** A disk with less used is not full, and du would read it for nothing. */
+  readonly minUsed: number
+  /** A smaller entry does not explain why a disk is full. */
+  readonly minReported: number
+}
+
+const DEFAULT_RATIOS: DiskUsageRatios = { minUsed: 0.7, minReported: 0.01 }
+const MAX_FOREIGN_FILES = 5
+
+/** Output that du printed before the timeout still counts. */
+const runDu = (paths: readonly string[], signal: AbortSignal): Promise<readonly PathSize[]> =>
+  new Promise((resolve) => {
+    execFile('du', ['-skx', ...paths], { signal, maxBuffer: 1 << 24 }, (_, stdout) => {
+      const lines = stdout.split('\n').map((line) => /^(\d+)\s+(.+)$/.exec(line))
+      resolve(lines.flatMap((found) => (found?.[2] === undefined ? [] : [{ path: found[2], bytes: Number(found[1]) * 1024 }])))
+    })
+  })
+
+const listEntries = async (folder: string): Promise<readonly string[]> => (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
+
+/** The folders above this one on the same file system. */
+const listAncestors = async (folder: string): Promise<readonly string[]> => {
+  const { dev } = await stat(folder)
+  const found: string[] = []
+  for (let at = dirname(folder); at !== (found.at(-1) ?? folder) && (await stat(at)).dev === dev; at = dirname(at)) found.push(at)
+  return found
+}
+
+const listForeignPaths = async (folders: readonly string[]): Promise<readonly string[]> => {
+  const inside = (
+    await Promise.all(folders.map(async (folder) => (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))))
+  ).flat()
+  const parents = new Set((await Promise.all(folders.map(listAncestors))).flat())
+  const siblings = (await Promise.all([...parents].map(listEntries)))
+    .flat()
+    .filter((path) => !folders.some((folder) => folder === path || folder.startsWith(`${path}/`)))
+  return [...new Set([...inside, ...siblings])]
+}
+
+/** Empty if Kafka's own files explain how full the disks are: du does not run then. */
+export const findLargeForeignFiles = async (
+  logDirs: readonly string[],
+  kafkaBytes: number,
+  signal: AbortSignal,
+  ratios = DEFAULT_RATIOS,
+): Promise<readonly PathSize[]> => {
+  const folders = await Promise.all(logDirs.map((path) => realpath(path)))
+  const disks = new Map(await Promise.all(folders.map(async (path) => [(await stat(path)).dev, await statfs(path)] as const)))
+  const full = [...disks.values()].filter(({ blocks, bavail }) => blocks - bavail >= blocks * ratios.minUsed)
+  const used = full.reduce((sum, { blocks, bfree, bsize }) => sum + (blocks - bfree) * bsize, 0)
+  const minBytes = Math.min(...full.map(({ blocks, bsize }) => blocks * bsize)) * ratios.minReported
+  if (full.length === 0 || used - kafkaBytes < minBytes) return []
+  const timeout = AbortSignal.any([signal, AbortSignal.timeout(DU_TIMEOUT_MS)])
+  const paths = await listForeignPaths(folders)
+  const parts = Array.from({ length: Math.ceil(paths.length / PATHS_PER_DU) }, (_, at) => paths.slice(at * PATHS_PER_DU, (at + 1) * PATHS_PER_DU))
+  const found: PathSize[] = []
+  for (const part of parts) found.push(...(await runDu(part, timeout)))
+  signal.throwIfAborted()
+  return found
+    .filter(({ bytes }) => bytes >= minBytes)
+    .sort((one, other) => other.bytes - one.bytes)
+    .slice(0, MAX_FOREIGN_FILES)
+}
+
+const EXT_FS_MAGIC = 0xef53
+
+/** ext4 keeps 5 % of each disk for root unless told otherwise. */
+const readRootReservedSpace = async (logDirs: readonly string[]): Promise<readonly PathSize[]> => {
+  const found = await Promise.all(
+    logDirs.map(async (path) => {
+      const { type, bfree, bavail, bsize } = await statfs(path)
+      return { path, bytes: type === EXT_FS_MAGIC ? (bfree - bavail) * bsize : 0 }
+    }),
+  )
+  return found.filter(({ bytes }) => bytes > 0)
+}
+
+/** LocalLog.DeleteDirPattern: `orders-3.0f5c…-delete`. */
+const DELETED_FOLDER_PATTERN = /^\S+-\S+\.\S+-delete$/
+
+/** LogLoader deletes these files, except snapshots of the metadata log, which KafkaMetadataLog deletes. */
+const isDeletedFile = (name: string): boolean => name.endsWith('.deleted') && !name.endsWith('.checkpoint.deleted')
+
+interface SizedFile {
+  readonly path: string
+  readonly bytes: number
+}
+
+interface LogDirUsage {
+  readonly partitions: readonly PartitionSize[]
+  readonly leftovers: readonly SizedFile[]
+}
+
+const isFileNotFound = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'ENOENT'
+
+/** Files directly in a folder, without links and folders. Counts blocks, because an index is longer than its space on disk. */
+const listFileSizes = async (folder: string): Promise<readonly SizedFile[]> => {
+  const entries = await readdir(folder, { withFileTypes: true })
+  const files = entries.filter((entry) => entry.isFile()).map(({ name }) => join(folder, name))
+  const sizes = await Promise.all(
+    files.map((path) =>
+      lstat(path).catch((error: unknown) => {
+        // A running broker may delete files meanwhile.
+        if (isFileNotFound(error)) return null
+        throw error
+      }),
+    ),
+  )
+  return files.flatMap((path, at) => (sizes[at]?.isFile() === true ? [{ path, bytes: sizes[at].blocks * 512 }] : []))
+}
+
+const sumBytes = (files: readonly { readonly bytes: number }[]): number => files.reduce((total, { bytes }) => total + bytes, 0)
+
+const measureSubfolder = async (folder: string, name: string): Promise<LogDirUsage> => {
+  const path = join(folder, name)
+  const partition = parsePartitionDirName(name)
+  if (partition === null && !DELETED_FOLDER_PATTERN.test(name)) return { partitions: [], leftovers: [] }
+  const files = await listFileSizes(path)
+  if (partition === null) return { partitions: [], leftovers: [{ path, bytes: sumBytes(files) }] }
+  const leftovers = files.filter((file) => isDeletedFile(file.path))
+  return { partitions: [{ path: folder, ...partition, bytes: sumBytes(files) - sumBytes(leftovers) }], leftovers }
+}
+
+const measureLogDir = async (folder: string, signal: AbortSignal): Promise<LogDirUsage> => {
+  const partitions: PartitionSize[] = []
+  const leftovers: SizedFile[] = []
+  for (const entry of await readdir(folder, { withFileTypes: true })) {
+    signal.throwIfAborted()
+    if (!entry.isDirectory()) continue
+    const found = await measureSubfolder(folder, entry.name).catch((error: unknown) => {
+      if (isFileNotFound(error)) return null
+      throw error
+    })
+    partitions.push(...(found?.partitions ?? []))
+    leftovers.push(...(found?.leftovers ?? []))
+  }
+  return { partitions, leftovers }
+}
+
+const measureLogDirs = async (folders: readonly string[], signal: AbortSignal): Promise<readonly LogDirUsage[]> => {
+  try {
+    return await Promise.all(folders.map((folder) => measureLogDir(folder, signal)))
+  } catch (error) {
+    signal.throwIfAborted()
+    throw new KdrError(`cannot read what fills ${folders.join(', ')}: ${errorMessage(error)}`, { code: 'data-unreachable', cause: error })
+  }
+}
+
+/** Foreign files explain a full disk, but no decision depends on them, so errors are ignored. */
+const measureNonKafkaUsage = async (
+  folders: readonly string[],
+  kafkaBytes: number,
+  signal: AbortSignal,
+): Promise<Pick<BrokerDiskUsage, 'others' | 'reserved'>> => {
+  try {
+    return { others: await findLargeForeignFiles(folders, kafkaBytes, signal), reserved: await readRootReservedSpace(folders) }
+  } catch {
+    signal.throwIfAborted()
+    return { others: [], reserved: [] }
+  }
+}
+
+/** For the log directories of one broker. `includeForeign`: also files that are not Kafka's. Throws `data-unreachable`. */
+export const measureDiskUsage = async (folders: readonly string[], includeForeign: boolean, signal: AbortSignal): Promise<BrokerDiskUsage> => {
+  const found = await measureLogDirs(folders, signal)
+  const kafkaBytes = found.reduce((total, { partitions, leftovers }) => total + sumBytes(partitions) + sumBytes(leftovers), 0)
+  return {
+    partitions: found.flatMap(({ partitions }) => partitions),
+    ...(includeForeign ? await measureNonKafkaUsage(folders, kafkaBytes, signal) : { others: [], reserved: [] }),
+    leftovers: found.flatMap(({ leftovers }, at) =>
+      leftovers.length === 0 ? [] : [{ path: folders[at] ?? '', count: leftovers.length, bytes: sumBytes(leftovers) }],
+    ),
+  }
+}
+
+/** For a stopped broker. If it starts meanwhile, it deletes the same files. Throws `data-unreachable`. */
+export const deleteLogDirLeftovers = async (folders: readonly string[], signal: AbortSignal): Promise<DiskCleanupResult> => {
+  const leftovers = (await measureLogDirs(folders, signal)).flatMap((found) => found.leftovers)
+  for (const { path } of leftovers) {
+    signal.throwIfAborted()
+    await rm(path, { recursive: true, force: true })
+  }
+  return { bytes: sumBytes(leftovers), enough: null }
+}

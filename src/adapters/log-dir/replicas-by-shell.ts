@@ -1,0 +1,221 @@
+// Reads a broker's replicas by a shell that reaches its disks: in a pod, or on the broker's host.
+// First lists all partitions, then reads the ends of their last segments, a few at a time.
+import { promisify } from 'node:util'
+import { gunzip } from 'node:zlib'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { addMissingReplicas, EMPTY_SEGMENT_END, findLastIndexedPosition, parsePartitionDirName, scanSegmentEnd } from './replicas.ts'
+import type { DiskShell } from './shell.ts'
+
+const inflate = promisify(gunzip)
+
+/** Shorter segments are read whole. Longer ones are read from the batch that their offset index names last. */
+const FULL_SCAN_MAX_BYTES = 1 << 20
+/** An exec returns 64 MiB at most, and kdr holds what it reads in memory. */
+const MAX_RANGE_BYTES = 32 << 20
+const EXEC_LIMITS = { bytes: 16 << 20, files: 50 }
+
+/**
+ * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
+ * <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
+ */
+const LIST_SCRIPT = `
+{ read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
+for d in "$@"; do
+  for l in "$d" "$d"/*; do
+    [ -f "$l/meta.properties" ] || continue
+    echo "@$l"
+    c=$l/replication-offset-checkpoint
+    [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "h$t-$p $o"; done < "$c"
+    for p in "$l"/*-*; do
+      [ -d "$p" ] || continue
+      case \${p##*-} in *[!0-9]*) continue ;; esac
+      for f in "$p/." "$p/leader-epoch-checkpoint" "$p/partition.metadata"; do
+        [ -x "$p" ] && { [ ! -e "$f" ] || [ -r "$f" ]; } || { echo "cannot read $f" >&2; exit 1; }
+      done
+      s=; e=-; b0=-; t=-; i=0
+      for f in "$p"/*.log; do s=$f; done
+      [ -f "$s" ] || continue
+      [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do [ -n "$b" ] && e=$a && b0=$b; done < "$p/leader-epoch-checkpoint"
+      [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && t=$v; done < "$p/partition.metadata"
+      z=$(stat -Lc '%s %Y' "$s" 2> /dev/null) && m=\${z#* } && z=\${z% *} || { z=$(wc -c < "$s") && m=-; } || exit 1
+      [ "$z" -gt ${FULL_SCAN_MAX_BYTES} ] && [ -f "\${s%.log}.index" ] && i=$(wc -c < "\${s%.log}.index")
+      echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0 $m"
+    done
+  done
+done
+echo end
+`
+
+/**
+ * For each file: its path, the first byte, counted from 1, and how many bytes. Compressed, because an
+ * index is mostly zeros, and because gzip notices a cut.
+ */
+const READ_SCRIPT = 'while [ "$#" -gt 2 ]; do tail -c "+$2" "$1" | head -c "$3"; shift 3; done | gzip -c'
+
+interface ListedSegment extends Omit<ReplicaOnDisk, 'end' | 'written' | 'writtenAt' | 'producerId'> {
+  readonly path: string
+  readonly base: number
+  readonly bytes: number
+  /** 0: the segment is short, or it has no index. */
+  readonly indexBytes: number
+}
+
+const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
+
+const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null => (field === undefined || field === '-' ? null : convert(field))
+
+interface LogDirListing {
+  readonly found: readonly ListedSegment[]
+  readonly watermarks: ReadonlyMap<string, number>
+}
+
+const parseLogDirListing = (text: string, machineSince: number | null): LogDirListing => {
+  const [folder = '', ...lines] = text.split('\n')
+  const pairs = lines.filter((line) => line.startsWith('h')).map((line) => line.slice(1).split(' '))
+  const watermarks = new Map(pairs.map(([name = '', offset]) => [name, Number(offset)]))
+  const found = lines
+    .filter((line) => line.startsWith('p'))
+    .flatMap((line) => {
+      const [name = '', segment = '', bytes, epoch, topicId, index, start, modified] = line.slice(1).split(' ')
+      const parsed = parsePartitionDirName(name)
+      if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
+      const epochs = { epoch: parseOptional(epoch, Number), epochStart: parseOptional(start, Number) }
+      const about = { highWatermark: watermarks.get(name) ?? null, ...epochs, topicId: parseOptional(topicId, (field) => field), machineSince }
+      const path = `${folder}/${name}/${segment}`
+      const modifiedAt = parseOptional(modified, (field) => Number(field) * 1000)
+      return [
+        {
+          ...parsed,
+          ...about,
+          ...(modifiedAt === null ? {} : { modifiedAt }),
+          path,
+          base: Number(segment.slice(0, 20)),
+          bytes: Number(bytes),
+          indexBytes: Number(index),
+        },
+      ]
+    })
+  return { found, watermarks }
+}
+
+interface FileByteRange {
+  readonly path: string
+  readonly from: number
+  readonly bytes: number
+}
+
+/** Batches that are small enough for the output limit of an exec. */
+const batchRanges = (ranges: readonly FileByteRange[]): readonly (readonly FileByteRange[])[] => {
+  const parts: FileByteRange[][] = []
+  let bytes = 0
+  for (const range of ranges) {
+    const part = parts.at(-1)
+    bytes += range.bytes
+    if (part !== undefined && part.length < EXEC_LIMITS.files && bytes <= EXEC_LIMITS.bytes) part.push(range)
+    else {
+      parts.push([range])
+      bytes = range.bytes
+    }
+  }
+  return parts
+}
+
+/** The answer must be exactly as long as listed: a running broker continues to write, and begins new segments. */
+const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): Promise<readonly Buffer[]> => {
+  const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', ...part.flatMap(({ path, from, bytes }) => [path, String(from + 1), String(bytes)])])
+  const total = part.reduce((sum, { bytes }) => sum + bytes, 0)
+  const content = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
+    throw dataUnreachableError(`${part.length} files were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
+  })
+  if (content.length !== total) throw dataUnreachableError(`${part[0]?.path} or another file changed while kdr read it`)
+  let at = 0
+  return part.map(({ bytes }) => {
+    at += bytes
+    return content.subarray(at - bytes, at)
+  })
+}
+
+/** Converts each range at once, so that only one batch is in memory. */
+const readRanges = async <T>(run: DiskShell, ranges: readonly FileByteRange[], convert: (content: Buffer, path: string) => T): Promise<readonly T[]> => {
+  const long = ranges.find(({ bytes }) => bytes > MAX_RANGE_BYTES)
+  if (long !== undefined)
+    throw dataUnreachableError(`${long.path} has no usable index, and its end is too long to read: more than ${MAX_RANGE_BYTES >> 20} MiB`)
+  const results: T[] = []
+  for (const part of batchRanges(ranges)) {
+    const contents = await readRangeBatch(run, part)
+    results.push(...part.map(({ path }, at) => convert(contents[at] ?? Buffer.alloc(0), path)))
+  }
+  return results
+}
+
+/** Kafka's default of index.interval.bytes. An index has at most one entry of 8 bytes for each interval. */
+const INDEX_INTERVAL_BYTES = 4096
+
+/**
+ * By segment: the position of the last batch that its index names. The index of an open segment is preallocated at 10 MiB, so kdr first reads
+ * only as much as the default interval can fill. `whole`: all of it.
+ */
+const readLastIndexedPositions = async (run: DiskShell, segments: readonly ListedSegment[], whole = false): Promise<ReadonlyMap<string, number>> => {
+  const indexPath = ({ path }: ListedSegment): string => path.replace(/log$/, 'index')
+  const indexReadBytes = ({ bytes, indexBytes }: ListedSegment): number =>
+    whole ? indexBytes : Math.min(indexBytes, 8 * (Math.floor(bytes / INDEX_INTERVAL_BYTES) + 2))
+  const byIndex = new Map(segments.map((segment) => [indexPath(segment), segment]))
+  const positions = new Map<string, number>()
+  const longer: ListedSegment[] = []
+  const ranges = segments.map((segment): FileByteRange => ({ path: indexPath(segment), from: 0, bytes: indexReadBytes(segment) }))
+  await readRanges(run, ranges, (index, path) => {
+    const segment = byIndex.get(path)
+    if (segment === undefined) return
+    if (index.length < segment.indexBytes && index.readUInt32BE(index.length - 8) > 0) longer.push(segment)
+    else positions.set(segment.path, findLastIndexedPosition(index, segment.bytes))
+  })
+  return longer.length === 0 ? positions : new Map([...positions, ...(await readLastIndexedPositions(run, longer, true))])
+}
+
+const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]): Promise<readonly ReplicaOnDisk[]> => {
+  const positions = await readLastIndexedPositions(
+    run,
+    found.filter(({ indexBytes }) => indexBytes > 0),
+  )
+  const ranges = found.map(({ path, bytes }): FileByteRange => ({ path, from: positions.get(path) ?? 0, bytes: bytes - (positions.get(path) ?? 0) }))
+  const ends = await readRanges(run, ranges, scanSegmentEnd)
+  return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
+    const { end, ...written } = ends[at] ?? EMPTY_SEGMENT_END
+    if (end === null && (positions.get(path) ?? 0) > 0) throw dataUnreachableError(`${path} has no batch at the position that its index gives`)
+    return { ...replica, end: end ?? base, ...written }
+  })
+}
+
+const listLogDirs = async (run: DiskShell, paths: readonly string[], ownDisks: boolean): Promise<readonly LogDirListing[]> => {
+  const { stdout, stderr } = await run(['sh', '-c', LIST_SCRIPT, 'kdr', ...paths])
+  const text = stdout.toString('utf8').trimEnd()
+  const [head = '', ...folders] = text.split(/^@/m)
+  if (folders.length === 0 || !text.endsWith('\nend')) throw dataUnreachableError(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
+  const boot = ownDisks ? /^b(\d+)$/m.exec(head)?.[1] : undefined
+  return folders.map((part) =>
+    parseLogDirListing(
+      part,
+      parseOptional(boot, (field) => Number(field) * 1000),
+    ),
+  )
+}
+
+const MAX_ATTEMPTS = 3
+
+/**
+ * For the log directories at or directly below these paths. `ownDisks`: the disks cannot have come from another machine, which may have died
+ * with records that were not flushed. Throws `data-unreachable`, and what `run` throws.
+ */
+export const readReplicasByShell = async (run: DiskShell, paths: readonly string[], ownDisks = false): Promise<readonly ReplicaOnDisk[]> => {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      const replicas: (readonly ReplicaOnDisk[])[] = []
+      for (const { found, watermarks } of await listLogDirs(run, paths, ownDisks))
+        replicas.push(addMissingReplicas(await readSegmentEnds(run, found), watermarks))
+      return replicas.flat()
+    } catch (error) {
+      if (attempt === MAX_ATTEMPTS || !(error instanceof KdrError && error.code === 'data-unreachable')) throw error
+    }
+  }
+}

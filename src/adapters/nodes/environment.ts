@@ -1,0 +1,143 @@
+// A node's roles, id, data paths, addresses and heap, from its environment alone: never from its name or its image's.
+// The variables are those of the Confluent, Apache, Bitnami and ZooKeeper images.
+import { formatHostPort } from '../../model/connection.ts'
+import type { NodeRole } from '../../model/node.ts'
+
+export type NodeEnvironment = ReadonlyMap<string, string>
+
+/** `KEY=value` as inspect shows it. */
+export const parseNodeEnvironment = (env: readonly string[] | null | undefined): NodeEnvironment =>
+  new Map((env ?? []).map((entry): [string, string] => [entry.split('=', 1)[0] ?? '', entry.slice(entry.indexOf('=') + 1)]))
+
+/** Bitnami's images use the prefix KAFKA_CFG_ where the others use KAFKA_. */
+const getKafkaVariable = (env: NodeEnvironment, key: string): string | undefined => env.get(`KAFKA_${key}`) || env.get(`KAFKA_CFG_${key}`) || undefined
+
+/** Confluent's examples set this in one-shot containers of a broker's image, only to satisfy the image's own checks. */
+const isRealValue = (value: string | undefined): boolean => value !== undefined && value.trim().toLowerCase() !== 'ignored'
+
+const getFirstVariable = (env: NodeEnvironment, ...keys: readonly string[]): string | undefined => keys.map((key) => env.get(key)).find((value) => value)
+
+const splitCommaList = (text: string | undefined): readonly string[] =>
+  (text ?? '')
+    .split(',')
+    .map((part) => part.trim())
+    .filter((part) => part !== '')
+
+export const detectNodeRoles = (env: NodeEnvironment): readonly NodeRole[] => {
+  const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter(
+    (role): role is 'broker' | 'controller' => role === 'broker' || role === 'controller',
+  )
+  if (kraft.length > 0) return kraft
+  if (isRealValue(getKafkaVariable(env, 'ZOOKEEPER_CONNECT')) || isRealValue(getKafkaVariable(env, 'BROKER_ID'))) return ['broker']
+  // A single server needs no id, and its image always sets ZOO_DATA_DIR.
+  if (getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID', 'ZOO_DATA_DIR')) return ['zookeeper']
+  if (getFirstVariable(env, 'SCHEMA_REGISTRY_HOST_NAME', 'SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS', 'SCHEMA_REGISTRY_KAFKASTORE_CONNECTION_URL'))
+    return ['schema-registry']
+  if (getFirstVariable(env, 'CONNECT_BOOTSTRAP_SERVERS', 'CONNECT_GROUP_ID')) return ['connect']
+  return ['service']
+}
+
+export const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
+
+/** The id, and the variable that sets it; null where no variable sets a number. */
+export const findConfiguredNodeId = (env: NodeEnvironment, roles: readonly NodeRole[]): { readonly id: number; readonly by: string } | null => {
+  const keys = hasKafkaRole(roles)
+    ? ['KAFKA_NODE_ID', 'KAFKA_CFG_NODE_ID', 'KAFKA_BROKER_ID', 'KAFKA_CFG_BROKER_ID']
+    : roles.includes('zookeeper')
+      ? ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
+      : []
+  const by = keys.find((key) => /^\d+$/.test(env.get(key) ?? ''))
+  return by === undefined ? null : { id: Number(env.get(by)), by }
+}
+
+/** metadata.log.dir; null where it is not set. */
+export const getMetadataLogDir = (env: NodeEnvironment): string | null => getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
+
+/** zookeeper.connect of a broker; null where neither environment nor command line sets it. */
+export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string[]): string | null => {
+  const own = getKafkaVariable(env, 'ZOOKEEPER_CONNECT')
+  if (isRealValue(own)) return own ?? null
+  const override = args.map((word) => /^(?:--override=)?zookeeper\.connect=(.+)$/.exec(word)?.[1]).find((value) => value !== undefined)
+  return override ?? null
+}
+
+/** The configured paths, and the default paths of the known images. A path may hold no data. */
+export const listNodeDataPaths = (
+  env: NodeEnvironment,
+  roles: readonly NodeRole[],
+): { readonly configured: readonly string[]; readonly defaults: readonly string[] } => {
+  if (hasKafkaRole(roles)) {
+    const usual = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
+    const [own, metadata] = [splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')), getMetadataLogDir(env)]
+    return {
+      configured: own.length === 0 || metadata === null ? own : [...new Set([...own, metadata])],
+      defaults: metadata === null ? usual : [...usual, metadata],
+    }
+  }
+  if (!roles.includes('zookeeper')) return { configured: [], defaults: [] }
+  const configured = [getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')].flatMap((path) => (path === undefined ? [] : [path]))
+  return { configured, defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'] }
+}
+
+interface ConfiguredListener {
+  readonly name: string
+  readonly host: string
+  readonly port: number
+}
+
+/** `NAME://host:port`, the host perhaps empty or in brackets (IPv6). */
+const parseListeners = (text: string | undefined): readonly ConfiguredListener[] =>
+  splitCommaList(text).flatMap((part) => {
+    const [, name, host, port] = /^([^:]+):\/\/(.*):(\d+)$/.exec(part) ?? []
+    return name === undefined || host === undefined || port === undefined ? [] : [{ name, host: host.replace(/^\[|\]$/g, ''), port: Number(port) }]
+  })
+
+const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|::1|host\.docker\.internal)$/i
+export const WILDCARD_HOSTS = new Set(['', '0.0.0.0', '::'])
+
+export const isLoopbackHost = (host: string): boolean => LOOPBACK_PATTERN.test(host)
+
+const formatListenerAddress = ({ host, port }: ConfiguredListener): string => formatHostPort(host, port)
+
+/** The inter-broker listener first, then other listeners, then those on a loopback name. */
+const sortInternalFirst = (env: NodeEnvironment, listeners: readonly ConfiguredListener[]): readonly ConfiguredListener[] => {
+  const interBroker = getKafkaVariable(env, 'INTER_BROKER_LISTENER_NAME')
+  const rank = (each: ConfiguredListener) => (each.name === interBroker ? 0 : isLoopbackHost(each.host) ? 2 : 1)
+  return [...listeners].sort((a, b) => rank(a) - rank(b))
+}
+
+const listBrokerAddresses = (env: NodeEnvironment, service: string): readonly string[] => {
+  const controllers = splitCommaList(getKafkaVariable(env, 'CONTROLLER_LISTENER_NAMES'))
+  const forClients = (listeners: readonly ConfiguredListener[]) => listeners.filter((each) => !controllers.includes(each.name))
+  const advertised = forClients(parseListeners(getKafkaVariable(env, 'ADVERTISED_LISTENERS')))
+  const own = advertised.length > 0 ? advertised : forClients(parseListeners(getKafkaVariable(env, 'LISTENERS')))
+  return sortInternalFirst(env, own).map((each) => formatListenerAddress(WILDCARD_HOSTS.has(each.host) ? { ...each, host: service } : each))
+}
+
+const listControllerAddresses = (env: NodeEnvironment, service: string): readonly string[] =>
+  parseListeners(getKafkaVariable(env, 'LISTENERS')).map((each) => formatListenerAddress(WILDCARD_HOSTS.has(each.host) ? { ...each, host: service } : each))
+
+/** Client listeners as clients on the containers' network dial them; `service` replaces a host that was left out. */
+export const listNodeAddresses = (env: NodeEnvironment, roles: readonly NodeRole[], service: string): readonly string[] => {
+  if (roles.includes('broker')) return listBrokerAddresses(env, service)
+  if (roles.includes('controller')) return listControllerAddresses(env, service)
+  if (roles.includes('zookeeper')) return [`${service}:${getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOO_PORT_NUMBER') ?? '2181'}`]
+  if (roles.includes('schema-registry'))
+    return parseListeners(env.get('SCHEMA_REGISTRY_LISTENERS') ?? 'http://0.0.0.0:8081').map(({ port }) => `${service}:${port}`)
+  if (roles.includes('connect')) return [`${service}:${getFirstVariable(env, 'CONNECT_REST_PORT') ?? '8083'}`]
+  return []
+}
+
+const HEAP_UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, k: 1024, m: 1024 ** 2, g: 1024 ** 3, t: 1024 ** 4 }
+
+/** null: the Java options set none. The last -Xmx counts, as for Java. */
+export const parseMaxHeapBytes = (options: string): number | null => {
+  const [, count, unit = ''] = [...options.matchAll(/(?:^|\s)-Xmx(\d+)([kmgt]?)(?=\s|$)/gi)].at(-1) ?? []
+  return count === undefined ? null : Number(count) * (HEAP_UNIT_BYTES[unit.toLowerCase()] ?? 1)
+}
+
+/** Without options, Kafka's start scripts set 1 GB for a broker and 512 MB for ZooKeeper. */
+export const resolveMaxHeapBytes = (options: string | undefined, roles: readonly NodeRole[]): number | null => {
+  if (options !== undefined && options !== '') return parseMaxHeapBytes(options)
+  return roles.includes('zookeeper') ? 512 * 1024 ** 2 : 1024 ** 3
+}

@@ -1,0 +1,198 @@
+// How a client reaches the simulated brokers, and what it reads from their logs: offsets, epochs and records.
+import { KdrError } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import type { EpochEndResult, KafkaRecord, OffsetQuery, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import type { Instant, Millis } from '../../units.ts'
+import { sleepVirtual } from './clock.ts'
+import type { SimCluster } from './cluster.ts'
+import { getSimHighWatermark, simKafkaError } from './controller.ts'
+import { isNodeUp, type SimNode, type SimPartition, type SimRecord } from './state.ts'
+
+/** How long a client waits for a silent broker before it uses the others' answers. */
+export const SIM_CLIENT_TIMEOUT_MS: Millis = 2000
+
+/** Waits as a client does for a peer that accepts connections but never answers. */
+export const waitForClientTimeout = async (cluster: SimCluster, signal: AbortSignal): Promise<void> => sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+
+/** A broker that answers. Throws `no-broker-answered`, like a client that has tried all of them. */
+export const connectToAnyBroker = async (cluster: SimCluster, signal: AbortSignal): Promise<SimNode> => {
+  const up = cluster.brokers.find(isNodeUp)
+  if (up !== undefined) return up
+  if (cluster.brokers.some((broker) => broker.state === 'paused')) await waitForClientTimeout(cluster, signal)
+  throw new KdrError(`no broker of ${cluster.name} answered`, { code: 'no-broker-answered', hint: 'see kdr diagnose' })
+}
+
+/** Why broker `id` does not answer; null: it does. With a silent broker, this takes a while. */
+export const findConnectError = async (cluster: SimCluster, id: number, signal: AbortSignal): Promise<string | null> => {
+  const node = cluster.broker(id)
+  if (node === undefined || node.state === 'stopped' || node.misadvertised) return `broker ${id} refused the connection`
+  if (node.state === 'paused') {
+    await waitForClientTimeout(cluster, signal)
+    return `broker ${id} did not answer in time`
+  }
+  return node.serving ? null : `broker ${id} refused the connection`
+}
+
+/** One answer for each partition from its leader, or why there is none. */
+export const readFromSimLeader = async <T>(
+  cluster: SimCluster,
+  at: TopicPartition,
+  signal: AbortSignal,
+  read: (partition: SimPartition) => Known<T>,
+): Promise<Known<T>> => {
+  const partition = cluster.partition(at.topic, at.partition)
+  if (partition === undefined) return unknown('UNKNOWN_TOPIC_OR_PARTITION', 'Metadata')
+  if (partition.leader < 0) return unknown('LEADER_NOT_AVAILABLE', 'Metadata')
+  const problem = await findConnectError(cluster, partition.leader, signal)
+  return problem === null ? read(partition) : unknown(problem, `broker ${partition.leader}`)
+}
+
+const readLocalOffset = async (cluster: SimCluster, at: TopicPartition, broker: number, end: boolean, signal: AbortSignal): Promise<Known<bigint>> => {
+  const by = `ListOffsets from broker ${broker}`
+  const problem = await findConnectError(cluster, broker, signal)
+  if (problem !== null) return unknown(problem, by)
+  const partition = cluster.partition(at.topic, at.partition)
+  if (partition === undefined) return unknown('UNKNOWN_TOPIC_OR_PARTITION', by)
+  if (!partition.replicas.includes(broker)) return unknown('NOT_LEADER_OR_FOLLOWER', by)
+  const log = cluster.getLog(broker, partition)
+  return known(BigInt(end ? log.end : log.start), by)
+}
+
+/** The last record in the broker's own log; an empty log answers -1. */
+const readLocalEpoch = async (cluster: SimCluster, at: TopicPartition, broker: number, signal: AbortSignal): Promise<OffsetResult> => {
+  const end = await readLocalOffset(cluster, at, broker, true, signal)
+  const partition = cluster.partition(at.topic, at.partition)
+  if (!end.known || partition === undefined) return { ...at, offset: end, leaderEpoch: null }
+  const last = cluster.getLog(broker, partition).records.at(-1)
+  return { ...at, offset: known(BigInt(last?.offset ?? -1), end.by), leaderEpoch: last?.epoch ?? null }
+}
+
+/** The last stable offset: before the first record of an open transaction. */
+export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): number => {
+  const open = cluster.hanging.get(partition)?.openSince ?? null
+  return Math.min(getSimHighWatermark(cluster, partition), open === null ? Number.POSITIVE_INFINITY : Number(open))
+}
+
+const getLeaderOffset = (cluster: SimCluster, ask: 'high-watermark' | 'last-stable' | 'log-start', partition: SimPartition): number => {
+  if (ask === 'log-start') return cluster.getLog(partition.leader, partition).start
+  if (ask === 'last-stable') return getSimLastStable(cluster, partition)
+  // An open transaction has at least its first record. The seeded one has none in the log, so it is added here.
+  const open = cluster.hanging.get(partition)?.openSince ?? null
+  return Math.max(getSimHighWatermark(cluster, partition), open === null ? 0 : Number(open) + 1)
+}
+
+/** The first record from `since` on, or with null the latest one; null where there is none. */
+const findRecordByTime = (cluster: SimCluster, since: Instant | null, partition: SimPartition): SimRecord | null => {
+  const log = cluster.getLog(partition.leader, partition)
+  const visible = log.records.filter(({ offset }) => offset >= log.start && offset < getSimHighWatermark(cluster, partition))
+  if (since !== null) return visible.find(({ timestamp }) => timestamp >= since) ?? null
+  return visible.reduce<SimRecord | null>((latest, record) => (latest === null || record.timestamp > latest.timestamp ? record : latest), null)
+}
+
+const readOffsetByTime = async (cluster: SimCluster, since: Instant | null, at: TopicPartition, signal: AbortSignal): Promise<OffsetResult> => {
+  const found = await readFromSimLeader(cluster, at, signal, (partition) =>
+    known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
+  )
+  const record = found.known ? found.value : null
+  return {
+    ...at,
+    offset: found.known ? known(BigInt(record?.offset ?? -1), found.by) : found,
+    leaderEpoch: record?.epoch ?? null,
+    ...(record === null ? {} : { timestamp: record.timestamp }),
+  }
+}
+
+export const handleListOffsets = async (cluster: SimCluster, request: OffsetQuery, at: TopicPartition, signal: AbortSignal): Promise<OffsetResult> => {
+  const leaderEpoch = cluster.partition(at.topic, at.partition)?.epoch ?? null
+  if (request.ask === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
+  if (request.ask === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
+  if (request.ask === 'since') return readOffsetByTime(cluster, request.time, at, signal)
+  if ('broker' in request) {
+    const offset = await readLocalOffset(cluster, at, request.broker, request.ask === 'local-end', signal)
+    return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
+  }
+  const read = (partition: SimPartition) => known(BigInt(getLeaderOffset(cluster, request.ask, partition)), `ListOffsets from broker ${partition.leader}`)
+  const offset = await readFromSimLeader(cluster, at, signal, read)
+  return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
+}
+
+export const handleOffsetForEpoch = async (
+  cluster: SimCluster,
+  at: TopicPartition & { readonly epoch: number },
+  signal: AbortSignal,
+): Promise<EpochEndResult> => {
+  let epoch: number | null = null
+  const endOffset = await readFromSimLeader(cluster, at, signal, (partition) => {
+    const by = `OffsetForLeaderEpoch from broker ${partition.leader}`
+    const log = cluster.getLog(partition.leader, partition)
+    const found = at.epoch >= partition.epoch ? { epoch: partition.epoch, end: log.end } : log.endOfEpoch(at.epoch)
+    epoch = found.epoch
+    return known(BigInt(found.end), by)
+  })
+  return { topic: at.topic, partition: at.partition, endOffset, epoch }
+}
+
+const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from: number, maxBytes: number): readonly KafkaRecord[] => {
+  const records: KafkaRecord[] = []
+  let bytes = 0
+  for (const record of cluster.getLog(partition.leader, partition).records.slice(from, getSimHighWatermark(cluster, partition))) {
+    bytes += 70 + (record.key?.length ?? 0) + (record.value?.length ?? 0)
+    if (bytes > maxBytes && records.length > 0) break
+    records.push({ offset: BigInt(record.offset), timestamp: record.timestamp, key: record.key, value: record.value })
+  }
+  return records
+}
+
+/** Waits until `ready` is true, which it checks after every change; false after `length`. */
+export const waitForSimState = async (cluster: SimCluster, length: Millis, signal: AbortSignal, ready: () => boolean): Promise<boolean> => {
+  if (ready()) return true
+  const woken = new AbortController()
+  const unwatch = cluster.watch(() => {
+    if (ready()) woken.abort()
+  })
+  const either = AbortSignal.any([woken.signal, signal])
+  try {
+    await sleepVirtual(cluster.time, length, either)
+    return false
+  } catch (error) {
+    if (!woken.signal.aborted) throw error
+    return true
+  } finally {
+    unwatch()
+  }
+}
+
+export const handleFetch = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  offset: bigint,
+  options: { maxBytes: number; maxWait: Millis },
+  signal: AbortSignal,
+) => {
+  const found = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
+  if (!found.known) throw new KdrError(`cannot fetch ${at.topic}-${at.partition}: ${found.why}`, { code: 'no-leader' })
+  const partition = found.value
+  const from = Number(offset)
+  const log = cluster.getLog(partition.leader, partition)
+  if (from < log.start || from > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', `cannot fetch ${at.topic}-${at.partition}`)
+  const leader = partition.leader
+  await waitForSimState(
+    cluster,
+    options.maxWait,
+    signal,
+    () => partition.leader !== leader || !cluster.isUp(leader) || getSimHighWatermark(cluster, partition) > from,
+  )
+  if (partition.leader !== leader || !cluster.isUp(leader)) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', `cannot fetch ${at.topic}-${at.partition}`)
+  const records = readCommittedRecords(cluster, partition, from, options.maxBytes)
+  return { records, next: (records.at(-1)?.offset ?? offset - 1n) + 1n }
+}
+
+/** How long a request may wait: for the controller, or until the ISR has the records. */
+export const SIM_REQUEST_TIMEOUT_MS = 5000
+
+/** Waits until the cluster can change topics. Throws Kafka's own error if it cannot. */
+export const waitForSimController = async (cluster: SimCluster, what: string, signal: AbortSignal): Promise<void> => {
+  // Without a broker, the leader of the KRaft controllers accepts the requests that brokers would forward.
+  if (cluster.mode === 'zookeeper' || cluster.ensemble.leader === null) await connectToAnyBroker(cluster, signal)
+  if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => cluster.hasActiveController))) throw simKafkaError('REQUEST_TIMED_OUT', what)
+}

@@ -1,0 +1,175 @@
+// The quorum: the ZooKeeper servers or the KRaft controllers. Without a majority, it elects, registers
+// and expires nothing, and earlier decisions stay. A majority with empty disks still elects one of them,
+// and then everything that the cluster knew is lost.
+import type { Millis } from '../../units.ts'
+import type { SeededRandom, VirtualTime } from './clock.ts'
+import { isActiveInQuorum, type SimNode } from './state.ts'
+
+/** How long a follower needs for its first fetch from a new leader. */
+export const FIRST_FETCH_DELAY_MS: Millis = 500
+
+/** When a node began to follow the present leader, in virtual time; `until` is set once it no longer does. */
+interface FollowerPeriod {
+  readonly since: Millis
+  until: Millis | null
+}
+
+export class SimQuorum {
+  /** Observers included; they have no vote. */
+  readonly nodes: readonly SimNode[]
+  readonly voters: readonly SimNode[]
+  leader: number | null
+  epoch = 1
+  /** A node with an empty disk leads, and its followers lost their data (ZooKeeper's db.autocreate, apache/kafka#12597). */
+  emptied = false
+  /** Its nodes were given the old cluster id on their empty disks: only its content shows that it is new. */
+  keepsId = false
+  /** In virtual time: when the present leader was elected, and when the quorum lost its data. */
+  electedAt = Number.NEGATIVE_INFINITY
+  emptiedAt = 0
+  readonly #time: VirtualTime
+  readonly #random: SeededRandom
+  readonly #elects: boolean
+  readonly #following = new Map<SimNode, FollowerPeriod>()
+  /** Nodes that have followed the empty leader and lost their data. */
+  readonly #forgot = new Set<SimNode>()
+  #electing = false
+  /** Every disk was lost, so the next leader founds a new cluster, and no node has old data left to lose. */
+  #anew = false
+  #changed: () => void = () => undefined
+
+  constructor(nodes: readonly SimNode[], time: VirtualTime, random: SeededRandom, elects: boolean) {
+    this.nodes = nodes
+    this.voters = nodes.filter(({ observer }) => !observer)
+    this.#time = time
+    this.#random = random
+    this.#elects = elects
+    this.leader = this.#best()
+    for (const node of nodes) this.#following.set(node, { since: Number.NEGATIVE_INFINITY, until: null })
+  }
+
+  get serving(): boolean {
+    return this.leader !== null
+  }
+
+  /** Whether the node takes part: it leads, or follows with all the leader's data. */
+  serves(node: SimNode): boolean {
+    return this.serving && isActiveInQuorum(node) && node.disk === 'intact'
+  }
+
+  /** Call it when one node got its data back. It counts only while none of them runs. */
+  restored(): void {
+    if (this.nodes.some(isActiveInQuorum)) return
+    this.#recall()
+  }
+
+  #recall(): void {
+    this.emptied = false
+    this.keepsId = false
+    this.#forgot.clear()
+  }
+
+  /** Call it when no node runs, and every disk is empty. */
+  loseAll(): void {
+    this.restored()
+    this.leader = null
+    this.#anew = true
+  }
+
+  /** Whether the quorum has lost its data, but this node still has it, until it follows the others. */
+  hasOldData(node: SimNode): boolean {
+    return this.emptied && this.nodes.includes(node) && node.disk === 'intact' && !this.#forgot.has(node)
+  }
+
+  /** As the KRaft leader counts it; null: no fetch since its election (LeaderState.lastFetchTimestamp). */
+  lastFetchAgo(node: SimNode): Millis | null {
+    if (node.id === this.leader) return 0
+    const following = this.#following.get(node)
+    const last = following?.until ?? this.#time.now()
+    return following === undefined || last < following.since + FIRST_FETCH_DELAY_MS ? null : this.#time.now() - last
+  }
+
+  onChange(changed: () => void): void {
+    this.#changed = changed
+  }
+
+  /** Call it after any node started or ended. */
+  reconcile(): void {
+    const majority = this.#majority()
+    const leads = this.voters.some((node) => node.id === this.leader && isActiveInQuorum(node))
+    if (majority && leads) {
+      this.#follow()
+      this.#sync()
+      return
+    }
+    const before = this.leader
+    this.leader = null
+    if (before !== null) this.#changed()
+    if (majority && this.#elects && !this.#electing) this.#elect()
+  }
+
+  #follow(): void {
+    const now = this.#time.now()
+    for (const node of this.nodes) {
+      const before = this.#following.get(node)
+      if (this.emptied && isActiveInQuorum(node)) this.#forgot.add(node)
+      if (!isActiveInQuorum(node)) {
+        if (before !== undefined) before.until ??= now
+      } else if (before === undefined || before.until !== null) this.#following.set(node, { since: now, until: null })
+    }
+  }
+
+  #elect(): void {
+    this.#electing = true
+    this.#time.after(this.#random.between(300, 900), () => {
+      this.#electing = false
+      const best = this.#best()
+      if (best === null) return
+      this.leader = best
+      this.epoch += 1
+      this.electedAt = this.#time.now()
+      const leader = this.voters.find(({ id }) => id === best)
+      // The new leader's data replaces the empty history of the others.
+      if (leader !== undefined && this.hasOldData(leader)) this.#recall()
+      if (leader?.disk === 'blank') {
+        if (!this.emptied) this.emptiedAt = this.#time.now()
+        this.emptied = !this.#anew
+        leader.disk = 'intact'
+      }
+      this.#anew = false
+      this.#following.clear()
+      this.#follow()
+      this.#sync()
+      this.#changed()
+    })
+  }
+
+  /** Followers with empty disks copy the leader's data. */
+  #sync(): void {
+    for (const node of this.nodes) {
+      if (!isActiveInQuorum(node) || node.disk === 'intact') continue
+      const { boot } = node
+      this.#time.after(this.#random.between(500, 2500), () => {
+        if (!this.serving || node.boot !== boot || !isActiveInQuorum(node) || node.disk === 'intact') return
+        node.disk = 'intact'
+        this.#changed()
+      })
+    }
+  }
+
+  #majority(): boolean {
+    return this.voters.filter(isActiveInQuorum).length * 2 > this.voters.length
+  }
+
+  /**
+   * Prefers nodes with data to those without, and nodes with the old history to those with a newer,
+   * shorter one. Then the highest id wins (FastLeaderElection.totalOrderPredicate).
+   */
+  #best(): number | null {
+    if (!this.#majority()) return null
+    const up = this.voters.filter(isActiveInQuorum)
+    const old = up.filter((node) => this.hasOldData(node))
+    const full = old.length > 0 ? old : up.filter(({ disk }) => disk === 'intact')
+    return Math.max(...(full.length > 0 ? full : up).map(({ id }) => id))
+  }
+}

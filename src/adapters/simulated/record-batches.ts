@@ -1,0 +1,245 @@
+// Raw record batches in the simulated logs: accepted by the rules of a real leader, and returned unchanged. Records
+// that were appended one by one are returned in new batches.
+import { KdrError } from '../../errors.ts'
+import { BATCH_FIELD_OFFSET, type BatchView, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { RawFetchResult, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
+import type { SimCluster } from './cluster.ts'
+import { getAppendStatus, getSimHighWatermark, getSimMinIsr, replicateToIsr } from './controller.ts'
+import { findConnectError, getSimLastStable, SIM_REQUEST_TIMEOUT_MS, waitForSimState } from './kafka-client.ts'
+import type { ReplicaLog, SimBatch, SimPartition, SimRecord } from './state.ts'
+
+// Which batches a leader accepts and which it refuses (LogValidator, ProduceRequest, ProducerAppendInfo),
+// as measured on real brokers: in ZooKeeper mode those of 3.5, in KRaft mode those of 4.
+
+/** message.max.bytes. */
+const MAX_MESSAGE_BYTES = 1_048_588
+/** message.timestamp.after.max.ms of Kafka 4 (KIP-1030). */
+const MAX_TIMESTAMP_AHEAD_MS = 3_600_000
+const PRODUCER_BATCHES_KEPT = 5
+const SEQUENCE_MODULUS = 2 ** 31
+
+const getNumericConfig = (partition: SimPartition, key: string, fallback: number): number => Number(partition.topic.configs.get(key) ?? fallback)
+
+/** The only batch; null if there is none, or more than one. */
+const parseSingleBatch = (bytes: Buffer): BatchView | null => {
+  try {
+    const [first, ...more] = walkBatches(bytes)
+    return first === undefined || more.length > 0 || first.bytes.length !== bytes.length ? null : first
+  } catch {
+    return null
+  }
+}
+
+const hasValidTimestamps = (cluster: SimCluster, partition: SimPartition, batch: BatchView): boolean => {
+  if (cluster.mode === 'zookeeper') return !batch.logAppendTime
+  return batch.maxTimestamp <= cluster.now + getNumericConfig(partition, 'message.timestamp.after.max.ms', MAX_TIMESTAMP_AHEAD_MS)
+}
+
+/** Kafka's error name, or null. */
+const validateBatch = (cluster: SimCluster, partition: SimPartition, bytes: Buffer, batch: BatchView): string | null => {
+  if (!hasValidBatchCrc(bytes)) return 'CORRUPT_MESSAGE'
+  if (batch.transactional) return 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
+  if (batch.control || batch.baseOffset !== 0n || batch.count < 1 || hasOffsetGaps(batch)) return 'INVALID_RECORD'
+  if (bytes.length > getNumericConfig(partition, 'max.message.bytes', MAX_MESSAGE_BYTES)) return 'MESSAGE_TOO_LARGE'
+  if (!hasValidTimestamps(cluster, partition, batch)) return 'INVALID_TIMESTAMP'
+  return partition.isr.length < getSimMinIsr(partition) ? 'NOT_ENOUGH_REPLICAS' : null
+}
+
+const decodeValidRecords = (partition: SimPartition, batch: BatchView): readonly DecodedRecord[] | null => {
+  try {
+    const records = decodeRecords(batch)
+    const compacted = partition.topic.configs.get('cleanup.policy')?.includes('compact') === true
+    return compacted && records.some(({ key }) => key === null) ? null : records
+  } catch {
+    return null
+  }
+}
+
+/**
+ * Returns an earlier batch that this one repeats, null if the batch follows, or the error. For an
+ * unknown producer, any sequence may be the first.
+ */
+const validateSequence = (log: ReplicaLog, batch: SimBatch): SimBatch | string | null => {
+  if (batch.producerId < 0n) return null
+  const before = log.producers.get(batch.producerId) ?? []
+  const last = before.at(-1)
+  if (last === undefined) return null
+  if (batch.epoch < last.epoch) return 'INVALID_PRODUCER_EPOCH'
+  if (batch.epoch > last.epoch) return batch.sequence === 0 ? null : 'OUT_OF_ORDER_SEQUENCE_NUMBER'
+  const repeated = before.find(({ sequence, count }) => sequence === batch.sequence && count === batch.count)
+  if (repeated !== undefined) return repeated
+  return batch.sequence === (last.sequence + last.count) % SEQUENCE_MODULUS ? null : 'OUT_OF_ORDER_SEQUENCE_NUMBER'
+}
+
+const updateProducerState = (log: ReplicaLog, batch: SimBatch): void => {
+  if (batch.producerId < 0n) return
+  const before = (log.producers.get(batch.producerId) ?? []).filter(({ epoch }) => epoch === batch.epoch)
+  log.producers.set(batch.producerId, [...before, batch].slice(-PRODUCER_BATCHES_KEPT))
+}
+
+type SimAppendResult = { readonly error: string } | { readonly base: number; readonly records: readonly SimRecord[]; readonly fresh: boolean }
+
+/** Appends the batch to the leader's log. For a repeated batch, returns where it was stored first. */
+const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer): SimAppendResult => {
+  // A copy, because the sender reuses its memory.
+  const bytes = Buffer.from(sent)
+  const view = parseSingleBatch(bytes)
+  if (view === null) return { error: 'INVALID_RECORD' }
+  const error = validateBatch(cluster, partition, bytes, view)
+  if (error !== null) return { error }
+  const log = cluster.getLog(partition.leader, partition)
+  const batch: SimBatch = {
+    bytes,
+    base: log.end,
+    count: view.count,
+    producerId: view.producerId,
+    epoch: bytes.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch),
+    sequence: bytes.readInt32BE(BATCH_FIELD_OFFSET.baseSequence),
+  }
+  const verdict = validateSequence(log, batch)
+  if (typeof verdict === 'string') return { error: verdict }
+  if (verdict !== null) return { base: verdict.base, records: log.records.slice(verdict.base, verdict.base + verdict.count), fresh: false }
+  const records = decodeValidRecords(partition, view)
+  if (records === null) return { error: 'INVALID_RECORD' }
+  const appended = records.map(({ timestamp, key, value }, at) => ({
+    offset: batch.base + at,
+    epoch: partition.epoch,
+    timestamp: Number(timestamp),
+    key,
+    value,
+    batch,
+  }))
+  for (const record of appended) log.records.push(record)
+  updateProducerState(log, batch)
+  return { base: batch.base, records: appended, fresh: true }
+}
+
+const UNCOMPRESSED_BATCH = { codec: 0, maxBytes: 64 * 1024 }
+
+/** The batch as a leader stores it, with its base offset and epoch. The checksum covers neither. */
+const toStoredBatch = (bytes: Buffer, base: number, epoch: number): Buffer => {
+  const copy = Buffer.from(bytes)
+  copy.writeBigInt64BE(BigInt(base), BATCH_FIELD_OFFSET.baseOffset)
+  copy.writeInt32BE(epoch, BATCH_FIELD_OFFSET.leaderEpoch)
+  return copy
+}
+
+/** The record at `from`, with all later records of the same batch. */
+const listBatchRecords = (records: readonly SimRecord[], from: number, end: number): readonly SimRecord[] => {
+  const first = records[from] as SimRecord
+  const run = [first]
+  for (let at = from + 1; at < end; at += 1) {
+    const record = records[at] as SimRecord
+    if (record.batch !== first.batch || record.epoch !== first.epoch) break
+    run.push(record)
+  }
+  return run
+}
+
+const toBatches = (run: readonly SimRecord[]): readonly Buffer[] => {
+  const first = run[0] as SimRecord
+  if (first.batch !== undefined) return [toStoredBatch(first.batch.bytes, first.batch.base, first.epoch)]
+  const records = run.map(({ offset, timestamp, key, value }) => ({ offset: BigInt(offset), timestamp, key, value, headers: [] }))
+  return encodeBatches(records, UNCOMPRESSED_BATCH).map(({ batch, baseOffset }) => toStoredBatch(batch, Number(baseOffset), first.epoch))
+}
+
+/** Complete batches up to `maxBytes`; the first one in any case. */
+const readBatches = (cluster: SimCluster, partition: SimPartition, from: number, maxBytes: number): Buffer => {
+  const { records } = cluster.getLog(partition.leader, partition)
+  const end = getSimLastStable(cluster, partition)
+  const batches: Buffer[] = []
+  let bytes = 0
+  for (let at = records[from]?.batch?.base ?? from; at < end; ) {
+    const run = listBatchRecords(records, at, end)
+    for (const batch of toBatches(run)) {
+      bytes += batch.length
+      if (bytes > maxBytes && batches.length > 0) return Buffer.concat(batches)
+      batches.push(batch)
+    }
+    at += run.length
+  }
+  return Buffer.concat(batches)
+}
+
+const connectionError = (what: string, why: string): KdrError =>
+  new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
+
+/** How long a client looks for a leader that answers. */
+const LEADER_WAIT_MS = 8000
+const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
+
+/** From a leader that answers; throws `no-leader` if there is none in time. A missing topic is an answer, not an error. */
+export const fetchSimBatches = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  offset: bigint,
+  maxBytes: number,
+  signal: AbortSignal,
+): Promise<RawFetchResult> => {
+  const hasLeader = () => cluster.isUp(cluster.partition(at.topic, at.partition)?.leader ?? -1)
+  const found = await waitForSimState(cluster, LEADER_WAIT_MS, signal, hasLeader)
+  const partition = cluster.partition(at.topic, at.partition)
+  if (partition === undefined) return { ...EMPTY_FETCH, error: 'UNKNOWN_TOPIC_OR_PARTITION' }
+  if (!found) {
+    const why = partition.leader < 0 ? 'the partition has no leader' : `broker ${partition.leader} does not answer`
+    throw new KdrError(`${formatPartition(at)}: ${why}`, { code: 'no-leader' })
+  }
+  const log = cluster.getLog(partition.leader, partition)
+  const inside = offset >= BigInt(log.start) && offset <= BigInt(log.end)
+  let held = true
+  return {
+    error: inside ? null : 'OFFSET_OUT_OF_RANGE',
+    logStart: BigInt(log.start),
+    lastStable: BigInt(getSimLastStable(cluster, partition)),
+    highWatermark: BigInt(getSimHighWatermark(cluster, partition)),
+    aborted: [],
+    batches: inside ? readBatches(cluster, partition, Number(offset), maxBytes) : Buffer.alloc(0),
+    release: () => {
+      if (!held) throw new Error('a fetch was released twice')
+      held = false
+    },
+  }
+}
+
+/** The name of Kafka's error from an error in the adapter's form. Throws other errors. */
+const toKafkaErrorName = (verdict: KdrError): string => {
+  if (!verdict.code.startsWith('kafka-')) throw verdict
+  return verdict.code.slice('kafka-'.length).toUpperCase().replaceAll('-', '_')
+}
+
+const produceBatch = async (cluster: SimCluster, row: RawProduceBatch, signal: AbortSignal): Promise<RawProduceResult> => {
+  const at = { topic: row.topic, partition: row.partition }
+  const toFailure = (error: string): RawProduceResult => ({ ...at, error, message: null, baseOffset: -1n })
+  const partition = cluster.partition(at.topic, at.partition)
+  // Without a leader, nothing is sent.
+  if (partition === undefined || partition.leader < 0) return toFailure('LEADER_NOT_AVAILABLE')
+  const why = await findConnectError(cluster, partition.leader, signal)
+  if (why !== null) throw connectionError(`cannot produce to ${formatPartition(at)}`, why)
+  // A copy, because the sender reuses its memory.
+  const appended = appendBatch(cluster, partition, Buffer.from(row.batch))
+  if ('error' in appended) return toFailure(appended.error)
+  replicateToIsr(cluster, partition)
+  cluster.notifyWatchers()
+  const pending = { partition, leader: partition.leader, records: appended.records }
+  let verdict = getAppendStatus(cluster, pending)
+  await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
+    verdict = getAppendStatus(cluster, pending)
+    return verdict !== 'waiting'
+  })
+  if (verdict === 'waiting') return toFailure('REQUEST_TIMED_OUT')
+  if (verdict !== 'acknowledged') return toFailure(toKafkaErrorName(verdict))
+  cluster.history.acknowledge(partition, appended.fresh ? appended.records : [])
+  return { ...at, error: null, message: null, baseOffset: BigInt(appended.base) }
+}
+
+/** Rejects if a leader is silent or gone, after all requests have ended. Its batches may or may not have been stored. */
+export const produceSimBatches = async (cluster: SimCluster, rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> => {
+  const settled = await Promise.allSettled(rows.map((row) => produceBatch(cluster, row, signal)))
+  return settled.map((one) => {
+    if (one.status === 'rejected') throw one.reason
+    return one.value
+  })
+}

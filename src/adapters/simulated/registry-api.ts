@@ -1,0 +1,224 @@
+// The Schema Registry ports over the simulated instances, by Confluent's rules: versions and ids, soft deletion,
+// references and modes. Compatibility is checked only as far as drills and tests need it.
+import { KdrError } from '../../errors.ts'
+import { CANARY_SUBJECT_PREFIX, GLOBAL_SUBJECT, type SchemaReference, type SchemaSet, type SchemaVersion } from '../../model/schema-registry.ts'
+import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
+import { type ProcessLife, sleepVirtual } from './clock.ts'
+import type { SimCluster } from './cluster.ts'
+import { SIM_CLIENT_TIMEOUT_MS } from './kafka-client.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { electRegistryLeader, getSimRegistryUrl, listSimRegistries, refreshRegistryCache, simRegistryError, writeSchemasRecord } from './registry.ts'
+import { isNodeUp, type SimNode } from './state.ts'
+
+const listSubjectVersions = ({ versions }: SchemaSet, subject: string): readonly SchemaVersion[] => versions.filter((version) => version.subject === subject)
+const excludeDeleted = (versions: readonly SchemaVersion[]): readonly SchemaVersion[] => versions.filter(({ deleted }) => !deleted)
+
+const listVersionNumbers = (schemas: SchemaSet, subject: string, deleted: boolean): readonly number[] => {
+  const found = listSubjectVersions(schemas, subject)
+  return (deleted ? found : excludeDeleted(found)).map(({ version }) => version)
+}
+
+const listSubjects = (schemas: SchemaSet, deleted: boolean): readonly string[] => [
+  ...new Set((deleted ? schemas.versions : excludeDeleted(schemas.versions)).map(({ subject }) => subject)),
+]
+
+const listAllVersions = (schemas: SchemaSet, deleted: boolean): readonly Omit<SchemaVersion, 'deleted'>[] =>
+  (deleted ? schemas.versions : excludeDeleted(schemas.versions)).map(({ deleted: _, ...rest }) => rest)
+
+const getVersion = (schemas: SchemaSet, subject: string, version: number): Omit<SchemaVersion, 'deleted'> => {
+  const all = listSubjectVersions(schemas, subject)
+  const found = all.find((each) => each.version === version)
+  if (all.length === 0) throw simRegistryError(40401, `Subject '${subject}' not found.`)
+  if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
+  const { deleted: _, ...rest } = found
+  return rest
+}
+
+interface SimAvroField {
+  readonly name: string
+  readonly type: unknown
+  readonly default?: unknown
+}
+
+const parseAvroFields = (schema: string): readonly SimAvroField[] | null => {
+  const parsed: unknown = JSON.parse(schema)
+  if (typeof parsed !== 'object' || parsed === null || !('fields' in parsed) || !Array.isArray(parsed.fields)) return null
+  return parsed.fields as SimAvroField[]
+}
+
+/** BACKWARD between two records: a field keeps its type, and a new field has a default. */
+const isBackwardCompatible = (reader: string, written: string): boolean => {
+  const [readerFields, writerFields] = [parseAvroFields(reader), parseAvroFields(written)]
+  if (readerFields === null || writerFields === null) return JSON.stringify(JSON.parse(reader)) === JSON.stringify(JSON.parse(written))
+  return readerFields.every((field) => {
+    const same = writerFields.find(({ name }) => name === field.name)
+    return same === undefined ? field.default !== undefined : JSON.stringify(same.type) === JSON.stringify(field.type)
+  })
+}
+
+const isCompatible = (schemas: SchemaSet, subject: string, { schema }: SchemaText): boolean => {
+  const latest = excludeDeleted(listSubjectVersions(schemas, subject)).at(-1)
+  if (latest === undefined) throw simRegistryError(40401, `Subject '${subject}' not found.`)
+  const level = schemas.configs[subject] ?? schemas.configs[GLOBAL_SUBJECT] ?? 'BACKWARD'
+  return level === 'NONE' || isBackwardCompatible(schema, latest.schema)
+}
+
+/** A write, with the leader's memory. Followers forward writes (50003 or 50004 where they cannot). */
+class SimRegistryWrite {
+  readonly #cluster: SimCluster
+  readonly #leader: SimNode
+
+  constructor(cluster: SimCluster) {
+    const leader = electRegistryLeader(cluster)
+    if (leader === null) throw simRegistryError(50004, 'Master not known.')
+    if (!isNodeUp(leader)) throw simRegistryError(50003, 'Error while forwarding the request to the master')
+    this.#cluster = cluster
+    this.#leader = leader
+  }
+
+  get set(): SchemaSet {
+    return refreshRegistryCache(this.#cluster, this.#leader).toSchemaSet()
+  }
+
+  #modeOf(subject: string): string {
+    const { modes } = this.set
+    return modes[subject] ?? modes[GLOBAL_SUBJECT] ?? 'READWRITE'
+  }
+
+  #write(key: object, value: object | null): void {
+    writeSchemasRecord(this.#cluster, this.#leader, key, value)
+  }
+
+  setMode(subject: string | null, mode: string): void {
+    const { versions } = this.set
+    const affected = subject === null ? versions : listSubjectVersions(this.set, subject)
+    if (mode === 'IMPORT' && this.#modeOf(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' && affected.length > 0)
+      throw simRegistryError(42205, 'Cannot import since found existing subjects')
+    this.#write({ keytype: 'MODE', subject, magic: 0 }, { mode })
+  }
+
+  setConfig(subject: string | null, level: string): void {
+    this.#write({ keytype: 'CONFIG', subject, magic: 0 }, { compatibilityLevel: level })
+  }
+
+  #mustExist(references: readonly SchemaReference[]): void {
+    for (const { subject, version } of references) {
+      if (listSubjectVersions(this.set, subject).every((each) => each.version !== version))
+        throw simRegistryError(42201, `No schema reference found for ${subject} ${version}`)
+    }
+  }
+
+  #put({ subject, version, id, type, schema, references, deleted }: SchemaVersion): void {
+    const more = { ...(type === 'AVRO' ? {} : { schemaType: type }), ...(references.length === 0 ? {} : { references }) }
+    this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, { subject, version, id, ...more, schema, deleted })
+  }
+
+  importVersion(version: SchemaVersion): void {
+    if (this.#modeOf(version.subject) !== 'IMPORT') throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
+    this.#mustExist(version.references)
+    this.#put({ ...version, deleted: false })
+  }
+
+  register(subject: string, text: SchemaText): number {
+    if (this.#modeOf(subject) !== 'READWRITE') throw simRegistryError(42205, `Subject ${subject} is in ${this.#modeOf(subject)} mode`)
+    this.#mustExist(text.references)
+    const all = listSubjectVersions(this.set, subject)
+    const same = excludeDeleted(all).find(({ schema }) => schema === text.schema)
+    if (same !== undefined) return same.id
+    const latest = excludeDeleted(all).at(-1)
+    if (latest !== undefined && !isCompatible(this.set, subject, text))
+      throw simRegistryError(409, 'Schema being registered is incompatible with an earlier schema')
+    const known = this.set.versions.find(({ schema }) => schema === text.schema)
+    const id = known?.id ?? refreshRegistryCache(this.#cluster, this.#leader).highestId + 1
+    this.#put({ ...text, subject, version: (all.at(-1)?.version ?? 0) + 1, id, deleted: false })
+    return id
+  }
+
+  #mustBeFree(subject: string, version: number): void {
+    const refers = excludeDeleted(this.set.versions).find(({ references }) => references.some((each) => each.subject === subject && each.version === version))
+    if (refers !== undefined) throw simRegistryError(42206, `One or more references exist to the schema ${subject} ${version}`)
+  }
+
+  deleteVersion(subject: string, version: number): void {
+    this.#mustBeFree(subject, version)
+    const found = listSubjectVersions(this.set, subject).find((each) => each.version === version)
+    if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
+    this.#put({ ...found, deleted: true })
+  }
+
+  /** Deletes the subject permanently. */
+  remove(subject: string): void {
+    const { configs } = this.set
+    if (configs[subject] !== undefined) this.#write({ keytype: 'CONFIG', subject, magic: 0 }, null)
+    const all = listSubjectVersions(this.set, subject)
+    if (all.length === 0) return
+    for (const { version } of all) this.#mustBeFree(subject, version)
+    this.#write({ keytype: 'DELETE_SUBJECT', subject, magic: 0 }, { subject, version: all.at(-1)?.version ?? 0 })
+    for (const { version } of all) this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, null)
+  }
+}
+
+/** The instance that answers at this URL. Throws a client's error if there is none. */
+const connectToRegistry = async (cluster: SimCluster, url: string, signal: AbortSignal): Promise<SimNode> => {
+  const node = listSimRegistries(cluster).find((candidate) => getSimRegistryUrl(candidate) === url)
+  if (node?.state === 'paused') {
+    await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+    throw new KdrError(`${url} did not answer in time`, { code: 'registry-silent' })
+  }
+  if (node !== undefined && isNodeUp(node)) return node
+  throw new KdrError(`${url} cannot be reached: connect ECONNREFUSED`, { code: 'registry-unreachable' })
+}
+
+export const createSimRegistryReader = (cluster: SimCluster, call: SimPortCall): SchemaRegistryReader => {
+  const read = <T>(name: string, url: string, signal: AbortSignal, answer: (schemas: SchemaSet) => T): Promise<T> =>
+    call(`registry.${name}`, signal, async () => answer(refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal)).toSchemaSet()))
+  return {
+    subjects: (url, { deleted }, signal) => read('subjects', url, signal, (schemas) => listSubjects(schemas, deleted)),
+    list: (url, { deleted }, signal) => read('list', url, signal, (schemas) => listAllVersions(schemas, deleted)),
+    versions: (url, subject, { deleted }, signal) => read('versions', url, signal, (schemas) => listVersionNumbers(schemas, subject, deleted)),
+    schema: (url, subject, version, signal) => read('schema', url, signal, (schemas) => getVersion(schemas, subject, version)),
+    byId: (url, id, signal) =>
+      read('byId', url, signal, ({ versions }) => {
+        const found = versions.find((version) => version.id === id)
+        return found === undefined ? null : { type: found.type, schema: found.schema, references: found.references }
+      }),
+    config: (url, subject, signal) =>
+      read('config', url, signal, ({ configs }) => configs[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'BACKWARD' : null)),
+    mode: (url, subject, signal) => read('mode', url, signal, ({ modes }) => modes[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'READWRITE' : null)),
+    compatible: (url, subject, schema, signal) => read('compatible', url, signal, (schemas) => isCompatible(schemas, subject, schema)),
+  }
+}
+
+const assertCanarySubject = (subject: string): void => {
+  if (!subject.startsWith(CANARY_SUBJECT_PREFIX)) throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
+}
+
+export const createSimRegistryWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): SchemaRegistryWriter & SchemaRegistryProbe => {
+  const write = <T>(name: string, url: string, signal: AbortSignal, what: string, change: (leader: SimRegistryWrite) => T): Promise<T> =>
+    call(`registry.${name}`, signal, async () => {
+      await connectToRegistry(cluster, url, signal)
+      const result = change(new SimRegistryWrite(cluster))
+      cluster.recordEffect('kdr', life.number, 'registry', what)
+      return result
+    })
+  return {
+    setMode: (url, subject, mode, signal) => write('setMode', url, signal, `mode ${mode}`, (leader) => leader.setMode(subject, mode)),
+    setConfig: (url, subject, level, signal) => write('setConfig', url, signal, `config ${subject ?? ''}`, (leader) => leader.setConfig(subject, level)),
+    importVersion: (url, version, signal) =>
+      write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) => leader.importVersion(version)),
+    deleteVersion: (url, subject, version, signal) =>
+      write('deleteVersion', url, signal, `delete ${subject} ${version}`, (leader) => leader.deleteVersion(subject, version)),
+    register: async (url, subject, schema, signal) => {
+      assertCanarySubject(subject)
+      return write('register', url, signal, `register ${subject}`, (leader) => leader.register(subject, schema))
+    },
+    configure: async (url, subject, level, signal) => {
+      assertCanarySubject(subject)
+      return write('configure', url, signal, `config ${subject}`, (leader) => leader.setConfig(subject, level))
+    },
+    remove: async (url, subject, signal) => {
+      assertCanarySubject(subject)
+      return write('remove', url, signal, `remove ${subject}`, (leader) => leader.remove(subject))
+    },
+  }
+}

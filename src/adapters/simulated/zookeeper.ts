@@ -1,0 +1,291 @@
+// ZooKeeper in the simulated cluster: the znodes that Kafka writes, four-letter words, sessions that read znodes while
+// a majority serves, and snapshot files.
+import { KdrError } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
+import type { ZNode, ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
+import { sleepVirtual } from './clock.ts'
+import type { SimCluster } from './cluster.ts'
+import { SIM_CLIENT_TIMEOUT_MS } from './kafka-client.ts'
+import type { SimPortCall } from './misbehaviour.ts'
+import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
+
+type SimZnode = { readonly data: string; readonly czxid: bigint; readonly version?: number } | { readonly children: readonly string[] }
+
+const STATIC_ZNODES: Readonly<Record<string, readonly string[]>> = {
+  '/': [
+    'admin',
+    'brokers',
+    'cluster',
+    'config',
+    'consumers',
+    'controller',
+    'controller_epoch',
+    'feature',
+    'isr_change_notification',
+    'latest_producer_id_block',
+    'log_dir_event_notification',
+    'zookeeper',
+  ],
+  '/brokers': ['ids', 'seqid', 'topics'],
+  '/cluster': ['id'],
+  '/admin': ['delete_topics'],
+  '/admin/delete_topics': [],
+}
+
+const buildBrokerZnode = (cluster: SimCluster, id: number): SimZnode | null => {
+  const registration = cluster.registrations.get(id)
+  const node = cluster.broker(id)
+  if (registration === undefined || node === undefined) return null
+  const address = getAdvertisedAddress(node)
+  const { rack } = node
+  const [host, port] = address.split(':')
+  const data = {
+    features: {},
+    listener_security_protocol_map: { PLAINTEXT: 'PLAINTEXT' },
+    endpoints: [`PLAINTEXT://${address}`],
+    jmx_port: -1,
+    port: Number(port),
+    host,
+    version: 5,
+    timestamp: String(registration.since),
+    ...(rack === null ? {} : { rack }),
+  }
+  return { data: JSON.stringify(data), czxid: registration.czxid }
+}
+
+const buildControllerZnode = (cluster: SimCluster): SimZnode | null =>
+  cluster.controller === null
+    ? null
+    : {
+        data: JSON.stringify({ version: 2, brokerid: cluster.controller, timestamp: String(cluster.now), kraftControllerEpoch: -1 }),
+        czxid: BigInt(cluster.controllerEpoch),
+      }
+
+const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode | null => {
+  const [name, folder, index, leaf] = rest
+  const topic = cluster.topics.get(name ?? '')
+  if (topic === undefined) return null
+  if (folder === undefined) {
+    const partitions = Object.fromEntries(topic.partitions.map((partition) => [partition.index, partition.replicas]))
+    return { data: JSON.stringify({ removing_replicas: {}, partitions, topic_id: topic.id, adding_replicas: {}, version: 3 }), czxid: topic.czxid }
+  }
+  if (folder !== 'partitions') return null
+  if (index === undefined) return { children: topic.partitions.map((partition) => String(partition.index)) }
+  const partition = topic.partitions[Number(index)]
+  if (partition === undefined) return null
+  if (leaf === undefined) return { children: ['state'] }
+  if (leaf !== 'state') return null
+  const old = cluster.ensemble.epoch > 1 ? cluster.misbehaviour.getStaleEpochs(topic.name, partition.index) : 0
+  const leaderEpoch = Math.max(0, partition.epoch - old)
+  const state = { controller_epoch: cluster.controllerEpoch, leader: partition.leader, version: 1, leader_epoch: leaderEpoch, isr: partition.isr }
+  return { data: JSON.stringify(state), czxid: topic.czxid, version: partition.version }
+}
+
+const listConfigZnode = (cluster: SimCluster, name: string): readonly string[] =>
+  (cluster.getBrokerConfigs(name)?.size ?? 0) === 0 ? [] : [name === '' ? '<default>' : name]
+
+/** kafka.zk.ConfigEntityZNode: only overrides; `<default>` is the brokers' dynamic default. */
+const buildConfigZnode = (cluster: SimCluster, kind: string | undefined, [name = '']: readonly string[]): SimZnode | null => {
+  const configs = kind === 'topics' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name === '<default>' ? '' : name)
+  if (configs === undefined || (kind === 'brokers' && configs.size === 0)) return null
+  return { data: JSON.stringify({ version: 1, config: Object.fromEntries(configs) }), czxid: 0x100000020n }
+}
+
+const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
+  const [first, second, ...rest] = path.split('/').filter((part) => part !== '')
+  const folder = STATIC_ZNODES[path]
+  const { emptied, keepsId } = cluster.ensemble
+  if (emptied && !(keepsId && path.startsWith('/cluster'))) return path === '/' ? { children: [...(keepsId ? ['cluster'] : []), 'zookeeper'] } : null
+  if (folder !== undefined) return { children: folder }
+  if (path === '/cluster/id') return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
+  if (path === '/controller') return buildControllerZnode(cluster)
+  if (path === '/controller_epoch') return { data: String(cluster.controllerEpoch), czxid: 0x100000019n, version: cluster.controllerEpoch }
+  if (path === '/config/brokers') return { children: ['', ...cluster.brokers.map(({ id }) => `${id}`)].flatMap((name) => listConfigZnode(cluster, name)) }
+  if (first === 'config') return buildConfigZnode(cluster, second, rest)
+  if (first !== 'brokers') return null
+  if (second === 'ids')
+    return rest.length === 0 ? { children: [...cluster.registrations.keys()].sort().map(String) } : buildBrokerZnode(cluster, Number(rest[0]))
+  if (second === 'topics') return rest.length === 0 ? { children: [...cluster.topics.keys()] } : buildTopicZnode(cluster, rest)
+  return null
+}
+
+const NOT_SERVING_RESPONSE = 'This ZooKeeper instance is not currently serving requests\n'
+/** The last transaction of every server that has data. */
+export const SIM_LAST_ZXID = '0x10000006e'
+const ZOOKEEPER_VERSION = '3.6.4--d65253dcf68e9097c6e95a126463fd5fdeb4521c, built on 12/18/2022 18:10 GMT'
+
+const getServerMode = ({ ensemble }: SimCluster, node: SimNode): string => {
+  if (node.observer) return 'observer'
+  return ensemble.nodes.length === 1 ? 'standalone' : ensemble.leader === node.id ? 'leader' : 'follower'
+}
+
+const formatSrvr = (cluster: SimCluster, node: SimNode): string =>
+  [
+    `Zookeeper version: ${ZOOKEEPER_VERSION}`,
+    'Latency min/avg/max: 0/0.6/21',
+    'Received: 1204',
+    'Sent: 1215',
+    'Connections: 3',
+    'Outstanding: 0',
+    `Zxid: ${SIM_LAST_ZXID}`,
+    `Mode: ${getServerMode(cluster, node)}`,
+    'Node count: 152',
+    '',
+  ].join('\n')
+
+const formatMntr = (cluster: SimCluster, node: SimNode): string => {
+  const mode = getServerMode(cluster, node)
+  const followers = cluster.ensemble.voters.filter((other) => other !== node && cluster.ensemble.serves(other)).length
+  const lines = [`zk_version\t${ZOOKEEPER_VERSION}`, `zk_server_state\t${mode}`, 'zk_znode_count\t152', 'zk_ephemerals_count\t4']
+  if (mode === 'leader') lines.push(`zk_synced_followers\t${followers}.0`, `zk_followers\t${followers}`)
+  return `${lines.join('\n')}\n`
+}
+
+const answerFourLetterWord = async (cluster: SimCluster, word: string, server: string, signal: AbortSignal): Promise<Known<string>> => {
+  const by = `${word} from ${server}`
+  const node = cluster.ensemble.nodes.find((candidate) => candidate.address === server)
+  if (node?.state === 'paused') {
+    await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal).catch(() => undefined)
+    return unknown('no answer in time', by)
+  }
+  if (node === undefined || !isNodeUp(node)) return unknown(`connect ECONNREFUSED ${server}`, by)
+  if (!cluster.fourLetterWords.includes(word)) return known(`${word} is not executed because it is not in the whitelist.\n`, by)
+  if (word === 'ruok') return known('imok', by)
+  if (!cluster.ensemble.serves(node)) return known(NOT_SERVING_RESPONSE, by)
+  return known(word === 'srvr' ? formatSrvr(cluster, node) : formatMntr(cluster, node), by)
+}
+
+/** A client finds a session only where a majority serves. */
+const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise<void> => {
+  if (cluster.ensemble.serving) return
+  await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+  if (!cluster.ensemble.serving) throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: 'see kdr diagnose' })
+}
+
+const toZNode = (node: SimZnode): ZNode =>
+  'children' in node
+    ? { data: Buffer.alloc(0), czxid: 0x100000005n, version: 0 }
+    : { data: Buffer.from(node.data), czxid: node.czxid, version: node.version ?? 0 }
+
+/** In the format of all servers from 3.5 on (QuorumMaj.toString). */
+const buildEnsembleConfig = ({ ensemble }: SimCluster): SimZnode => {
+  const servers = ensemble.nodes.map(({ id, address, observer }) => `server.${id}=127.0.0.1:2888:3888:${observer ? 'observer' : 'participant'};${address}`)
+  return { data: [...servers, 'version=0'].join('\n'), czxid: 0n }
+}
+
+/** By its full path: znodes that are not Kafka's are outside its chroot. */
+const findZnode = (cluster: SimCluster, path: string): SimZnode | null => {
+  const { chroot } = cluster
+  if (path === '/zookeeper') return { children: ['config', 'quota'] }
+  if (path === '/zookeeper/config') return buildEnsembleConfig(cluster)
+  if (path === chroot || path.startsWith(`${chroot}/`)) return findKafkaZnode(cluster, path.slice(chroot.length) || '/')
+  if (path === '/') return { children: [...(cluster.ensemble.emptied && !cluster.ensemble.keepsId ? [] : [chroot.slice(1)]), 'zookeeper'] }
+  return null
+}
+
+const createZnodeReader = (cluster: SimCluster, call: SimPortCall, getChroot: () => string): ZNodeReader => {
+  const read = async (path: string, signal: AbortSignal): Promise<SimZnode | null> => {
+    await waitForSession(cluster, signal)
+    return findZnode(cluster, path === '/' ? getChroot() || '/' : `${getChroot()}${path}`)
+  }
+  return {
+    get: (path, signal) =>
+      call('coordination.get', signal, async () => {
+        const node = await read(path, signal)
+        return node === null ? null : toZNode(node)
+      }),
+    children: (path, signal) =>
+      call('coordination.children', signal, async () => {
+        const node = await read(path, signal)
+        return node === null ? null : 'children' in node ? node.children : path.startsWith('/brokers/topics/') ? ['partitions'] : []
+      }),
+  }
+}
+
+export const createSimZooKeeperReader = (cluster: SimCluster, call: SimPortCall): ZooKeeperReader => {
+  let chroot: string | null = null
+  return {
+    fourLetterWord: (word, servers, signal) =>
+      call(`coordination.${word}`, signal, async () => {
+        const answers = await Promise.all(
+          servers.map(async (server): Promise<readonly [string, Known<string>]> => [server, await answerFourLetterWord(cluster, word, server, signal)]),
+        )
+        return new Map(answers)
+      }),
+    ...createZnodeReader(cluster, call, () => chroot ?? ''),
+    ensemble: {
+      ...createZnodeReader(cluster, call, () => ''),
+      get chroot() {
+        return chroot
+      },
+      setChroot: (found) => {
+        chroot = found
+      },
+    },
+    close: async () => undefined,
+  }
+}
+
+// Writes the simulated ZooKeeper data as a real snapshot file (FileSnap), and reads it back. So a test
+// that copies a disk, keeps the copy and restores it uses real bytes.
+
+/** The simulation has only one last transaction. */
+export const SIM_SNAPSHOT_FILE = `snapshot.${SIM_LAST_ZXID.slice(2)}`
+
+const encodeInt32 = (value: number): Buffer => {
+  const buffer = Buffer.alloc(4)
+  buffer.writeInt32BE(value)
+  return buffer
+}
+const encodeBuffer = (content: Buffer): Buffer => Buffer.concat([encodeInt32(content.length), content])
+const encodeString = (value: string): Buffer => encodeBuffer(Buffer.from(value, 'utf8'))
+
+/** A header, no sessions, no ACLs, each znode with an empty stat, the path that ends them, and a checksum. */
+const encodeSnapshot = (nodes: readonly (readonly [path: string, data: Buffer])[]): Buffer => {
+  const tree = Buffer.concat([
+    Buffer.from('ZKSN'),
+    encodeInt32(2),
+    Buffer.alloc(8),
+    encodeInt32(0),
+    encodeInt32(0),
+    ...nodes.flatMap(([path, data]) => [encodeString(path), encodeBuffer(data), Buffer.alloc(68)]),
+    encodeString('/'),
+  ])
+  const sum = Buffer.alloc(8)
+  sum.writeBigInt64BE(BigInt(adler32(tree)))
+  return Buffer.concat([tree, sum, encodeString('/')])
+}
+
+const listSnapshotPaths = (cluster: SimCluster): readonly string[] => [
+  '/cluster/id',
+  '/controller_epoch',
+  ...[...cluster.topics.values()].flatMap(({ name, partitions }) => [
+    `/brokers/topics/${name}`,
+    `/config/topics/${name}`,
+    ...partitions.map(({ index }) => `/brokers/topics/${name}/partitions/${index}/state`),
+  ]),
+]
+
+export const buildSimSnapshot = (cluster: SimCluster): Buffer =>
+  encodeSnapshot([
+    ['', Buffer.alloc(0)],
+    ...listSnapshotPaths(cluster).flatMap((path): [string, Buffer][] => {
+      const node = findKafkaZnode(cluster, path)
+      return node === null || 'children' in node ? [] : [[`${cluster.chroot}${path}`, Buffer.from(node.data)]]
+    }),
+  ])
+
+/** Restores the state of the copy. Topics that the copy does not have no longer exist. */
+export const restoreSimSnapshot = (cluster: SimCluster, files: readonly ZooKeeperFile[]): void => {
+  const data = selectChroot(replayZooKeeperFiles(files).data, cluster.chroot)
+  for (const [name, topic] of cluster.topics) {
+    if (!data.has(`/brokers/topics/${name}`)) cluster.topics.delete(name)
+    for (const partition of topic.partitions) {
+      const state = data.get(`/brokers/topics/${name}/partitions/${partition.index}/state`)
+      if (state === undefined) continue
+      const { leader, leader_epoch: epoch, isr } = JSON.parse(state.toString()) as { leader: number; leader_epoch: number; isr: number[] }
+      Object.assign(partition, { leader, epoch, isr })
+    }
+  }
+}

@@ -1,0 +1,237 @@
+// Reads files that the operator has named: texts, and copies of a ZooKeeper server's data directory.
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { createGunzip } from 'node:zlib'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { MAX_ZK_COPY_BYTES, MAX_ZK_SNAPSHOT_BYTES, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
+import type { InputFileReader } from '../../ports/world.ts'
+import { formatBytes } from '../../units.ts'
+import { type ChunkCollector, readTarEntries } from './tar.ts'
+
+// Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB of zeros.
+
+/** How many bytes may still be kept, for all files together. */
+interface CopyMemoryBudget {
+  left: number
+}
+
+/** The caller may try again with fewer files. */
+class CopyTooLargeError extends KdrError {
+  constructor() {
+    super(`the copy is larger than ${formatBytes(MAX_ZK_COPY_BYTES)}, too much to keep in memory`, {
+      code: 'copy-too-large',
+      exit: 'usage',
+      hint: 'copy the newest snapshot and all later logs into a folder, and name that folder',
+    })
+  }
+}
+
+const chargeBudget = (budget: CopyMemoryBudget, bytes: number): void => {
+  budget.left -= bytes
+  if (budget.left < 0) throw new CopyTooLargeError()
+}
+
+const ZEROS = Buffer.alloc(1 << 20)
+
+/** Leaves out the zeros at the end: the last entry ends with a byte that is not zero (`EOR`, 0x42). */
+const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
+  const parts: Buffer[] = []
+  let zeros = 0
+  const append = (part: Buffer): void => {
+    chargeBudget(budget, part.length)
+    parts.push(part)
+  }
+  const add = (part: Buffer): void => {
+    let end = part.equals(ZEROS.subarray(0, part.length)) ? 0 : part.length
+    while (part[end - 1] === 0) end -= 1
+    if (end > 0) {
+      for (; zeros > 0; zeros -= Math.min(zeros, ZEROS.length)) append(ZEROS.subarray(0, zeros))
+      // A copy, because the caller reuses its memory.
+      append(Buffer.from(part.subarray(0, end)))
+    }
+    zeros += part.length - end
+  }
+  return { add, finish: () => Buffer.concat(parts) }
+}
+
+const createSnapshotCollector = (name: string, size: number, budget: CopyMemoryBudget): ChunkCollector => {
+  if (size > MAX_ZK_SNAPSHOT_BYTES)
+    throw new KdrError(`${name} has ${formatBytes(size)}, but a snapshot has at most ${formatBytes(MAX_ZK_SNAPSHOT_BYTES)}`, {
+      code: 'bad-snapshot',
+      exit: 'usage',
+    })
+  chargeBudget(budget, size)
+  const content = Buffer.allocUnsafe(size)
+  let at = 0
+  const add = (part: Buffer): void => {
+    if (at + part.length > size) throw new Error('the file grew while kdr read it')
+    at += part.copy(content, at)
+  }
+  return { add, finish: () => content.subarray(0, at) }
+}
+
+/** `name` as the server named the file, `size` as announced. Throws `copy-too-large`. */
+const createFileCollector = (name: string, size: number, budget: CopyMemoryBudget): ChunkCollector =>
+  name.startsWith('log.') ? createLogCollector(budget) : createSnapshotCollector(name, size, budget)
+
+// Reads copies of a ZooKeeper server's data directory into memory, because a run compares and places them as a whole.
+
+const unreadableFileError = (path: string, cause: unknown): KdrError =>
+  new KdrError(`cannot read ${path}: ${errorMessage(cause)}`, { code: 'file-unreadable', exit: 'usage', cause })
+
+/** Files that ZooKeeper writes into `version-2` (FileTxnSnapLog, QuorumPeer). */
+const ZOOKEEPER_FILE_PATTERN = /^(?:(?:snapshot\.([0-9a-f]+)(?:\.(?:gz|snappy))?)|(?:log\.([0-9a-f]+))|acceptedEpoch|currentEpoch)$/
+
+/** null: skip the content. */
+type ChooseCollector = (name: string, size: number) => ChunkCollector | null
+
+const readIntoCollector = async (file: FileHandle, collector: ChunkCollector): Promise<Buffer> => {
+  const buffer = Buffer.allocUnsafe(1 << 20)
+  for (;;) {
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, null)
+    if (bytesRead === 0) return collector.finish()
+    collector.add(buffer.subarray(0, bytesRead))
+  }
+}
+
+async function* readFolderFiles(path: string, chooseCollector: ChooseCollector): AsyncGenerator<ZooKeeperFile> {
+  const folder = (await readdir(path)).includes('version-2') ? join(path, 'version-2') : path
+  for (const name of await readdir(folder)) {
+    if (!ZOOKEEPER_FILE_PATTERN.test(name)) continue
+    const file = await open(join(folder, name))
+    try {
+      const collector = chooseCollector(name, (await file.stat()).size)
+      yield { name, content: collector === null ? Buffer.alloc(0) : await readIntoCollector(file, collector) }
+    } finally {
+      await file.close()
+    }
+  }
+}
+
+const getBaseName = (path: string): string => path.split('/').at(-1) ?? ''
+
+async function* readTarFiles(path: string, chooseCollector: ChooseCollector): AsyncGenerator<ZooKeeperFile> {
+  // pipe does not pass errors on, so this does.
+  const file = createReadStream(path)
+  const gunzip = createGunzip()
+  file.on('error', (error) => gunzip.destroy(error)).pipe(gunzip)
+  const own: ChooseCollector = (name, size) => (ZOOKEEPER_FILE_PATTERN.test(getBaseName(name)) ? chooseCollector(getBaseName(name), size) : null)
+  for await (const { name, folder, content } of readTarEntries(gunzip, { gather: own, whole: true }))
+    if (!folder && ZOOKEEPER_FILE_PATTERN.test(getBaseName(name))) yield { name: getBaseName(name), content }
+}
+
+const readAllFiles = async (paths: readonly string[], chooseCollector: ChooseCollector): Promise<readonly ZooKeeperFile[]> => {
+  const files: ZooKeeperFile[] = []
+  for (const path of paths) {
+    try {
+      for await (const file of ((await stat(path)).isDirectory() ? readFolderFiles : readTarFiles)(path, chooseCollector)) files.push(file)
+    } catch (cause) {
+      throw cause instanceof KdrError ? cause : unreadableFileError(path, cause)
+    }
+  }
+  return files
+}
+
+/** A server tries older snapshots if it cannot read the newest. A purge keeps at least this many (autopurge.snapRetainCount). */
+const SNAPSHOTS_TO_KEEP = 3
+
+/** From these names, the files that a server reads at its start: the newest snapshots and the logs since the oldest of them. */
+const selectNeededFiles = (names: readonly string[]): ReadonlySet<string> => {
+  const numbered = (group: 1 | 2) =>
+    names
+      .flatMap((name) => {
+        const hex = ZOOKEEPER_FILE_PATTERN.exec(name)?.[group]
+        return hex === undefined ? [] : [{ name, zxid: BigInt(`0x${hex}`) }]
+      })
+      .sort((one, other) => (one.zxid > other.zxid ? -1 : 1))
+  const snapshots = numbered(1).slice(0, SNAPSHOTS_TO_KEEP)
+  const logs = numbered(2)
+  const before = logs.findIndex(({ zxid }) => zxid <= (snapshots.at(-1)?.zxid ?? 0n))
+  const kept = [...snapshots, ...(before < 0 ? logs : logs.slice(0, before + 1))]
+  return new Set([...kept.map(({ name }) => name), 'acceptedEpoch', 'currentEpoch'])
+}
+
+/** All files; of a directory that is too large, only what a server needs. Throws `file-unreadable`, `copy-too-large`. */
+const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly ZooKeeperFile[]> => {
+  const withinBudget =
+    (budget: CopyMemoryBudget, isWanted: (name: string) => boolean): ChooseCollector =>
+    (name, size) =>
+      isWanted(name) ? createFileCollector(name, size, budget) : null
+  try {
+    return await readAllFiles(
+      paths,
+      withinBudget({ left: MAX_ZK_COPY_BYTES }, () => true),
+    )
+  } catch (error) {
+    if (!(error instanceof CopyTooLargeError)) throw error
+  }
+  const needed = selectNeededFiles((await readAllFiles(paths, () => null)).map(({ name }) => name))
+  return (
+    await readAllFiles(
+      paths,
+      withinBudget({ left: MAX_ZK_COPY_BYTES }, (name) => needed.has(name)),
+    )
+  ).filter(({ name }) => needed.has(name))
+}
+
+const hashSha256 = (text: string): string => createHash('sha256').update(text).digest('hex')
+
+const findDuplicateName = (files: readonly ZooKeeperFile[]): string | undefined => {
+  const seen = new Set<string>()
+  return files.find(({ name }) => seen.size === seen.add(name).size)?.name
+}
+
+export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (paths) => {
+  const files = await readZooKeeperFiles(paths)
+  const duplicate = findDuplicateName(files)
+  if (duplicate !== undefined)
+    throw new KdrError(`${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`, {
+      code: 'bad-snapshot',
+      exit: 'usage',
+      hint: "name only one node's copy, the newest",
+    })
+  const sorted = [...files].sort((a, b) => (a.name < b.name ? -1 : 1))
+  const hash = createHash('sha256')
+  for (const { name, content } of sorted) hash.update(`${name} ${content.length}\n`).update(content)
+  return { files: sorted, sha256: hash.digest('hex') }
+}
+
+/** V8's limit for a string. */
+const MAX_FILE_BYTES = (512 << 20) - 24
+const fileTooLargeError = (): RangeError => new RangeError(`it has more than ${formatBytes(MAX_FILE_BYTES)}`)
+
+/** A device or pipe has no size, so this also stops reading at the limit. Throws `file-unreadable`. */
+const readFileBytes = async (path: string): Promise<Buffer> => {
+  try {
+    if ((await stat(path)).size > MAX_FILE_BYTES) throw fileTooLargeError()
+    const parts: Buffer[] = []
+    let length = 0
+    for await (const part of createReadStream(path, { end: MAX_FILE_BYTES }) as AsyncIterable<Buffer>) {
+      parts.push(part)
+      length += part.length
+    }
+    if (length > MAX_FILE_BYTES) throw fileTooLargeError()
+    return Buffer.concat(parts)
+  } catch (cause) {
+    throw unreadableFileError(path, cause)
+  }
+}
+
+/** Without a byte-order mark. A text in another encoding would become another text: it is refused. Throws `file-unreadable`. */
+const readFileText = async (path: string): Promise<string> => {
+  const bytes = await readFileBytes(path)
+  try {
+    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
+  } catch {
+    throw unreadableFileError(path, new Error('it is not UTF-8: save it in that encoding'))
+  }
+}
+
+export const createFileReader = (): InputFileReader & { readonly bytes: typeof readFileBytes } => ({
+  bytes: readFileBytes,
+  read: readFileText,
+  digest: async (text) => hashSha256(text),
+  readZooKeeperFiles: readZooKeeperCopy,
+})

@@ -1,0 +1,29 @@
+// Identifies the process of this kdr, and checks whether the process of another kdr is gone.
+import { readFileSync, readlinkSync } from 'node:fs'
+import type { ProcessIdentity, ProcessLiveness } from '../../ports/workers.ts'
+import { getLocalActor, readProcessStart } from './actor.ts'
+
+const readOrEmpty = (read: () => string): string => {
+  try {
+    return read().trim()
+  } catch {
+    return ''
+  }
+}
+
+const readOwnProcessMark = (): ProcessIdentity => ({
+  ...getLocalActor(),
+  machine: readOrEmpty(() => readFileSync('/etc/machine-id', 'utf8')),
+  namespace: readOrEmpty(() => readlinkSync('/proc/self/ns/pid')),
+  boot: readOrEmpty(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')),
+  processStart: readProcessStart(process.pid) ?? 'unknown',
+})
+
+const isProcessGone = (other: ProcessIdentity): boolean => {
+  const mine = readOwnProcessMark()
+  if (other.host !== mine.host || other.machine !== mine.machine) return false
+  if (other.boot !== mine.boot) return other.machine !== ''
+  return other.namespace === mine.namespace && readProcessStart(other.pid) !== other.processStart
+}
+
+export const openSystemProcesses = (): ProcessLiveness => ({ own: readOwnProcessMark(), isGone: isProcessGone })

@@ -1,0 +1,121 @@
+// Writing to kdr's state folder: checks its free space, explains why it cannot be written and suggests another one, and
+// replaces small files atomically. When a broker's disk is full, kdr's own folder is often on it, too.
+import fs, { closeSync, fsyncSync, openSync, renameSync, writeSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { basename, dirname, join } from 'node:path'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { formatBytes } from '../../units.ts'
+
+const UNWRITABLE_REASONS: Readonly<Record<string, string>> = {
+  ENOSPC: 'is full',
+  EDQUOT: 'is full: the quota is used up',
+  EROFS: 'is read-only',
+  EACCES: 'is not writable for this user',
+  EPERM: 'is not writable for this user',
+}
+
+const getErrnoCode = (error: unknown): string => (error instanceof Error && 'code' in error ? String(error.code) : '')
+
+/** For example `is full`; null for errors that are not about space or permission. */
+export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_REASONS[getErrnoCode(error)] ?? null
+
+const findExistingAncestor = (path: string): string => (fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path)))
+
+/** Magic numbers of statfs(2): tmpfs and ramfs. */
+const IN_MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
+
+/** Whether the path is on a file system in memory, which is lost at a reboot. */
+export const isOnMemoryFileSystem = (path: string): boolean => {
+  try {
+    return process.platform === 'linux' && IN_MEMORY_FS_TYPES.has(fs.statfsSync(findExistingAncestor(path)).type)
+  } catch {
+    return false
+  }
+}
+
+const MIN_FREE_BYTES = 64 * 1024 ** 2
+
+/** A durable folder with free space on another file system than `root`; null where there is none. */
+const findOtherDisk = (root: string): string | null => {
+  const here = fs.statSync(findExistingAncestor(root)).dev
+  const fits = (path: string): boolean => {
+    try {
+      fs.accessSync(path, fs.constants.W_OK | fs.constants.X_OK)
+      const { bavail, bsize } = fs.statfsSync(path)
+      return fs.statSync(path).dev !== here && bavail * bsize >= MIN_FREE_BYTES && !isOnMemoryFileSystem(path)
+    } catch {
+      return false
+    }
+  }
+  return [join(homedir(), '.local', 'state'), homedir(), '/var/tmp', '/var/lib', '/srv', '/opt', '/tmp', process.cwd()].find(fits) ?? null
+}
+
+/** How to run the same command with another folder. Labs stay where they are. */
+const formatOtherFolderHint = (root: string): string => {
+  const found = findOtherDisk(root)
+  if (found === null) return 'free some space there, or use a folder on another disk: XDG_STATE_HOME=<folder> kdr …'
+  const labs = join(root, 'labs')
+  const keepLabs = fs.existsSync(labs) && fs.readdirSync(labs).length > 0 ? ` KDR_LABS=${labs}` : ''
+  return `free some space there, or continue with a folder on another disk: XDG_STATE_HOME=${join(found, 'kdr-state')}${keepLabs} kdr …`
+}
+
+/** `what`: what the folder was meant to hold, for example "a journal". */
+export const stateFolderError = (root: string, what: string, code: string, error: unknown): KdrError => {
+  const why = describeUnwritable(error)
+  const message = why === null ? `cannot keep ${what} in ${root}: ${errorMessage(error)}` : `the state folder ${root} ${why}: it cannot keep ${what}`
+  return new KdrError(message, { code, hint: formatOtherFolderHint(root), cause: error })
+}
+
+/** The recovery of a single broker writes this much. */
+const JOURNAL_RESERVE_BYTES = 16 * 1024
+
+/** Writes and syncs as many bytes as a journal may need, then removes them. Throws the file system's error. */
+export const probeJournalSpace = (path: string, bytes = JOURNAL_RESERVE_BYTES): void => {
+  const handle = fs.openSync(path, 'a', 0o600)
+  try {
+    for (let at = 0; at < bytes; ) at += fs.writeSync(handle, Buffer.alloc(bytes - at))
+    fs.fsyncSync(handle)
+  } finally {
+    try {
+      fs.ftruncateSync(handle, 0)
+    } finally {
+      fs.closeSync(handle)
+    }
+  }
+}
+
+/** Evidence must not use the space that the journal still needs. Throws like a full disk. */
+export const requireJournalReserve = (path: string, bytes: number): void => {
+  const { bavail, bsize } = fs.statfsSync(path)
+  const free = bavail * bsize
+  if (free < bytes + 2 * JOURNAL_RESERVE_BYTES) throw Object.assign(new Error(`${formatBytes(free)} free, which the journal needs`), { code: 'ENOSPC' })
+}
+
+/** Tests a folder, or the parent in which it would be created, by writing to it; null: there is space for a journal. */
+export const checkStateFolderWritable = (root: string): KdrError | null => {
+  try {
+    const trial = fs.mkdtempSync(join(findExistingAncestor(root), '.kdr-trial-'))
+    try {
+      probeJournalSpace(join(trial, 'journal'))
+    } finally {
+      fs.rmSync(trial, { recursive: true, force: true })
+    }
+    return null
+  } catch (error) {
+    return stateFolderError(root, 'a journal', 'run-store-unwritable', error)
+  }
+}
+
+// Replaces a small file of kdr's own durably and in one step: a reader sees the old file or the new one, never half of it.
+
+export const replaceFileAtomically = (file: string, text: string): void => {
+  const temporary = join(dirname(file), `.${basename(file)}.${process.pid}`)
+  const handle = openSync(temporary, 'w', 0o600)
+  try {
+    writeSync(handle, text)
+    fsyncSync(handle)
+  } finally {
+    closeSync(handle)
+  }
+  renameSync(temporary, file)
+}

@@ -1,0 +1,230 @@
+// ZooKeeper's wire format (jute, from zookeeper.jute of ZooKeeper 3.6), as far as kdr needs it for reading, and request
+// pipelining. Frames have a length and a body. Integers are big-endian. Strings and buffers have their length before
+// them (-1 is null).
+import type { Duplex } from 'node:stream'
+import { KdrError } from '../../errors.ts'
+import { formatDuration, type Millis } from '../../units.ts'
+
+/** ZooDefs.OpCode. */
+const OP_CODES = { getData: 4, sync: 9, getChildren2: 12, auth: 100, sasl: 102, closeSession: -11 } as const
+
+/** KeeperException.Code: the errors that a reader can get. */
+export const ZK_ERROR_NAMES: Readonly<Record<number, string>> = {
+  [-1]: 'SYSTEMERROR',
+  [-4]: 'CONNECTIONLOSS',
+  [-5]: 'MARSHALLINGERROR',
+  [-6]: 'UNIMPLEMENTED',
+  [-8]: 'BADARGUMENTS',
+  [-101]: 'NONODE',
+  [-102]: 'NOAUTH',
+  [-112]: 'SESSIONEXPIRED',
+  [-115]: 'AUTHFAILED',
+  [-124]: 'SESSIONCLOSEDREQUIRESASLAUTH',
+  [-127]: 'THROTTLEDOP',
+}
+export const ZK_NO_NODE = -101
+export const ZK_NO_AUTH = -102
+export const ZK_AUTH_FAILED = -115
+/** The server requires a login (enforce.auth.enabled, sessionRequireClientSASLAuth), and closes the connection. */
+export const ZK_LOGIN_REQUIRED = -124
+
+/** A server never sends more than its jute.maxbuffer, 1 MiB by default. A longer frame does not come from ZooKeeper. */
+const MAX_FRAME_BYTES = 64 << 20
+
+const encodeInt32 = (value: number): Buffer => {
+  const buffer = Buffer.alloc(4)
+  buffer.writeInt32BE(value)
+  return buffer
+}
+
+const encodeString = (value: string): Buffer => {
+  const bytes = Buffer.from(value, 'utf8')
+  return Buffer.concat([encodeInt32(bytes.length), bytes])
+}
+
+const encodeFrame = (...parts: readonly Buffer[]): Buffer => {
+  const body = Buffer.concat(parts)
+  return Buffer.concat([encodeInt32(body.length), body])
+}
+
+/** ConnectRequest: protocol 0, a new session without a password, not read-only, so that a server without a quorum refuses. */
+export const encodeConnectRequest = (timeout: number): Buffer =>
+  encodeFrame(encodeInt32(0), Buffer.alloc(8), encodeInt32(timeout), Buffer.alloc(8), encodeInt32(16), Buffer.alloc(16), Buffer.from([0]))
+
+/** RequestHeader and path, without a watch. */
+export const encodeGetDataRequest = (xid: number, path: string): Buffer =>
+  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.getData), encodeString(path), Buffer.from([0]))
+export const encodeGetChildrenRequest = (xid: number, path: string): Buffer =>
+  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.getChildren2), encodeString(path), Buffer.from([0]))
+export const encodeSyncRequest = (xid: number): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.sync), encodeString('/'))
+export const encodeCloseRequest = (xid: number): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.closeSession))
+
+/** AuthPacket of type 0. */
+export const encodeAddAuthRequest = (xid: number, scheme: string, auth: string): Buffer =>
+  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.auth), encodeInt32(0), encodeString(scheme), encodeString(auth))
+/** GetSASLRequest. The server knows the mechanism. */
+export const encodeZkSaslRequest = (xid: number, token: string): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.sasl), encodeString(token))
+
+/** Reads one frame's body from its beginning. Throws RangeError past its end. */
+export class JuteReader {
+  readonly #body: Buffer
+  #at = 0
+
+  constructor(body: Buffer) {
+    this.#body = body
+  }
+
+  int32(): number {
+    this.#at += 4
+    return this.#body.readInt32BE(this.#at - 4)
+  }
+
+  int64(): bigint {
+    this.#at += 8
+    return this.#body.readBigInt64BE(this.#at - 8)
+  }
+
+  /** Returns a null buffer as an empty one: in both cases the znode has no data. */
+  buffer(): Buffer {
+    const length = this.int32()
+    if (length < 0) return Buffer.alloc(0)
+    if (this.#at + length > this.#body.length) throw new RangeError(`a field of ${length} bytes goes past the end of its frame`)
+    this.#at += length
+    return Buffer.from(this.#body.subarray(this.#at - length, this.#at))
+  }
+
+  strings(): readonly string[] {
+    const count = Math.max(0, this.int32())
+    // Each string has at least its length field. A larger count is no real list, and would only use up memory.
+    if (count * 4 > this.#body.length - this.#at) throw new RangeError(`a list of ${count} goes past the end of its frame`)
+    return Array.from({ length: count }, () => this.buffer().toString('utf8'))
+  }
+}
+
+/** ConnectResponse; session 0 means that the server refused. */
+export const readConnectResponse = (body: Buffer): { readonly timeout: number; readonly session: bigint } => {
+  const reader = new JuteReader(body)
+  reader.int32()
+  return { timeout: reader.int32(), session: reader.int64() }
+}
+
+export const readReplyHeader = (reader: JuteReader): { readonly xid: number; readonly zxid: bigint; readonly error: number } => ({
+  xid: reader.int32(),
+  zxid: reader.int64(),
+  error: reader.int32(),
+})
+
+/** GetDataResponse: the data, then Stat, which begins with czxid, mzxid, ctime, mtime, version. */
+export const readGetDataResponse = (reader: JuteReader): { readonly data: Buffer; readonly czxid: bigint; readonly version: number } => {
+  const data = reader.buffer()
+  const czxid = reader.int64()
+  for (let skipped = 0; skipped < 3; skipped += 1) reader.int64()
+  return { data, czxid, version: reader.int32() }
+}
+
+/** Cuts a stream into frame bodies. Throws RangeError for a length that no server sends. */
+export const createJuteFrameSplitter = (): ((chunk: Buffer) => readonly Buffer[]) => {
+  let rest: Buffer = Buffer.alloc(0)
+  return (chunk) => {
+    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk])
+    const bodies: Buffer[] = []
+    let at = 0
+    while (rest.length - at >= 4) {
+      const length = rest.readInt32BE(at)
+      if (length < 0 || length > MAX_FRAME_BYTES) throw new RangeError(`a frame of ${length} bytes: this is not a ZooKeeper server`)
+      if (rest.length - at - 4 < length) break
+      bodies.push(rest.subarray(at + 4, at + 4 + length))
+      at += 4 + length
+    }
+    rest = rest.subarray(at)
+    return bodies
+  }
+}
+
+// Sends requests over one connection without waiting for answers, which arrive in order: so a thousand
+// reads cost only a few round trips.
+
+interface PendingZkRequest {
+  readonly xid: number
+  readonly settle: (error: number, reader: JuteReader) => void
+  readonly fail: (error: unknown) => void
+}
+
+export const zkUnreachableError = (server: string, why: string, cause?: unknown): KdrError =>
+  new KdrError(`ZooKeeper ${server} cannot be read: ${why}`, { code: 'zookeeper-unreachable', cause })
+
+/** First in, first out; `shift` does not move the other items. */
+const createRequestQueue = () => {
+  let items: PendingZkRequest[] = []
+  let head = 0
+  return {
+    push: (item: PendingZkRequest) => items.push(item),
+    shift: (): PendingZkRequest | undefined => {
+      const item = items[head]
+      head += 1
+      if (head > 1024 && head * 2 > items.length) {
+        items = items.slice(head)
+        head = 0
+      }
+      return item
+    },
+    get size() {
+      return Math.max(0, items.length - head)
+    },
+  }
+}
+
+/** Requests in the order of writing. All of them fail after a lost connection, or after `timeout` without any answer. */
+export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis) => {
+  const pending = createRequestQueue()
+  let xid = 0
+  let ended: KdrError | null = null
+  let timer: NodeJS.Timeout | null = null
+  let corked = false
+  const end = (error: KdrError) => {
+    ended ??= error
+    if (timer !== null) clearTimeout(timer)
+    socket.destroy()
+    for (let next = pending.shift(); next !== undefined; next = pending.shift()) next.fail(ended)
+  }
+  // One timer for all requests: it fires when no answer at all has arrived for that long.
+  const rearm = () => {
+    if (timer !== null) clearTimeout(timer)
+    timer = pending.size === 0 ? null : setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
+  }
+  /** Sends all requests of one turn of the event loop together. */
+  const write = (bytes: Buffer) => {
+    if (!corked) {
+      corked = true
+      socket.cork()
+      process.nextTick(() => {
+        corked = false
+        socket.uncork()
+      })
+    }
+    socket.write(bytes)
+  }
+  const send = (build: (xid: number) => Buffer, settle: PendingZkRequest['settle'], fail: PendingZkRequest['fail'] = () => {}) => {
+    xid += 1
+    pending.push({ xid, settle, fail })
+    if (pending.size === 1) rearm()
+    write(build(xid))
+  }
+  const answer = (body: Buffer) => {
+    const reader = new JuteReader(body)
+    const header = readReplyHeader(reader)
+    // Watches and pings have negative numbers, and kdr never asks for them.
+    if (header.xid < 0) return
+    const next = pending.shift()
+    if (next?.xid !== header.xid) {
+      const failure = zkUnreachableError(server, `it answered request ${header.xid} instead of ${next?.xid ?? 'none'}`)
+      next?.fail(failure)
+      return end(failure)
+    }
+    next.settle(header.error, reader)
+    rearm()
+  }
+  return { send, answer, end, ended: () => ended, size: () => pending.size }
+}
+
+export type ZkPipeline = ReturnType<typeof createZkPipeline>

@@ -1,0 +1,100 @@
+// Validates and trims the record batches that a broker sends. A wrong checksum or impossible offsets would otherwise
+// show only at a restore, when it is too late. kdr keeps the valid batches before the damage and reports the damage.
+import { errorMessage, KdrError } from '../../errors.ts'
+import { BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+
+interface BatchDamage {
+  readonly from: bigint
+  /** The offset of the next batch; null if unknown. */
+  readonly next: bigint | null
+  readonly why: string
+}
+
+interface ValidatedBatches {
+  readonly valid: readonly BatchView[]
+  readonly damage: BatchDamage | null
+}
+
+const OLD_FORMAT_REASON = 'undecodable: stored in the message format of Kafka 0.10 or older'
+
+/**
+ * The offset after the messages of the old format that begin at byte `at`. They have their length in the same place as batches.
+ */
+const findOffsetAfterOldFormat = (bytes: Buffer, at: number): bigint | null => {
+  let next: bigint | null = null
+  while (at + BATCH_FIELD_OFFSET.magic < bytes.length) {
+    const offset = bytes.readBigInt64BE(at)
+    if (bytes.readInt8(at + BATCH_FIELD_OFFSET.magic) >= BATCH_MAGIC) return offset
+    next = offset + 1n
+    at += BATCH_FIELD_OFFSET.leaderEpoch + Math.max(0, bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length))
+  }
+  return next
+}
+
+const findBatchProblem = (batch: BatchView, minOffset: bigint, highWatermark: bigint): string | null => {
+  if (!hasValidBatchCrc(batch.bytes)) return 'undecodable: the checksum of the batch does not hold'
+  // The checksum does not cover the base offset and the length.
+  if (batch.lastOffset < minOffset || batch.lastOffset >= highWatermark) return `undecodable: the batch says that it ends at offset ${batch.lastOffset}`
+  return null
+}
+
+/** The complete batches from the first byte up to the first bad one. `position` is the offset of the fetch. */
+export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWatermark: bigint): ValidatedBatches => {
+  const valid: BatchView[] = []
+  let length = 0
+  let minOffset = position
+  let damage: { readonly from: bigint; readonly end: bigint; readonly why: string } | null = null
+  const damaged = (next: bigint | null): ValidatedBatches => ({ valid, damage: damage === null ? null : { from: damage.from, next, why: damage.why } })
+  try {
+    for (const batch of walkBatches(bytes)) {
+      if (damage !== null) return damaged(batch.baseOffset > damage.from && hasValidBatchCrc(batch.bytes) ? batch.baseOffset : null)
+      const why = findBatchProblem(batch, minOffset, highWatermark)
+      if (why === null) {
+        valid.push(batch)
+        length += batch.bytes.length
+        minOffset = batch.lastOffset + 1n
+      } else damage = { from: minOffset, end: batch.lastOffset, why }
+    }
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    if (damage !== null) return damaged(null)
+    if (error.code === 'old-message-format')
+      return { valid, damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, length), why: OLD_FORMAT_REASON } }
+    return { valid, damage: { from: minOffset, next: null, why: `undecodable: ${errorMessage(error)}` } }
+  }
+  // The damaged batch is the last one in this answer, so only its own header says where it ends.
+  return damaged(damage !== null && damage.end >= damage.from && damage.end < highWatermark ? damage.end + 1n : null)
+}
+
+// kdr rewrites a batch of which only some offsets belong to the backup, for example because DeleteRecords ended within it. The whole batch would bring back
+// deleted records, or would be in a chain twice.
+
+/** Below Kafka's default max.message.bytes. */
+const MAX_BATCH_BYTES = 1_000_000
+
+const LEADER_EPOCH_OFFSET = 12
+
+/** Each new batch must have consecutive offsets. */
+const splitAtMissingOffsets = (records: readonly DecodedRecord[]): readonly (readonly DecodedRecord[])[] => {
+  const runs: DecodedRecord[][] = []
+  for (const record of records) {
+    const last = runs.at(-1)
+    if (last?.at(-1)?.offset === record.offset - 1n) last.push(record)
+    else runs.push([record])
+  }
+  return runs
+}
+
+/** The records of `batch` from offset `from` up to, not including, `to`, at their own offsets. Throws `corrupt-batch`. */
+export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
+  const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
+  return splitAtMissingOffsets(records).flatMap((run) =>
+    encodeBatches(run, { codec: 0, maxBytes: MAX_BATCH_BYTES }).flatMap((made) => {
+      // The checksum of the batch covers neither of these two fields.
+      made.batch.writeBigInt64BE(made.baseOffset, 0)
+      made.batch.writeInt32BE(batch.leaderEpoch, LEADER_EPOCH_OFFSET)
+      return [...walkBatches(made.batch)]
+    }),
+  )
+}

@@ -1,0 +1,154 @@
+// Handles compaction during a backup. A record that compaction deletes has a newer one later in the log. But Kafka also
+// deletes tombstones after delete.retention.ms. If kdr has read a record and then misses its tombstone, the backup
+// contains a deleted record.
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import { formatDuration, type Instant, type Millis, seconds } from '../../units.ts'
+
+const CLEANUP_POLICY_KEY = 'cleanup.policy'
+const DELETE_RETENTION_KEY = 'delete.retention.ms'
+export const COMPACTION_CONFIG_KEYS: readonly string[] = [CLEANUP_POLICY_KEY, DELETE_RETENTION_KEY]
+
+/** Kafka deletes a tombstone at the second cleaning at the earliest, and cleaners pause in between (log.cleaner.backoff.ms). */
+const MIN_TOMBSTONE_LIFE_MS = seconds(15)
+
+export interface CompactionConfig {
+  readonly compacted: boolean
+  /** delete.retention.ms: a tombstone exists at least this long. */
+  readonly deleteRetention: Millis
+}
+
+export const parseCompactionConfig = (configs: Known<ReadonlyMap<string, string | null>> | undefined): Known<CompactionConfig> => {
+  if (configs === undefined) return unknown('no answer', 'DescribeConfigs')
+  if (!configs.known) return configs
+  const policy = configs.value.get(CLEANUP_POLICY_KEY)
+  const deleteRetention = Number(configs.value.get(DELETE_RETENTION_KEY) ?? Number.NaN)
+  if (policy === undefined || policy === null || Number.isNaN(deleteRetention))
+    return unknown(`the broker did not return ${CLEANUP_POLICY_KEY} or ${DELETE_RETENTION_KEY}`, configs.by)
+  return known({ compacted: policy.split(',').some((one) => one.trim() === 'compact'), deleteRetention }, configs.by)
+}
+
+/** Why deletes may be missing in a cleaned log that was read from `since` to `until`; null if none is missing. */
+const explainMissedDeletes = (cleaning: Known<CompactionConfig>, since: Instant, until: Instant): string | null => {
+  const took = until - since
+  if (!cleaning.known) return took <= MIN_TOMBSTONE_LIFE_MS ? null : `kdr cannot tell whether the topic is compacted and deletes are missing: ${cleaning.why}`
+  const { compacted, deleteRetention } = cleaning.value
+  if (!compacted || took <= Math.max(deleteRetention, MIN_TOMBSTONE_LIFE_MS)) return null
+  return `deletes may be missing: the topic is compacted, reading it took ${formatDuration(took)}, and Kafka keeps tombstones only ${formatDuration(deleteRetention)} (${DELETE_RETENTION_KEY})`
+}
+
+// Queries the leader of a partition while kdr reads it: the log start offset, the last stable offset, and whether the log is compacted.
+
+export const ELECTION_WAIT_ATTEMPTS = 30
+export const ELECTION_RETRY_DELAY_MS = 1000
+
+export interface LogQueryPorts {
+  readonly kafka: Pick<KafkaReader, 'offsets' | 'configs'>
+  readonly clock: Clock
+}
+
+type LogOffsetResult = Pick<OffsetResult, 'offset' | 'leaderEpoch'>
+
+/** Rejects only with the signal's reason. Without an answer from Kafka, a value is unknown. */
+export class PartitionLogQueries {
+  readonly #access: LogQueryPorts
+  readonly #at: TopicPartition
+  readonly #signal: AbortSignal
+  #cleaning: Promise<Known<CompactionConfig>> | null = null
+
+  constructor(access: LogQueryPorts, { topic, partition }: TopicPartition, signal: AbortSignal) {
+    this.#access = access
+    this.#at = { topic, partition }
+    this.#signal = signal
+  }
+
+  /** Retries, because a newly elected leader does not answer at once. */
+  async lastStable(): Promise<LogOffsetResult> {
+    for (let left = ELECTION_WAIT_ATTEMPTS; ; left -= 1) {
+      const answer = await this.#ask('last-stable')
+      if (answer.offset.known || left === 1) return answer
+      await this.#access.clock.sleep(ELECTION_RETRY_DELAY_MS, this.#signal)
+    }
+  }
+
+  async logStart(): Promise<Known<bigint>> {
+    return (await this.#ask('log-start')).offset
+  }
+
+  /** Asks Kafka only once. */
+  cleaning(): Promise<Known<CompactionConfig>> {
+    const { topic } = this.#at
+    const read = async (): Promise<Known<CompactionConfig>> =>
+      parseCompactionConfig((await this.#access.kafka.configs('topic', [topic], COMPACTION_CONFIG_KEYS, this.#signal)).get(topic))
+    this.#cleaning ??= read().catch((error: unknown) => {
+      this.#signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+      return unknown(errorMessage(error), 'DescribeConfigs')
+    })
+    return this.#cleaning
+  }
+
+  async compacted(): Promise<Known<boolean>> {
+    const cleaning = await this.cleaning()
+    return cleaning.known ? known(cleaning.value.compacted, cleaning.by) : cleaning
+  }
+
+  async #ask(question: 'log-start' | 'last-stable'): Promise<LogOffsetResult> {
+    const noAnswer = (why: string) => ({ offset: unknown(why, 'ListOffsets'), leaderEpoch: null })
+    try {
+      const [answer] = await this.#access.kafka.offsets({ ask: question }, [this.#at], this.#signal)
+      return answer ?? noAnswer('no answer')
+    } catch (error) {
+      this.#signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+      return noAnswer(errorMessage(error))
+    }
+  }
+}
+
+// Compaction may delete records of a log while kdr reads it. Each deleted record has a newer one, perhaps after the planned end.
+// So kdr reads on to the current end, until it has read a part in which no record was missing.
+
+/** Each pass takes a fraction of the time of the one before. */
+const MAX_PASSES = 8
+
+/** `why` says why kdr cannot read on. */
+type ReadExtension = { readonly end: bigint; readonly leaderEpoch: number | null } | { readonly why: string }
+
+export class CompactionWatcher {
+  readonly #log: PartitionLogQueries
+  /** Whether offsets were missing since kdr last asked for the end: compaction may have deleted them. */
+  #holed = false
+  #everHoled = false
+  #passes = 0
+
+  constructor(log: PartitionLogQueries) {
+    this.#log = log
+  }
+
+  noteMissingOffsets(): void {
+    this.#holed = true
+    this.#everHoled = true
+  }
+
+  /** The new end, if kdr has to read further than `end`; else null. */
+  async findNewEnd(end: bigint): Promise<ReadExtension | null> {
+    if (!this.#holed) return null
+    const compacted = await this.#log.compacted()
+    if (compacted.known && !compacted.value) return null
+    const { offset, leaderEpoch } = await this.#log.lastStable()
+    this.#passes += 1
+    if (!offset.known) return { why: `kdr could not read the current end of the log: ${offset.why}` }
+    if (this.#passes > MAX_PASSES) return { why: 'compaction is faster than kdr can read' }
+    if (offset.value <= end) return null
+    this.#holed = false
+    return { end: offset.value, leaderEpoch }
+  }
+
+  /** Why deletions may be missing, after everything was read. If compaction removed no record, it removed no tombstone. */
+  async describeMissedDeletes(since: Instant, now: Instant): Promise<string | null> {
+    return this.#everHoled ? explainMissedDeletes(await this.#log.cleaning(), since, now) : null
+  }
+}

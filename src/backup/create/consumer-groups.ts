@@ -1,0 +1,265 @@
+// Reads the offsets of consumer groups for a backup, and counts the kept records before each committed offset. After a
+// restore, kdr finds the new offset of a group from this number, even if the offsets have holes. Only the batch with
+// the committed offset has to be decoded.
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type BatchView, hasOffsetGaps } from '../../model/batches/batch.ts'
+import { decodeRecords } from '../../model/batches/records.ts'
+import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import type { GroupBackup } from '../format/manifest.ts'
+import { buildPartitionIndex } from '../format/manifest-index.ts'
+import { bigintColumn, createLazyArray, createNullableTextColumn, createTextColumn, numberColumn, PackedRows } from '../format/packed-rows.ts'
+import { type PartitionReadPlan, toPartitionKey } from './end-offsets.ts'
+import type { CreateBackupPorts } from './options.ts'
+
+/** Reports a reason why the backup is incomplete. */
+export type IncompleteReporter = (why: string) => void
+
+/**
+ * The records of a batch before `offset`. If kdr cannot decode the batch, 0: the group then reads some records twice but skips
+ * none.
+ */
+const countRecordsBefore = (batch: BatchView, offset: bigint): number => {
+  if (!hasOffsetGaps(batch)) return Number(offset - batch.baseOffset)
+  try {
+    return decodeRecords(batch).filter((record) => record.offset < offset).length
+  } catch {
+    return 0
+  }
+}
+
+/** The state of a counter. It is packed, because a cluster has 200,000 partitions with committed offsets. */
+interface PositionCounts {
+  /** The committed offsets, sorted. */
+  readonly committed: BigInt64Array
+  /** The records before each of them; -1 until the batch with the offset has passed. */
+  readonly before: Float64Array
+  /** All records so far, in one cell. */
+  readonly records: Float64Array
+}
+
+const createCounts = (offsets: readonly bigint[]): PositionCounts => ({
+  committed: BigInt64Array.from(offsets).sort(),
+  before: new Float64Array(offsets.length).fill(-1),
+  records: new Float64Array(1),
+})
+
+export class GroupPositionCounter {
+  readonly #start: bigint
+  readonly #found: PositionCounts
+  #next = 0
+
+  /** `offsets` has the committed offsets of this partition, in any order. Counters with the same `counts` share their state. */
+  constructor(offsets: readonly bigint[], start: bigint, counts: PositionCounts = createCounts(offsets)) {
+    this.#start = start
+    this.#found = counts
+  }
+
+  /** Counts a kept batch. The caller must pass the batches in the order of their offsets. */
+  countBatch(batch: BatchView): void {
+    const { committed, before, records } = this.#found
+    const passed = records[0] as number
+    for (; this.#next < committed.length; this.#next += 1) {
+      const offset = committed[this.#next] as bigint
+      if (offset > batch.lastOffset) break
+      before[this.#next] = passed + (offset <= batch.baseOffset ? 0 : countRecordsBefore(batch, offset))
+    }
+    records[0] = passed + batch.count
+  }
+
+  /** Resets the count: the backup does not keep these batches. */
+  reset(): void {
+    this.#found.before.fill(-1)
+    this.#found.records.fill(0)
+  }
+
+  /** The number of kept records before `offset`; null if the offset lies before the start. Call it after the last batch. */
+  indexOf(offset: bigint): number | null {
+    if (offset < this.#start) return null
+    const { committed, before, records } = this.#found
+    const index = before[committed.indexOf(offset)] ?? -1
+    return index < 0 ? (records[0] as number) : index
+  }
+}
+
+/** Finds the counter of a partition by its name, `orders-3`; undefined if no group has committed an offset there. */
+export interface GroupPositionCounters<C = GroupPositionCounter> {
+  get(key: string): C | undefined
+}
+
+const NO_OFFSETS: readonly bigint[] = []
+
+/** The counters of all partitions with committed offsets. */
+export const createPositionCounters = (groups: readonly GroupOffsets[], plans: readonly PartitionReadPlan[]): GroupPositionCounters => {
+  const partitionIndex = buildPartitionIndex(plans)
+  /** Where the offsets of each partition begin, and those of the next one. */
+  const firsts = new Uint32Array(plans.length + 1)
+  for (const { offsets } of groups)
+    for (const row of offsets)
+      if (partitionIndex.indexOf(row) >= 0) firsts[partitionIndex.indexOf(row) + 1] = (firsts[partitionIndex.indexOf(row) + 1] as number) + 1
+  for (let at = 0; at < plans.length; at += 1) firsts[at + 1] = (firsts[at + 1] as number) + (firsts[at] as number)
+  const count = firsts[plans.length] as number
+  const [wanted, before, records] = [new BigInt64Array(count), new Float64Array(count).fill(-1), new Float64Array(plans.length)]
+  const next = firsts.slice()
+  for (const { offsets } of groups)
+    for (const row of offsets) {
+      const at = partitionIndex.indexOf(row)
+      if (at < 0) continue
+      wanted[next[at] as number] = row.offset
+      next[at] = (next[at] as number) + 1
+    }
+  for (let at = 0; at < plans.length; at += 1) wanted.subarray(firsts[at], firsts[at + 1]).sort()
+  return {
+    get: (key) => {
+      const dash = key.lastIndexOf('-')
+      const at = partitionIndex.indexOf({ topic: key.slice(0, dash), partition: Number(key.slice(dash + 1)) })
+      const [from, to] = [firsts[at], firsts[at + 1]]
+      if (from === undefined || from === to) return undefined
+      const counts = { committed: wanted.subarray(from, to), before: before.subarray(from, to), records: records.subarray(at, at + 1) }
+      return new GroupPositionCounter(NO_OFFSETS, (plans[at] as PartitionReadPlan).start, counts)
+    },
+  }
+}
+
+/** The same for a shard, which has only some partitions of a topic: `createPositionCounters` packs whole topics. */
+export const createShardPositionCounters = (
+  committed: ReadonlyMap<string, readonly bigint[]>,
+  plans: readonly PartitionReadPlan[],
+): ReadonlyMap<string, GroupPositionCounter> => {
+  const counters = new Map<string, GroupPositionCounter>()
+  if (committed.size > 0)
+    for (const plan of plans) {
+      const offsets = committed.get(toPartitionKey(plan))
+      if (offsets !== undefined) counters.set(toPartitionKey(plan), new GroupPositionCounter(offsets, plan.start))
+    }
+  return counters
+}
+
+const GROUP_READ_CONCURRENCY = 8
+
+const readGroupsOneByOne = async (
+  { backup }: CreateBackupPorts,
+  reportIncomplete: IncompleteReporter,
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
+  const names = await backup.groupNames(signal)
+  const found = await mapConcurrently(names, GROUP_READ_CONCURRENCY, async (id) => {
+    try {
+      return await backup.groupOffsets([id], signal)
+    } catch (error) {
+      signal.throwIfAborted()
+      reportIncomplete(`kdr could not read the offsets of group ${id}: ${errorMessage(error)}`)
+      return []
+    }
+  })
+  return found.flat()
+}
+
+/** The result, or the KdrError if reading failed. */
+const catchKdrError = async <T>(read: Promise<T>, signal: AbortSignal): Promise<T | KdrError> => {
+  try {
+    return await read
+  } catch (error) {
+    signal.throwIfAborted()
+    if (!(error instanceof KdrError)) throw error
+    return error
+  }
+}
+
+/** The same groups, with all their offsets in packed rows. */
+const packGroupOffsets = (groups: readonly GroupOffsets[]): readonly GroupOffsets[] => {
+  const rows = new PackedRows<GroupOffset>({
+    topic: createTextColumn(),
+    partition: numberColumn,
+    offset: bigintColumn,
+    leaderEpoch: numberColumn,
+    metadata: createNullableTextColumn(),
+  })
+  return groups.map(({ offsets, ...group }) => {
+    const first = rows.length
+    for (const row of offsets) rows.push(row)
+    return { ...group, offsets: rows.list(first) }
+  })
+}
+
+const readGroupsWithFallback = async (
+  ports: CreateBackupPorts,
+  reportIncomplete: IncompleteReporter,
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
+  const { backup } = ports
+  const first = await catchKdrError(backup.groupOffsets(null, signal), signal)
+  if (!(first instanceof KdrError)) return first
+  // Tries again, because a broken connection may work the second time.
+  const again = await catchKdrError(backup.groupOffsets(null, signal), signal)
+  if (!(again instanceof KdrError)) return again
+  reportIncomplete(`consumer groups or their offsets may be missing: ${errorMessage(again)}`)
+  const some = await catchKdrError(readGroupsOneByOne(ports, reportIncomplete, signal), signal)
+  return some instanceof KdrError ? [] : some
+}
+
+/**
+ * Reads the consumer groups. Must run before `planPartitionReads`, so that every committed offset lies within the backup. One group that
+ * does not answer does not stop the others. If a broker did not list its groups, kdr does not know which are missing. Throws only
+ * the signal's reason.
+ */
+export const readGroupsForBackup = async (
+  ports: CreateBackupPorts,
+  reportIncomplete: IncompleteReporter,
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => packGroupOffsets(await readGroupsWithFallback(ports, reportIncomplete, signal))
+
+/** The committed offsets of all groups, by partition. */
+export const indexCommittedOffsets = (groups: readonly GroupOffsets[]): ReadonlyMap<string, readonly bigint[]> => {
+  const byPartition = new Map<string, bigint[]>()
+  for (const { offsets } of groups)
+    for (const row of offsets) {
+      const key = toPartitionKey(row)
+      const known = byPartition.get(key)
+      if (known === undefined) byPartition.set(key, [row.offset])
+      else known.push(row.offset)
+    }
+  return byPartition
+}
+
+/**
+ * The groups with the position of each committed offset among the kept records. Leaves out groups without offsets in the kept
+ * partitions, except share groups, which a restore must name.
+ */
+export function* buildGroupBackups(
+  groups: readonly GroupOffsets[],
+  counters: GroupPositionCounters<Pick<GroupPositionCounter, 'indexOf'>>,
+): Generator<GroupBackup> {
+  for (const { group, state, protocolType, offsets } of groups) {
+    const kept: number[] = []
+    let index = 0
+    for (const row of offsets) {
+      if (counters.get(toPartitionKey(row)) !== undefined) kept.push(index)
+      index += 1
+    }
+    const rowAt = (at: number) => {
+      const row = offsets[kept[at] as number] as GroupOffset
+      return { ...row, offset: String(row.offset), archivedIndex: counters.get(toPartitionKey(row))?.indexOf(row.offset) ?? null }
+    }
+    if (kept.length > 0 || protocolType === SHARE_GROUP_PROTOCOL) yield { group, state, protocolType, offsets: createLazyArray(kept.length, rowAt) }
+  }
+}
+
+const ROWS_PER_CHUNK = 1000
+
+/** The JSON of the groups in pieces: one group may have 200,000 offsets. */
+export function* serializeGroupBackups(groups: Iterable<GroupBackup>): Generator<Buffer> {
+  let before = '['
+  for (const { offsets, ...group } of groups) {
+    const head = JSON.stringify({ ...group, offsets: [] }, null, 1).replaceAll('\n', '\n ')
+    yield Buffer.from(`${before}\n ${offsets.length === 0 ? head : head.slice(0, -']\n }'.length)}`)
+    for (let at = 0; at < offsets.length; at += ROWS_PER_CHUNK) {
+      const rows = JSON.stringify(offsets.slice(at, at + ROWS_PER_CHUNK), null, 1).slice('['.length, -'\n]'.length)
+      yield Buffer.from(`${at === 0 ? '' : ','}${rows.replaceAll('\n', '\n  ')}`)
+    }
+    if (offsets.length > 0) yield Buffer.from('\n  ]\n }')
+    before = ','
+  }
+  yield Buffer.from(before === '[' ? '[]\n' : '\n]\n')
+}

@@ -1,0 +1,231 @@
+// Plans how far to read each partition: to its last stable offset at the beginning of the backup. So producers that
+// write meanwhile cannot delay the backup, and no half transaction gets into it. Also finds the open transactions that
+// hold this offset back.
+import { errorMessage } from '../../errors.ts'
+import { type Known, unknown } from '../../model/known.ts'
+import type { OffsetResult, ProducerState, ProducersResult, TopicPartition, TransactionState } from '../../ports/kafka.ts'
+import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE, type PartitionWithLeader } from '../../survey/replica-details.ts'
+import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
+import type { BlockingTransaction } from '../format/manifest.ts'
+import {
+  bigintColumn,
+  createNullableTextColumn,
+  createSparseColumn,
+  createTextColumn,
+  nullableNumberColumn,
+  numberColumn,
+  PackedRows,
+} from '../format/packed-rows.ts'
+import type { CreateBackupPorts } from './options.ts'
+
+export interface PartitionReadPlan extends TopicPartition {
+  readonly topicId: string | null
+  readonly leaderEpoch: number
+  readonly logStart: bigint
+  readonly start: bigint
+  readonly end: bigint
+  readonly highWatermark: bigint
+  /** When the parent backup began: this backup needs all tombstones since then. null if kdr reads from the log start. */
+  readonly since: Instant | null
+  /** Why kdr can read nothing of the partition; start and end are then the same. */
+  readonly problem: string | null
+}
+
+export const createReadPlanRows = (): PackedRows<PartitionReadPlan> =>
+  new PackedRows({
+    topic: createTextColumn(),
+    partition: numberColumn,
+    topicId: createNullableTextColumn(),
+    leaderEpoch: numberColumn,
+    logStart: bigintColumn,
+    start: bigintColumn,
+    end: bigintColumn,
+    highWatermark: bigintColumn,
+    since: nullableNumberColumn,
+    problem: createSparseColumn<string | null>(null),
+  })
+
+export const toPartitionKey = ({ topic, partition }: TopicPartition): string => `${topic}-${partition}`
+
+type EndOffsetPorts = Pick<CreateBackupPorts, 'kafka' | 'clock'>
+type PartitionToPlan = PartitionWithLeader & Pick<PartitionReadPlan, 'topicId' | 'leaderEpoch'>
+type OffsetRequester = ReturnType<typeof createLeaderOffsetReader>
+
+/** kdr retries, because busy brokers and newly elected leaders answer late. A partition without an answer would make the backup incomplete. */
+const MAX_ATTEMPTS = 3
+const RETRY_DELAY_MS = seconds(1)
+
+/** Retries each request for the partitions without an answer. An attempt waits only once for an unresponsive broker, and counts only if it brings no answer. */
+const createRetryingRequester =
+  ({ kafka, clock }: EndOffsetPorts, signal: AbortSignal): OffsetRequester =>
+  async (query, rows) => {
+    const answers = new Array<OffsetResult | undefined>(rows.length)
+    let open = [...rows.keys()]
+    for (let fruitless = 0, first = true; open.length > 0 && fruitless < MAX_ATTEMPTS; first = false) {
+      if (!first) await clock.sleep(RETRY_DELAY_MS, signal)
+      const request = createLeaderOffsetReader(kafka, signal)
+      for (let from = 0; from < open.length; from += LIST_OFFSETS_CHUNK_SIZE) {
+        const part = open.slice(from, from + LIST_OFFSETS_CHUNK_SIZE)
+        const asked = part.map((index) => rows[index] as PartitionWithLeader)
+        for (const [at, answer] of (await request(query, asked)).entries()) answers[part[at] as number] = answer
+      }
+      const left = open.filter((index) => answers[index]?.offset.known !== true)
+      if (left.length === open.length) fruitless += 1
+      open = left
+    }
+    return answers
+  }
+
+const NO_ANSWER: Known<bigint> = unknown('no answer', 'ListOffsets')
+
+const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
+
+function* chunkPartitions(topics: readonly TopicMetadata[]): Generator<readonly PartitionToPlan[]> {
+  let rows: PartitionToPlan[] = []
+  for (const { name: topic, id: topicId, partitions } of topics) {
+    for (const { partition, leader, leaderEpoch } of partitions) rows.push({ topic, partition, leader, topicId, leaderEpoch })
+    if (rows.length < LIST_OFFSETS_CHUNK_SIZE) continue
+    yield rows
+    rows = []
+  }
+  yield rows
+}
+
+const buildReadPlan = (
+  { leader: _, ...row }: PartitionToPlan,
+  stable: OffsetResult | undefined,
+  [watermark, start]: readonly [Known<bigint>, Known<bigint>],
+): PartitionReadPlan => {
+  const end = stable?.offset ?? NO_ANSWER
+  const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null }
+  if (!end.known || !watermark.known || !start.known) {
+    const why = [end, watermark, start].find((one) => !one.known)
+    return { ...plan, logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, problem: why?.known === false ? why.why : 'no answer' }
+  }
+  // DeleteRecords may have moved the start past the last stable offset.
+  const reached = maxOffset(end.value, start.value)
+  return { ...plan, logStart: start.value, start: start.value, end: reached, highWatermark: maxOffset(watermark.value, reached), problem: null }
+}
+
+/** Requests the log start offset last, so that retention between the requests causes no gap. A partition without an end offset needs no start. */
+const planChunk = async (request: OffsetRequester, rows: readonly PartitionToPlan[]): Promise<readonly PartitionReadPlan[]> => {
+  const [stable, watermarks] = await Promise.all([request('last-stable', rows), request('high-watermark', rows)])
+  const ended = (_: PartitionToPlan, at: number): boolean => stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
+  const starts = (await request('log-start', rows.filter(ended))).values()
+  return rows.map((row, at) => {
+    const start = ended(row, at) ? starts.next().value : undefined
+    return buildReadPlan(row, stable[at], [watermarks[at]?.offset ?? NO_ANSWER, start?.offset ?? NO_ANSWER])
+  })
+}
+
+/** The plans of a full backup, from the log start on. Partitions without an answer are asked again at the end, all together. */
+export const planPartitionReads = async (
+  ports: EndOffsetPorts,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+): Promise<readonly PartitionReadPlan[]> => {
+  const plans = createReadPlanRows()
+  const once = createLeaderOffsetReader(ports.kafka, signal)
+  const open = new Map<number, PartitionToPlan>()
+  for (const rows of chunkPartitions(topics)) {
+    for (const [at, plan] of (await planChunk(once, rows)).entries()) {
+      if (plan.problem !== null) open.set(plans.length, rows[at] as PartitionToPlan)
+      plans.push(plan)
+    }
+  }
+  const again = await planChunk(createRetryingRequester(ports, signal), [...open.values()])
+  for (const [at, index] of [...open.keys()].entries()) plans.set(index, again[at] as PartitionReadPlan)
+  return plans.list()
+}
+
+// An open transaction keeps all later records of its partition out of a backup. For a running transaction, the next backup has
+// them. A hanging transaction would keep them out forever, so kdr reports it and the backup is incomplete.
+
+/** The default of transaction.max.timeout.ms: the coordinator should have ended an older transaction. */
+const MAX_TRANSACTION_AGE_MS = minutes(15)
+
+/**
+ * The time of the producer's last write. Brokers report the timestamp of the last record, which the producer sets itself: a
+ * missing or future timestamp does not count.
+ */
+const getLastWriteTime = (producer: ProducerState | null, now: Instant): Instant | null => {
+  const at = producer?.lastTimestamp ?? -1
+  return at >= 0 && at <= now + MAX_TRANSACTION_AGE_MS ? at : null
+}
+
+const readTransactions = async (kafka: CreateBackupPorts['kafka'], signal: AbortSignal): Promise<readonly TransactionState[]> => {
+  try {
+    return await kafka.transactions(signal)
+  } catch {
+    signal.throwIfAborted()
+    return []
+  }
+}
+
+/**
+ * The coordinator still has this partition in an open transaction and will end it. An old transaction may be right: a stream job
+ * may commit once an hour.
+ */
+const isTrackedByCoordinator = (transaction: TransactionState | undefined, plan: PartitionReadPlan): boolean =>
+  transaction?.partitions?.includes(toPartitionKey(plan)) === true
+
+const toOpenTransaction = (
+  plan: PartitionReadPlan,
+  producer: ProducerState | null,
+  transactions: readonly TransactionState[],
+  now: Instant,
+): BlockingTransaction => {
+  const lastWrite = getLastWriteTime(producer, now)
+  const transaction = transactions.find(({ producerId }) => producerId === producer?.producerId)
+  return {
+    topic: plan.topic,
+    partition: plan.partition,
+    from: String(plan.end),
+    to: String(plan.highWatermark),
+    producerId: producer === null ? null : String(producer.producerId),
+    transactionalId: transaction?.transactionalId ?? null,
+    lastWrite: lastWrite === null ? null : formatInstant(lastWrite),
+    // Without a write time, kdr does not know the age of the transaction and treats it as hanging.
+    hanging: !isTrackedByCoordinator(transaction, plan) && (lastWrite === null || now - lastWrite > MAX_TRANSACTION_AGE_MS),
+  }
+}
+
+const listOpenProducers = ({ producers }: ProducersResult, plan: PartitionReadPlan): readonly (ProducerState | null)[] => {
+  if (!producers.known) return [null]
+  return producers.value.filter(({ openSince }) => openSince !== null && openSince < plan.highWatermark)
+}
+
+/**
+ * The open transactions that keep records out. Empty if they have all ended meanwhile; the records after them were still not
+ * stable when the backup began.
+ */
+export const findBlockingTransactions = async (
+  { kafka, clock }: Pick<CreateBackupPorts, 'kafka' | 'clock'>,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<readonly BlockingTransaction[]> => {
+  const pinned = plans.filter(({ end, highWatermark }) => end < highWatermark)
+  if (pinned.length === 0) return []
+  const toUnknownAnswers = (error: unknown): readonly ProducersResult[] => {
+    signal.throwIfAborted()
+    return pinned.map(({ topic, partition }) => ({ topic, partition, producers: { known: false, why: errorMessage(error), by: 'DescribeProducers' } }))
+  }
+  const answers = await kafka.producers(pinned, signal).catch(toUnknownAnswers)
+  const transactions = await readTransactions(kafka, signal)
+  const byPartition = new Map(pinned.map((plan) => [toPartitionKey(plan), plan]))
+  return answers.flatMap((answer) => {
+    const plan = byPartition.get(toPartitionKey(answer))
+    return plan === undefined ? [] : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
+  })
+}
+
+/** The reasons why hanging transactions make the backup incomplete. */
+export const formatHangingReasons = (open: readonly BlockingTransaction[]): readonly string[] =>
+  open
+    .filter(({ hanging }) => hanging)
+    .map(({ topic, partition, from, to, producerId, transactionalId, lastWrite }) => {
+      const who = producerId === null ? 'an unknown producer' : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
+      const since = lastWrite === null ? '' : `, which last wrote at ${lastWrite}`
+      return `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ${to} out of the backup`
+    })

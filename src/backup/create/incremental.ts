@@ -1,0 +1,272 @@
+// Decides between a full and an incremental backup, from the store and the brokers, before kdr writes anything.
+// `findFullBackupReason` is pure: it takes facts about the topics and says why an incremental backup would be wrong.
+// An unknown fact is also a reason.
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import { formatDuration, type Instant, parseInstant } from '../../units.ts'
+import { type ArchiveManifest, type BackupChainLink, GAP_REASON_UNDECODABLE, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import { buildPartitionIndex } from '../format/manifest-index.ts'
+import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
+import { createReadPlanRows, type PartitionReadPlan, toPartitionKey } from './end-offsets.ts'
+import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
+
+export interface IncrementalFacts {
+  /** Every topic of the cluster, also those that the backup leaves out. */
+  readonly present: ReadonlySet<string>
+  readonly plans: readonly PartitionReadPlan[]
+  /** For each partition, the end of the leader epoch in which the parent backup ended (OffsetForLeaderEpoch). */
+  readonly epochEnds: ReadonlyMap<string, Known<bigint>>
+  /** The compaction settings of topics with records after the parent, by topic. */
+  readonly cleaning: ReadonlyMap<string, Known<CompactionConfig>>
+  /** For topics that exist now but not in the parent, the last backup of the chain with a topic of that name. */
+  readonly former: Known<ReadonlyMap<string, string>>
+  readonly now: Instant
+}
+
+/** A full backup can still read these records. */
+const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean => BigInt(to) > logStart && !why.startsWith(GAP_REASON_UNDECODABLE)
+
+/** Why an incremental backup cannot continue this partition; null if it can. */
+const findPartitionBreak = (before: PartitionBackup, plan: PartitionReadPlan, epochEnd: Known<bigint> | undefined): string | null => {
+  const label = toPartitionKey(plan)
+  const end = BigInt(before.end)
+  if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId) return `${plan.topic} was deleted and recreated since then`
+  if (end > 0n && (before.topicId === null || plan.topicId === null))
+    return `kdr cannot tell whether ${plan.topic} was deleted and recreated since then: ${plan.topicId === null ? 'the cluster gives topics no ids (inter.broker.protocol.version before 2.8)' : 'the last backup does not have the topic id'}`
+  if (plan.problem !== null) return null
+  if (plan.end < end) return `${label} was truncated since then: the last backup ends at offset ${end}, the log now ends at ${plan.end}`
+  const gap = before.gaps.find((one) => isRecoverableGap(one, plan.logStart))
+  if (gap !== undefined) return `the last backup lacks offsets ${gap.from} to ${gap.to} of ${label}, which the cluster still has`
+  // Expired records are gone from the topic as well, so they are no reason for a full backup.
+  if (end === 0n || plan.logStart > end) return null
+  if (epochEnd === undefined || !epochEnd.known) return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
+  if (epochEnd.value < end)
+    return `${label} was truncated since then: leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
+  return null
+}
+
+const findTombstoneRisk = (parent: ArchiveManifest, topic: string, cleaning: Known<CompactionConfig> | undefined, now: Instant): string | null => {
+  if (cleaning === undefined) return null
+  if (!cleaning.known) return `kdr cannot tell whether ${topic} is compacted: ${cleaning.why}`
+  const age = now - parseInstant(parent.backup_date)
+  if (!cleaning.value.compacted || age < cleaning.value.deleteRetention) return null
+  return `${topic} is compacted and the last backup is ${formatDuration(age)} old: Kafka keeps tombstones only ${formatDuration(cleaning.value.deleteRetention)}, so deletes may be missing`
+}
+
+const countPartitionsByTopic = (rows: readonly { readonly topic: string }[]): ReadonlyMap<string, number> => {
+  const topics = new Map<string, number>()
+  for (const { topic } of rows) topics.set(topic, (topics.get(topic) ?? 0) + 1)
+  return topics
+}
+
+/** Why the backup after `parent` has to be full; null if an incremental one is right. Deleted and new topics are no reason. */
+export const findFullBackupReason = (parent: ArchiveManifest, { present, plans, epochEnds, cleaning, former, now }: IncrementalFacts): string | null => {
+  if (!former.known) return `kdr cannot tell whether the chain had a new topic before: ${former.why}`
+  for (const [topic, name] of former.value) return `${topic} is in ${name}, was then deleted, and exists again: a chain can have only one topic of each name`
+  const [before, current] = [countPartitionsByTopic(parent.partitions), countPartitionsByTopic(plans)]
+  for (const topic of before.keys()) if (!current.has(topic) && present.has(topic)) return `${topic} is in the last backup, but this one leaves it out`
+  const parentIndex = buildPartitionIndex(parent.partitions)
+  for (const plan of plans) {
+    const previous = parent.partitions[parentIndex.indexOf(plan)]
+    const why = previous === undefined ? null : findPartitionBreak(previous, plan, epochEnds.get(toPartitionKey(plan)))
+    if (why !== null) return why
+  }
+  for (const [topic, count] of before) {
+    const planned = current.get(topic)
+    if (planned === undefined) continue
+    if (planned !== count) return `${topic} has ${planned} partitions now and had ${count}`
+    const cleaned = findTombstoneRisk(parent, topic, cleaning.get(topic), now)
+    if (cleaned !== null) return cleaned
+  }
+  return null
+}
+
+/** The plans of an incremental backup: each partition begins where the parent ended. */
+export const planIncrementalReads = (parent: ArchiveManifest, plans: readonly PartitionReadPlan[]): readonly PartitionReadPlan[] => {
+  const parentIndex = buildPartitionIndex(parent.partitions)
+  const since = parseInstant(parent.backup_date)
+  const next = createReadPlanRows()
+  for (const plan of plans) {
+    const before = parent.partitions[parentIndex.indexOf(plan)]
+    if (before === undefined) next.push(plan)
+    else {
+      const start = BigInt(before.end)
+      next.push(plan.problem === null ? { ...plan, start, since } : { ...plan, logStart: start, start, end: start, highWatermark: start })
+    }
+  }
+  return next.list()
+}
+
+const TOPICS_PER_REQUEST = 500
+const PARTITIONS_PER_REQUEST = 5000
+
+export interface BackupTypeChoice {
+  readonly type: 'full' | 'incremental'
+  readonly plans: readonly PartitionReadPlan[]
+  readonly chain: BackupChainLink
+  readonly since: string | null
+  readonly forcedFull: string | null
+  /** For an incremental backup, why it does not continue the newest one. */
+  readonly passedOver: string | null
+}
+
+interface BackupSourceState {
+  readonly clusterId: string | null
+  readonly topics: readonly TopicMetadata[]
+  readonly plans: readonly PartitionReadPlan[]
+}
+
+const readParentEpochEnds = async (
+  { kafka }: CreateBackupPorts,
+  parent: ArchiveManifest,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Known<bigint>>> => {
+  const parentIndex = buildPartitionIndex(parent.partitions)
+  const ends = new Map<string, Known<bigint>>()
+  let rows: (TopicPartition & { readonly epoch: number })[] = []
+  const flush = async (): Promise<void> => {
+    if (rows.length > 0) for (const answer of await kafka.endOfEpoch(rows, signal)) ends.set(toPartitionKey(answer), answer.endOffset)
+    rows = []
+  }
+  for (const { topic, partition, problem } of plans) {
+    const epoch = parent.partitions[parentIndex.indexOf({ topic, partition })]?.leaderEpoch
+    if (epoch !== undefined && problem === null) rows.push({ topic, partition, epoch })
+    if (rows.length >= PARTITIONS_PER_REQUEST) await flush()
+  }
+  await flush()
+  return ends
+}
+
+/** The compaction settings of topics with records after the parent. In the others, no delete can be missing. */
+const readCompactionConfigs = async (
+  { kafka }: CreateBackupPorts,
+  parent: ArchiveManifest,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Known<CompactionConfig>>> => {
+  const parentIndex = buildPartitionIndex(parent.partitions)
+  const grown = [...new Set(plans.flatMap((plan) => (plan.end > BigInt(parent.partitions[parentIndex.indexOf(plan)]?.end ?? plan.end) ? [plan.topic] : [])))]
+  const found = new Map<string, Known<CompactionConfig>>()
+  for (let at = 0; at < grown.length; at += TOPICS_PER_REQUEST) {
+    const names = grown.slice(at, at + TOPICS_PER_REQUEST)
+    const answers = await kafka.configs('topic', names, COMPACTION_CONFIG_KEYS, signal)
+    for (const name of names) found.set(name, parseCompactionConfig(answers.get(name)))
+  }
+  return found
+}
+
+/**
+ * For each planned topic that the parent lacks, the last earlier backup of the chain with a topic of that name. Reads only as
+ * many manifests as needed.
+ */
+const findFormerTopics = async (
+  { store }: CreateBackupPorts,
+  parent: ArchiveManifest,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<Known<ReadonlyMap<string, string>>> => {
+  const before = new Set(parent.partitions.map(({ topic }) => topic))
+  const fresh = new Set(plans.map(({ topic }) => topic).filter((topic) => !before.has(topic)))
+  const found = new Map<string, string>()
+  try {
+    for (let link = parent.chain.parent; link !== null && fresh.size > found.size; ) {
+      const { manifest } = await openArchive(store, link.name, null, signal)
+      for (const { topic } of manifest.partitions) if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
+      link = manifest.chain.parent
+    }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (!(error instanceof KdrError)) throw error
+    return unknown(errorMessage(error), store.location)
+  }
+  return known(found, store.location)
+}
+
+const startChain = (clock: CreateBackupPorts['clock']): BackupChainLink => ({ id: clock.randomHex(8), sequence: 0, parent: null })
+
+const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
+  id: backupManifest.chain.id,
+  sequence: backupManifest.chain.sequence + 1,
+  parent: { name: backupManifest.name, sha256: backupManifest.manifest.sha256 },
+})
+
+/** Why an incremental backup cannot continue `parent`; null if it can. */
+const checkParent = async (
+  ports: CreateBackupPorts,
+  { manifest }: ParentBackup,
+  { topics, plans }: BackupSourceState,
+  signal: AbortSignal,
+): Promise<string | null> =>
+  findFullBackupReason(manifest, {
+    present: new Set(topics.map(({ name }) => name)),
+    plans,
+    epochEnds: await readParentEpochEnds(ports, manifest, plans, signal),
+    cleaning: await readCompactionConfigs(ports, manifest, plans, signal),
+    former: await findFormerTopics(ports, manifest, plans, signal),
+    now: ports.clock.now(),
+  })
+
+interface ParentSearchResult {
+  readonly parent: ParentBackup | null
+  /** Why the search skipped the newest backup or found none; null if it took the newest or the store has none. */
+  readonly why: string | null
+}
+
+/** Finds the backup to continue: the one with most of the requested topics, and the newest of several. */
+const findParent = async (ports: CreateBackupPorts, clusterId: string, source: BackupSourceState, signal: AbortSignal): Promise<ParentSearchResult> => {
+  const requested = new Set(source.plans.map(({ topic }) => topic))
+  let best: { readonly parent: ParentBackup; readonly covered: number } | null = null
+  let why: string | null = null
+  for await (const parent of listParentCandidates(ports.store, clusterId, signal)) {
+    if (typeof parent === 'string') {
+      why ??= parent
+      continue
+    }
+    const covered = parent.manifest.topics.filter((topic) => requested.has(topic)).length
+    if (requested.size > 0 && covered <= (best?.covered ?? 0)) continue
+    const against = await checkParent(ports, parent, source, signal)
+    if (against === null) best = { parent, covered }
+    else why ??= `${parent.backupManifest.name}: ${against}`
+    if (best !== null && best.covered === requested.size) break
+  }
+  return { parent: best?.parent ?? null, why }
+}
+
+/**
+ * Chooses the type and the chain. With `auto` and no chain of these topics, `forcedFull` is null: the operator expects a full
+ * backup then.
+ */
+export const chooseBackupType = async (
+  options: Pick<CreateBackupOptions, 'type'>,
+  ports: CreateBackupPorts,
+  source: BackupSourceState,
+  signal: AbortSignal,
+): Promise<BackupTypeChoice> => {
+  const { clusterId, plans } = source
+  const full = (forcedFull: string | null): BackupTypeChoice => ({
+    type: 'full',
+    plans,
+    chain: startChain(ports.clock),
+    since: null,
+    forcedFull,
+    passedOver: null,
+  })
+  if (options.type === 'full') return full(null)
+  if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
+  const { parent, why } = await findParent(ports, clusterId, source, signal)
+  if (parent === null) return full(why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'))
+  const { manifest } = parent
+  return {
+    type: 'incremental',
+    plans: planIncrementalReads(manifest, plans),
+    chain: buildNextLink(parent),
+    since: manifest.backup_date,
+    forcedFull: null,
+    passedOver: why,
+  }
+}

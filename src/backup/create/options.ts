@@ -1,0 +1,89 @@
+// The options, the ports and the result of a backup.
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { KafkaReader } from '../../ports/kafka.ts'
+import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
+import type { Millis } from '../../units.ts'
+import type { ArchiveEncrypter } from '../format/encryption.ts'
+import type { ArchiveCompression, BackupChainLink, BackupStatus, BlockingTransaction } from '../format/manifest.ts'
+
+export interface CreateBackupOptions {
+  /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
+  readonly type: 'full' | 'incremental' | 'auto'
+  /** Patterns with `*` and `?`; empty for every topic. */
+  readonly topics: readonly string[]
+  /** The topic of the Schema Registry: kdr reads it first and marks it as internal. */
+  readonly schemasTopic: string
+  readonly compression: ArchiveCompression | 'auto'
+  /** null for no encryption. */
+  readonly encryption: ArchiveEncrypter | null
+  /** null for no limit. */
+  readonly bytesPerSecond: number | null
+  /** kdr reads from followers in this rack if there are any (KIP-392). */
+  readonly rack: string | null
+  /** The number of partitions to read in parallel. */
+  readonly parallel: number
+  readonly kdrVersion: string
+  /** The holder of the lock on the store, as text: `ann@host, process 4711`. */
+  readonly holder: string
+}
+
+export interface CreateBackupPorts {
+  readonly backup: KafkaBackupReader
+  readonly kafka: Pick<KafkaReader, 'offsets' | 'endOfEpoch' | 'producers' | 'transactions' | 'configs'>
+  /**
+   * The content of `kdr schemas export` and its missing parts; null without a Schema Registry. An error makes the backup
+   * incomplete.
+   */
+  readonly schemas: (signal: AbortSignal) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
+  readonly store: BackupStore
+  readonly clock: Clock
+}
+
+export interface BackupProgress {
+  readonly partitions: number
+  readonly ofPartitions: number
+  readonly bytes: number
+  readonly records: number
+  /** Bytes per second in the last 10 s. */
+  readonly rate: number
+  /** Estimated from the offsets still to read; null at the beginning. */
+  readonly estimatedBytes: number | null
+  readonly remaining: Millis | null
+}
+
+export type BackupEvent = { readonly type: 'note'; readonly text: string } | { readonly type: 'progress'; readonly progress: BackupProgress }
+
+export type BackupEventListener = (event: BackupEvent) => void
+
+export interface BackupResultGap {
+  readonly topic: string
+  readonly partition: number
+  readonly from: string
+  readonly to: string
+  readonly why: string
+}
+
+export interface CreateBackupResult {
+  readonly name: string
+  readonly type: 'full' | 'incremental'
+  readonly status: BackupStatus
+  readonly topics: number
+  readonly partitions: number
+  readonly records: number
+  /** The consumer groups with an offset in these topics; missing in the document of an older kdr in a pod. */
+  readonly groups?: number
+  /** The size of the record batches as the brokers store them. */
+  readonly bytes: number
+  /** The size of all files of the archive. */
+  readonly stored: number
+  readonly gaps: readonly BackupResultGap[]
+  /** The reasons why the backup is incomplete, one line each. */
+  readonly incomplete: readonly string[]
+  /** Why this is a full backup, if the operator asked for an incremental one or could expect it. */
+  readonly forcedFull: string | null
+  readonly chain: BackupChainLink
+  readonly parent: string | null
+  readonly openTransactions: readonly BlockingTransaction[]
+  readonly leftOut: readonly { readonly topic: string; readonly why: string }[]
+}

@@ -1,0 +1,258 @@
+// Reads stored JSON strictly: by its schema and its checksum, with limits on memory, and piece by piece if it is large.
+// The first invalid field rejects the whole text.
+import * as v from 'valibot'
+import type { KdrError } from '../../errors.ts'
+import { CHECKSUM_MISMATCH_TEXT, matchesChecksum, splitChecksum } from '../../model/checksum.ts'
+import { parseInstant } from '../../units.ts'
+import { ArchiveDamageError } from './errors.ts'
+
+/** Makes the error for a file from the reason. */
+type InvalidFileErrorFactory = (why: string) => KdrError
+
+/** The hint for a file that people may edit. */
+export const chooseInvalidFileHint = (why: string, hint: string): string =>
+  why === CHECKSUM_MISMATCH_TEXT ? 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"' : hint
+
+/** Accepts a byte-order mark. Throws `toError` with the reason. */
+export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown => {
+  try {
+    return JSON.parse(text.replace(/^\uFEFF/, ''))
+  } catch {
+    throw toError('it is not JSON')
+  }
+}
+
+/** Throws `toError` with the first invalid field. */
+export const validateStoredJson = <Shape extends v.GenericSchema>(schema: Shape, json: unknown, toError: InvalidFileErrorFactory): v.InferOutput<Shape> => {
+  const parsed = v.safeParse(schema, json, { abortEarly: true })
+  if (parsed.success) return parsed.output
+  const [issue] = parsed.issues
+  const path = v.getDotPath(issue) ?? 'the file'
+  throw toError(issue.input === undefined ? `${path} is missing` : `${path}: ${issue.message}`)
+}
+
+/** Throws `toError` with the reason. */
+export const parseChecksummedJson = <Shape extends v.GenericSchema>(schema: Shape, text: string, toError: InvalidFileErrorFactory): v.InferOutput<Shape> => {
+  const stored = splitChecksum(parseJsonOrThrow(text, toError))
+  const value = validateStoredJson(schema, stored.content, toError)
+  if (!matchesChecksum(stored)) throw toError(CHECKSUM_MISMATCH_TEXT)
+  return value
+}
+
+// A time in a file beside the archives. JavaScript cannot parse every ISO 8601 time, such as one with `+01`.
+
+const INVALID_TIME_MESSAGE = 'expected an RFC 3339 time'
+
+export const rfc3339TimeSchema = v.pipe(
+  v.string(INVALID_TIME_MESSAGE),
+  v.isoTimestamp(INVALID_TIME_MESSAGE),
+  v.check((text) => !Number.isNaN(parseInstant(text)), INVALID_TIME_MESSAGE),
+)
+
+// Limits that reject JSON text which would fill the memory: `[],` has 3 bytes but takes 40 after parsing.
+
+const QUOTE = 0x22
+const BACKSLASH = 0x5c
+const OPEN_BRACKET = 0x5b
+const OPEN_BRACE = 0x7b
+const SPACE = 0x20
+
+/** The longest string in V8. */
+const MAX_STRING_BYTES = (512 << 20) - 24
+/**
+ * Enough for 500,000 empty partitions, or for text that shrinks less than a hundredfold. Larger text was made to fill the memory.
+ */
+const BASE_LIMIT_BYTES = 192 << 20
+const MAX_COMPRESSION_RATIO = 100
+
+/** The most bytes that kdr accepts for a manifest with `length` compressed bytes. kdr reads it piece by piece. */
+export const computeMaxManifestBytes = (length: number): number => BASE_LIMIT_BYTES + length * MAX_COMPRESSION_RATIO
+
+/** The same for other JSON, which has to fit in a string. */
+export const computeMaxJsonBytes = (length: number): number => Math.min(MAX_STRING_BYTES, computeMaxManifestBytes(length))
+
+/** The least text for each object or array, in bytes. kdr itself writes at least 25. */
+const MIN_BYTES_PER_BRACKET = 16
+/** A small text needs little memory in any case. */
+const FREE_ALLOWANCE_CHARS = 10_000
+
+/** Whether the text has almost only blanks and brackets outside of its strings. */
+const isJsonBomb = (content: Buffer): boolean => {
+  const { length } = content
+  let brackets = 0
+  let blanks = 0
+  for (let at = 0; at < length; at += 1) {
+    const byte = content[at] as number
+    if (byte === OPEN_BRACKET || byte === OPEN_BRACE) brackets += 1
+    else if (byte <= SPACE) blanks += 1
+    if (byte !== QUOTE) continue
+    for (at += 1; at < length && content[at] !== QUOTE; at += 1) if (content[at] === BACKSLASH) at += 1
+  }
+  return brackets > FREE_ALLOWANCE_CHARS + length / MIN_BYTES_PER_BRACKET || blanks > FREE_ALLOWANCE_CHARS + (length * 7) / 8
+}
+
+/** Throws ArchiveDamageError. */
+export const decodeJsonText = (content: Buffer): string => {
+  if (isJsonBomb(content)) throw new ArchiveDamageError('its text has almost only blanks and brackets')
+  return content.toString('utf8')
+}
+
+// Reads JSON with long lists piece by piece. The text of a manifest can have gigabytes, which is more than a string can hold. So
+// kdr passes on the rows of its lists while it reads, and keeps only the rest.
+
+const COMMA = 0x2c
+const CLOSE_BRACKET = 0x5d
+const CLOSE_BRACE = 0x7d
+
+/** How much text of rows kdr parses at once. */
+const PARSE_BATCH_BYTES = 64 * 1024
+/** Only a longer text can fill the memory with blanks and brackets. */
+const MAX_UNCHECKED_BYTES = 1 << 20
+
+/** What to do with the rows of a list. Its name has the fields that lead to it: `partitions`, `partitions.segments`. */
+type JsonListHandlers = Readonly<Record<string, (rows: readonly unknown[]) => void>>
+
+/** A list that kdr is reading; the first one is the document itself. */
+interface OpenJsonList {
+  readonly name: string
+  /** Its rows have other lists. Those come first, so kdr passes on such rows one by one. */
+  readonly outer: boolean
+  /** The number of brackets around its rows. */
+  readonly depth: number
+  /** The text that kdr has not passed on. */
+  text: Buffer[]
+  bytes: number
+  begun: boolean
+}
+
+const notJsonError = (): ArchiveDamageError => new ArchiveDamageError('it is not JSON')
+
+const parseJsonText = (text: string): unknown => {
+  try {
+    return JSON.parse(text)
+  } catch {
+    throw notJsonError()
+  }
+}
+
+export class StreamingJsonParser {
+  readonly #lists: JsonListHandlers
+  readonly #open: OpenJsonList[] = []
+  #last: OpenJsonList
+  #depth = 0
+  #inString = false
+  #escaped = false
+  /** The last string of a row with lists: before a list, it is the name of its field. */
+  #word = ''
+  #passes = true
+
+  constructor(lists: JsonListHandlers) {
+    this.#lists = lists
+    this.#last = this.#begin('')
+  }
+
+  skipRemainingRows(): void {
+    this.#passes = false
+  }
+
+  /** Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError, and what the lists throw. */
+  push(chunk: Buffer): void {
+    const { length } = chunk
+    let from = 0
+    for (let at = this.#inString ? this.#string(chunk, 0) : 0; at < length; at += 1) {
+      const byte = chunk[at] as number
+      if (byte === QUOTE) {
+        this.#word = ''
+        at = this.#string(chunk, at + 1) - 1
+      } else if (byte === COMMA) {
+        if (this.#depth !== this.#last.depth || (!this.#last.outer && this.#last.bytes + at - from < PARSE_BATCH_BYTES)) continue
+        if (this.#passes) this.#keep(chunk.subarray(from, at))
+        from = at + 1
+        if (this.#passes) this.#pass()
+      } else if (byte === OPEN_BRACE) this.#depth += 1
+      else if (byte === OPEN_BRACKET) {
+        const name = this.#namesFields() ? this.#listAt(this.#word) : null
+        this.#depth += 1
+        if (name === null) continue
+        this.#keep(chunk.subarray(from, at + 1))
+        from = at + 1
+        this.#last = this.#begin(name)
+      } else if (byte === CLOSE_BRACKET || byte === CLOSE_BRACE) {
+        if (this.#depth === this.#last.depth) {
+          this.#keep(chunk.subarray(from, at))
+          from = at
+          this.#finish(byte)
+        }
+        this.#depth -= 1
+      }
+    }
+    this.#keep(chunk.subarray(from))
+  }
+
+  /** Reads the rest of a string from `from` on, and returns the place after it. */
+  #string(chunk: Buffer, from: number): number {
+    const { length } = chunk
+    let escaped = this.#escaped
+    let at = from
+    for (; at < length; at += 1) {
+      if (escaped) escaped = false
+      else if (chunk[at] === QUOTE) break
+      else escaped = chunk[at] === BACKSLASH
+    }
+    this.#escaped = escaped
+    this.#inString = at === length
+    if (this.#namesFields()) this.#word += chunk.toString('latin1', from, at)
+    return at + 1
+  }
+
+  /** The document, with these lists empty. Throws ArchiveDamageError. */
+  end(): unknown {
+    if (this.#open.length > 1 || this.#inString) throw notJsonError()
+    return parseJsonText(this.#taken())
+  }
+
+  #begin(name: string): OpenJsonList {
+    const outer = Object.keys(this.#lists).some((list) => list.startsWith(name === '' ? '' : `${name}.`))
+    const open = { name, outer, depth: this.#depth, text: [], bytes: 0, begun: false }
+    this.#open.push(open)
+    return open
+  }
+
+  /** Whether a string here may be the name of a field with a list. */
+  #namesFields(): boolean {
+    return this.#last.outer && this.#depth === this.#last.depth + 1
+  }
+
+  #listAt(field: string): string | null {
+    const name = this.#last.name === '' ? field : `${this.#last.name}.${field}`
+    return Object.hasOwn(this.#lists, name) ? name : null
+  }
+
+  #keep(text: Buffer): void {
+    if (text.length === 0) return
+    this.#last.text.push(Buffer.from(text))
+    this.#last.bytes += text.length
+  }
+
+  #taken(): string {
+    const text = Buffer.concat(this.#last.text)
+    this.#last.text = []
+    this.#last.bytes = 0
+    return text.length > MAX_UNCHECKED_BYTES ? decodeJsonText(text) : text.toString('utf8')
+  }
+
+  #pass(text = this.#taken()): void {
+    const rows = parseJsonText(`[${text}]`) as readonly unknown[]
+    if (rows.length === 0 || this.#open.length === 1) throw notJsonError()
+    this.#last.begun = true
+    this.#lists[this.#last.name]?.(rows)
+  }
+
+  #finish(byte: number): void {
+    if (byte === CLOSE_BRACE || this.#open.length === 1) throw notJsonError()
+    const text = this.#taken()
+    if (this.#passes && (this.#last.begun || text.trim() !== '')) this.#pass(text)
+    this.#open.pop()
+    this.#last = this.#open[this.#open.length - 1] as OpenJsonList
+  }
+}

@@ -1,0 +1,344 @@
+// Validates, parses and serializes the manifest and the metadata in an archive. Parsing is strict: other users may be
+// able to write to the store, and a restore does what the manifest says.
+import * as v from 'valibot'
+import { KdrError } from '../../errors.ts'
+import { limitHeapGrowth } from '../../model/memory.ts'
+import { parseInstant } from '../../units.ts'
+import { addDamageLocation, corruptArchiveError } from './errors.ts'
+import { StreamingJsonParser } from './json.ts'
+import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
+import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
+import { createEntryRows, PartitionBackupRows, packGroupBackups } from './packed-rows.ts'
+
+const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
+const integerSchema = v.pipe(v.number(), v.safeInteger())
+/** An offset of 63 bits, as in Kafka. */
+const offsetSchema = v.pipe(
+  v.string(),
+  v.regex(/^(0|[1-9]\d{0,18})$/, 'must be an offset'),
+  v.check((text) => BigInt(text) < 2n ** 63n, 'must be an offset'),
+)
+const sha256Schema = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, 'must be a SHA-256 in hexadecimal'))
+const topicNameSchema = v.pipe(v.string(), v.regex(ARCHIVE_TOPIC_PATTERN, 'must be a topic name'))
+const backupNameSchema = v.pipe(v.string(), v.regex(BACKUP_NAME_PATTERN, 'must be the name of a backup'))
+const INVALID_DATE_MESSAGE = 'must be a time in UTC (RFC 3339)'
+const dateSchema = v.pipe(
+  v.string(),
+  v.regex(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/, INVALID_DATE_MESSAGE),
+  v.check((text) => !Number.isNaN(parseInstant(text)), INVALID_DATE_MESSAGE),
+)
+const backupTypeSchema = v.picklist(['full', 'incremental'])
+const compressionSchema = v.picklist(['none', 'gzip', 'zstd'])
+
+const entrySchema = v.strictObject({
+  path: v.pipe(v.string(), v.check(isArchiveEntryPath, 'is not a valid path in an archive')),
+  part: v.pipe(countSchema, v.minValue(1)),
+  offset: countSchema,
+  length: countSchema,
+  bytes: countSchema,
+  sha256: sha256Schema,
+  encrypted: v.boolean(),
+})
+const segmentSchema = v.strictObject({
+  path: v.string(),
+  baseOffset: offsetSchema,
+  lastOffset: offsetSchema,
+  records: countSchema,
+  batches: countSchema,
+  minTimestamp: integerSchema,
+  maxTimestamp: integerSchema,
+  bytes: countSchema,
+})
+const partitionSchema = v.strictObject({
+  topic: topicNameSchema,
+  partition: countSchema,
+  topicId: v.nullable(v.string()),
+  leaderEpoch: integerSchema,
+  logStart: offsetSchema,
+  start: offsetSchema,
+  end: offsetSchema,
+  highWatermark: offsetSchema,
+  records: countSchema,
+  bytes: countSchema,
+  minTimestamp: integerSchema,
+  maxTimestamp: integerSchema,
+  largestBatch: countSchema,
+  holes: countSchema,
+  gaps: v.array(v.strictObject({ from: offsetSchema, to: offsetSchema, why: v.string() })),
+  segments: v.array(v.unknown()),
+})
+const chainLinkSchema = v.strictObject({
+  id: v.string(),
+  sequence: countSchema,
+  parent: v.nullable(v.strictObject({ name: backupNameSchema, sha256: sha256Schema })),
+})
+
+/** The manifest without its partitions and entries, which are checked one by one. */
+export const archiveManifestSchema = v.strictObject({
+  backup_date: dateSchema,
+  backup_type: backupTypeSchema,
+  since_timestamp: v.exactOptional(v.string()),
+  kafka_brokers: v.string(),
+  topics_count: countSchema,
+  topics: v.array(topicNameSchema),
+  consumer_groups_count: countSchema,
+  consumer_groups: v.array(v.string()),
+  backup_size_bytes: countSchema,
+  format: v.literal(ARCHIVE_FORMAT),
+  name: backupNameSchema,
+  status: v.picklist(['in-progress', 'complete', 'incomplete']),
+  incomplete: v.array(v.string()),
+  finished_at: v.nullable(dateSchema),
+  kdr_version: v.string(),
+  cluster_id: v.nullable(v.string()),
+  isolation_level: v.literal('read_committed'),
+  chain: chainLinkSchema,
+  encryption: v.nullable(v.strictObject({ scheme: v.literal('age'), recipients: v.array(v.string()) })),
+  compression: v.picklist([...compressionSchema.options, 'auto']),
+  left_out: v.array(v.strictObject({ topic: v.string(), why: v.string() })),
+  open_transactions: v.array(
+    v.strictObject({
+      topic: topicNameSchema,
+      partition: countSchema,
+      from: offsetSchema,
+      to: offsetSchema,
+      producerId: v.nullable(v.string()),
+      transactionalId: v.nullable(v.string()),
+      lastWrite: v.nullable(dateSchema),
+      hanging: v.boolean(),
+    }),
+  ),
+  partitions: v.array(v.unknown()),
+  entries: v.array(v.unknown()),
+})
+
+const aclSchema = v.strictObject({
+  resourceType: v.string(),
+  resourceName: v.string(),
+  patternType: v.string(),
+  principal: v.string(),
+  host: v.string(),
+  operation: v.string(),
+  permission: v.string(),
+})
+const groupPositionSchema = v.strictObject({
+  topic: topicNameSchema,
+  partition: countSchema,
+  offset: v.pipe(
+    v.string(),
+    v.regex(/^-?\d{1,19}$/, 'must be an offset'),
+    v.check((text) => BigInt.asIntN(64, BigInt(text)) === BigInt(text), 'must be an offset'),
+  ),
+  leaderEpoch: integerSchema,
+  metadata: v.nullable(v.string()),
+  archivedIndex: v.nullable(countSchema),
+})
+/** A group without its offsets, which are checked one by one. */
+const groupSchema = v.strictObject({ group: v.string(), state: v.string(), protocolType: v.string(), offsets: v.array(v.unknown()) })
+/** The metadata without the groups, which are checked one by one. */
+const metadataSchema = v.strictObject({
+  topics: v.array(
+    v.strictObject({
+      name: topicNameSchema,
+      id: v.nullable(v.string()),
+      internal: v.boolean(),
+      partitions: countSchema,
+      replicationFactor: countSchema,
+      configs: v.nullable(v.record(v.string(), v.nullable(v.string()))),
+    }),
+  ),
+  acls: v.array(aclSchema),
+  quotas: v.array(
+    v.strictObject({ entity: v.array(v.strictObject({ type: v.string(), name: v.nullable(v.string()) })), values: v.record(v.string(), v.number()) }),
+  ),
+  scramUsers: v.array(v.strictObject({ user: v.string(), mechanisms: v.array(v.strictObject({ mechanism: v.string(), iterations: countSchema })) })),
+  brokerSettings: v.nullable(v.array(v.strictObject({ broker: v.nullable(countSchema), configs: v.record(v.string(), v.nullable(v.string())) }))),
+  groups: v.array(v.unknown()),
+  schemas: v.unknown(),
+})
+
+const corruptManifestError = (where: string, what: string): KdrError => corruptArchiveError({ where, what })
+
+const parseJsonText = (text: string, where: string): unknown => {
+  try {
+    return JSON.parse(text)
+  } catch {
+    throw corruptManifestError(where, 'it is not JSON')
+  }
+}
+
+/** Throws for an unknown format. Another version is not damage, but kdr cannot read it. */
+const requireKnownFormat = (json: unknown, where: string): void => {
+  const format = typeof json === 'object' && json !== null && 'format' in json ? json.format : undefined
+  if (format === ARCHIVE_FORMAT) return
+  if (typeof format !== 'string' || !/^kdr-archive\/\d+$/.test(format)) throw corruptManifestError(where, `its format is not ${ARCHIVE_FORMAT}`)
+  throw new KdrError(`${where}: its format is ${format}, but this kdr knows only ${ARCHIVE_FORMAT}`, {
+    code: 'format-unknown',
+    hint: 'use the kdr version that wrote the backup, or a newer one',
+  })
+}
+
+/** `at` is the path of `json` in the document, with a dot at its end. */
+const parseWithSchema = <T>(schema: v.GenericSchema<unknown, T>, json: unknown, where: string, at = ''): T => {
+  const result = v.safeParse(schema, json, { abortEarly: true })
+  if (result.success) return result.output
+  throw corruptManifestError(where, `${at}${v.getDotPath(result.issues[0]) ?? 'it'}: ${result.issues[0].message}`)
+}
+
+/** Checks the rows one by one. `from` is the index of the first one in its list. */
+const validateRows = <T>(schema: v.GenericSchema<unknown, T>, rows: readonly unknown[], where: string, at: string, from = 0): readonly T[] => {
+  let index = from
+  for (const row of rows) {
+    parseWithSchema(schema, row, where, `${at}.${index}.`)
+    index += 1
+  }
+  // A copy of all rows would double the memory.
+  return rows as readonly T[]
+}
+
+/** Throws `archive-corrupt` (exit 21). */
+export const validateGroupBackup = ({ offsets, ...group }: GroupBackup, where: string): void => {
+  parseWithSchema(groupSchema, { ...group, offsets: [] }, where)
+  validateRows(groupPositionSchema, offsets, where, 'offsets')
+}
+
+/** Parses the JSON texts of the metadata entries. Throws `archive-corrupt` (exit 21). */
+export const parseBackupMetadata = (texts: Readonly<Record<keyof BackupMetadata, string>>, where: string): BackupMetadata => {
+  const json = Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, parseJsonText(text, `${where} metadata ${key}`)]))
+  const { groups, ...rest } = parseWithSchema(metadataSchema, json, `${where} metadata`)
+  const checked = groups.map((group, at) => {
+    const head = parseWithSchema(groupSchema, group, `${where} metadata`, `groups.${at}.`)
+    return { ...head, offsets: validateRows(groupPositionSchema, head.offsets, `${where} metadata`, `groups.${at}.offsets`) }
+  })
+  return { ...rest, groups: packGroupBackups(checked) }
+}
+
+// Parses the text of a manifest piece by piece, validates each row, and packs it.
+
+const HOLD_HEAP_PARTITIONS = 5000
+
+export class ArchiveManifestParser {
+  readonly #where: string
+  readonly #partitions = new PartitionBackupRows()
+  readonly #entries = createEntryRows()
+  #segments = 0
+  /** The first wrong row. An unknown format explains it better, but its name may come later in the text. */
+  #wrong: { readonly thrown: unknown } | null = null
+  readonly #text = new StreamingJsonParser({
+    partitions: (rows) => this.#check(() => this.#partition(rows)),
+    'partitions.segments': (rows) => this.#check(() => this.#segment(rows)),
+    entries: (rows) => this.#check(() => this.#entry(rows)),
+  })
+
+  constructor(where: string) {
+    this.#where = where
+  }
+
+  /** The caller may reuse the memory afterwards. Throws ArchiveDamageError. */
+  push(text: Buffer): void {
+    this.#text.push(text)
+  }
+
+  /** Throws `archive-corrupt` (exit 21), `format-unknown`, and ArchiveDamageError. */
+  end(): ArchiveManifest {
+    const json = this.#text.end()
+    requireKnownFormat(json, this.#where)
+    if (this.#wrong !== null) throw this.#wrong.thrown
+    const rest = parseWithSchema(archiveManifestSchema, json, this.#where)
+    return { ...rest, partitions: this.#partitions.list(), entries: this.#entries.list() }
+  }
+
+  #check(work: () => void): void {
+    if (this.#wrong !== null) return
+    try {
+      work()
+    } catch (error) {
+      this.#wrong = { thrown: error }
+      this.#text.skipRemainingRows()
+    }
+  }
+
+  #segment(rows: readonly unknown[]): void {
+    const at = `partitions.${this.#partitions.length}.segments`
+    for (const row of validateRows(segmentSchema, rows, this.#where, at, this.#segments)) this.#partitions.addSegment(row)
+    this.#segments += rows.length
+  }
+
+  #partition(rows: readonly unknown[]): void {
+    for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length)) this.#partitions.push({ ...row, segments: [] })
+    this.#segments = 0
+    if (this.#partitions.length > HOLD_HEAP_PARTITIONS) limitHeapGrowth()
+  }
+
+  #entry(rows: readonly unknown[]): void {
+    for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries.length)) this.#entries.push(row)
+  }
+}
+
+/** Throws `archive-corrupt` (exit 21), `format-unknown`. */
+export const parseArchiveManifest = (text: Buffer, where: string): ArchiveManifest => {
+  const reader = new ArchiveManifestParser(where)
+  try {
+    reader.push(text)
+    return reader.end()
+  } catch (error) {
+    throw addDamageLocation(error, where)
+  }
+}
+
+const ROWS_PER_CHUNK = 1000
+const CHUNK_BYTES = 1 << 20
+
+function* stringifyArray(items: readonly unknown[]): Generator<string> {
+  const { length } = items
+  yield '['
+  for (let at = 0; at < length; at += ROWS_PER_CHUNK) yield `${at === 0 ? '' : ','}${JSON.stringify(items.slice(at, at + ROWS_PER_CHUNK)).slice(1, -1)}`
+  yield ']'
+}
+
+/** `long` has the fields whose text comes in pieces. */
+function* stringifyObject(object: object, long: Readonly<Record<string, () => Generator<string>>>): Generator<string> {
+  let before = '{'
+  for (const [key, value] of Object.entries(object)) {
+    if (value === undefined) continue
+    yield `${before}${JSON.stringify(key)}:`
+    before = ','
+    const bits = long[key]
+    if (bits === undefined) yield JSON.stringify(value)
+    else yield* bits()
+  }
+  yield '}'
+}
+
+function* stringifyPartitions(partitions: ArchiveManifest['partitions']): Generator<string> {
+  let before = '['
+  for (const partition of partitions) {
+    yield before
+    before = ','
+    if (partition.segments.length <= ROWS_PER_CHUNK) yield JSON.stringify(partition)
+    else yield* stringifyObject(partition, { segments: () => stringifyArray(partition.segments) })
+  }
+  yield partitions.length === 0 ? '[]' : ']'
+}
+
+/** The bytes of all these texts, in pieces of up to 1 MiB. Joined strings would stay in memory until the next major garbage collection. */
+function* encodeInChunks(texts: Iterable<string>): Generator<Buffer> {
+  let [piece, used] = [Buffer.allocUnsafe(CHUNK_BYTES), 0]
+  for (const text of texts) {
+    const bytes = Buffer.byteLength(text)
+    if (used + bytes > piece.length) {
+      if (used > 0) yield piece.subarray(0, used)
+      ;[piece, used] = [Buffer.allocUnsafe(Math.max(CHUNK_BYTES, bytes)), 0]
+    }
+    used += piece.write(text, used)
+  }
+  if (used > 0) yield piece.subarray(0, used)
+}
+
+function* stringifyManifest(manifest: ArchiveManifest): Generator<string> {
+  yield* stringifyObject(manifest, { partitions: () => stringifyPartitions(manifest.partitions), entries: () => stringifyArray(manifest.entries) })
+  yield '\n'
+}
+
+/** The text of the manifest, the same as from JSON.stringify, but in pieces: a large manifest is too long for one string. */
+export const serializeArchiveManifest = (manifest: ArchiveManifest): Generator<Buffer> => encodeInChunks(stringifyManifest(manifest))

@@ -1,0 +1,354 @@
+// Rows of one type, packed into numbers: 100 bytes outside of the JavaScript heap instead of 500 bytes in it, which the
+// garbage collector would have to visit again and again. Also defines the packed rows of a manifest.
+import { buildSegmentPath, parseSegmentPath } from './layout.ts'
+import type { ArchiveSegment, GroupBackup, ManifestEntry, OffsetGap, PartitionBackup } from './manifest.ts'
+import { SCRATCH_PAGE_BYTES, type ScratchMemory, type ScratchPage, sharedScratchMemory } from './scratch.ts'
+
+// A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all of them would take gigabytes, and kdr
+// needs only one at a time.
+
+const DIGIT_ZERO = 0x30
+const DIGIT_NINE = 0x39
+
+/** The index that a property name stands for; -1 for any other name. */
+const parseArrayIndex = (key: string | symbol): number => {
+  if (typeof key !== 'string') return -1
+  const first = key.charCodeAt(0)
+  return first >= DIGIT_ZERO && first <= DIGIT_NINE ? Number(key) : -1
+}
+
+/**
+ * Works like a read-only array. `at` creates an item each time, so two reads return equal items, not the same one. Methods that return an array make one with
+ * all their items.
+ */
+export const createLazyArray = <T>(length: number, at: (index: number) => T): readonly T[] => {
+  const has = (index: number): boolean => index >= 0 && index < length
+  return new Proxy<readonly T[]>([], {
+    get: (target, key, self) => {
+      if (key === 'length') return length
+      const index = parseArrayIndex(key)
+      return has(index) ? at(index) : Reflect.get(target, key, self)
+    },
+    has: (target, key) => has(parseArrayIndex(key)) || Reflect.has(target, key),
+    ownKeys: () => [...Array.from({ length }, (_, index) => String(index)), 'length'],
+    getOwnPropertyDescriptor: (target, key) => {
+      if (key === 'length') return { value: length, writable: true, enumerable: false, configurable: false }
+      const index = parseArrayIndex(key)
+      if (!has(index)) return Reflect.getOwnPropertyDescriptor(target, key)
+      return { value: at(index), writable: true, enumerable: true, configurable: true }
+    },
+  })
+}
+
+// The columns of packed rows. Each field takes one or more cells of 8 bytes. Texts that repeat, such as topic names, are stored
+// once, and a cell has their number.
+
+interface PackedColumn<V> {
+  readonly cells: number
+  /** `at` is the first of its cells in the page, and `row` the number of the row. */
+  write(page: ScratchPage, at: number, value: V, row: number): void
+  read(page: ScratchPage, at: number, row: number): V
+}
+
+/** Any number of JavaScript. */
+export const numberColumn: PackedColumn<number> = {
+  cells: 1,
+  write: ({ floats }, at, value) => {
+    floats[at] = value
+  },
+  read: ({ floats }, at) => floats[at] as number,
+}
+
+export const nullableNumberColumn: PackedColumn<number | null> = {
+  cells: 1,
+  write: ({ floats }, at, value) => {
+    floats[at] = value ?? Number.NaN
+  },
+  read: ({ floats }, at) => (Number.isNaN(floats[at]) ? null : (floats[at] as number)),
+}
+
+export const booleanColumn: PackedColumn<boolean> = {
+  cells: 1,
+  write: ({ floats }, at, value) => {
+    floats[at] = Number(value)
+  },
+  read: ({ floats }, at) => floats[at] === 1,
+}
+
+/** An offset of Kafka. */
+export const bigintColumn: PackedColumn<bigint> = {
+  cells: 1,
+  write: ({ longs }, at, value) => {
+    longs[at] = value
+  },
+  read: ({ longs }, at) => longs[at] as bigint,
+}
+
+/** The same as text, as in a manifest. */
+export const offsetTextColumn: PackedColumn<string> = {
+  cells: 1,
+  write: ({ longs }, at, value) => {
+    longs[at] = BigInt(value)
+  },
+  read: ({ longs }, at) => String(longs[at]),
+}
+
+const SHA256_BYTES = 32
+
+/** A SHA-256 in hexadecimal. */
+export const sha256Column: PackedColumn<string> = {
+  cells: SHA256_BYTES / 8,
+  write: ({ bytes }, at, value) => {
+    bytes.write(value, at * 8, SHA256_BYTES, 'hex')
+  },
+  read: ({ bytes }, at) => bytes.toString('hex', at * 8, at * 8 + SHA256_BYTES),
+}
+
+/** Texts that repeat in many rows. */
+class StringPool {
+  readonly #numbers = new Map<string | null, number>()
+  readonly #texts: (string | null)[] = []
+
+  numberOf(text: string | null): number {
+    const known = this.#numbers.get(text)
+    if (known !== undefined) return known
+    this.#numbers.set(text, this.#texts.length)
+    return this.#texts.push(text) - 1
+  }
+
+  at(number: number): string | null {
+    return this.#texts[number] ?? null
+  }
+}
+
+export const createNullableTextColumn = (): PackedColumn<string | null> => {
+  const pool = new StringPool()
+  return {
+    cells: 1,
+    write: ({ floats }, at, value) => {
+      floats[at] = pool.numberOf(value)
+    },
+    read: ({ floats }, at) => pool.at(floats[at] as number),
+  }
+}
+
+export const createTextColumn = (): PackedColumn<string> => createNullableTextColumn() as PackedColumn<string>
+
+/** A value that most rows do not have. */
+export const createSparseColumn = <V>(usual: V, isUsual: (value: V) => boolean = (value) => value === usual): PackedColumn<V> => {
+  const others = new Map<number, V>()
+  return {
+    cells: 0,
+    write: (_page, _at, value, row) => {
+      if (isUsual(value)) others.delete(row)
+      else others.set(row, value)
+    },
+    read: (_page, _at, row) => others.get(row) ?? usual,
+  }
+}
+
+const SEGMENT_CODECS = [null, 'zst', 'gz'] as const
+const OFFSET_LIMIT = 2n ** 63n
+
+/** The path of an entry. Almost all are paths of segments, which follow from three numbers. */
+export const createPathColumn = (): PackedColumn<string> => {
+  const pool = new StringPool()
+  return {
+    cells: 3,
+    write: ({ floats, longs }, at, value) => {
+      const named = parseSegmentPath(value)
+      const segment = named !== null && named.baseOffset < OFFSET_LIMIT ? named : null
+      floats[at] = pool.numberOf(segment?.topic ?? value)
+      floats[at + 1] = segment === null ? -1 : segment.partition * SEGMENT_CODECS.length + SEGMENT_CODECS.indexOf(segment.codec)
+      longs[at + 2] = segment?.baseOffset ?? 0n
+    },
+    read: ({ floats, longs }, at) => {
+      const pooled = pool.at(floats[at] as number) as string
+      const partitionAndCodec = floats[at + 1] as number
+      if (partitionAndCodec < 0) return pooled
+      const codec = SEGMENT_CODECS[partitionAndCodec % SEGMENT_CODECS.length]
+      return `${buildSegmentPath(pooled, Math.floor(partitionAndCodec / SEGMENT_CODECS.length), longs[at + 2] as bigint)}${codec === null ? '' : `.${codec}`}`
+    },
+  }
+}
+
+type PackedColumns<T> = { readonly [K in keyof T]-?: PackedColumn<T[K]> }
+
+/** Frees the pages of rows that kdr no longer uses. */
+const pageFinalizer = new FinalizationRegistry<{ readonly scratch: ScratchMemory; readonly pages: readonly number[] }>(({ scratch, pages }) =>
+  scratch.drop(pages),
+)
+
+export class PackedRows<T extends object> {
+  readonly #columns: readonly (readonly [key: string, column: PackedColumn<unknown>, at: number])[]
+  readonly #width: number
+  readonly #perPage: number
+  readonly #scratch: ScratchMemory
+  readonly #pages: number[] = []
+  /** The page that was used last. */
+  #page: ScratchPage | null = null
+  length = 0
+
+  /** The rows that it returns have their fields in the order of `columns`. */
+  constructor(columns: PackedColumns<T>, scratch: ScratchMemory = sharedScratchMemory) {
+    let width = 0
+    this.#columns = Object.entries(columns as Readonly<Record<string, PackedColumn<unknown>>>).map(([key, column]) => {
+      width += column.cells
+      return [key, column, width - column.cells] as const
+    })
+    this.#width = width
+    this.#perPage = Math.floor(SCRATCH_PAGE_BYTES / 8 / width)
+    this.#scratch = scratch
+    pageFinalizer.register(this, { scratch, pages: this.#pages })
+  }
+
+  push(row: T): void {
+    this.set(this.length, row)
+  }
+
+  /** Rows may come in any order. The content of a row that was never set is arbitrary. */
+  set(index: number, row: T): void {
+    const page = this.#at(index)
+    const first = (index % this.#perPage) * this.#width
+    for (const [key, column, at] of this.#columns) column.write(page, first + at, row[key as keyof T], index)
+    page.changed = true
+    this.length = Math.max(this.length, index + 1)
+  }
+
+  get(index: number): T {
+    const page = this.#at(index)
+    const first = (index % this.#perPage) * this.#width
+    const row: Record<string, unknown> = {}
+    for (const [key, column, at] of this.#columns) row[key] = column.read(page, first + at, index)
+    return row as T
+  }
+
+  /** Removes all rows, and keeps their memory for new ones. */
+  clear(): void {
+    this.length = 0
+  }
+
+  /** `length` rows from `from` on; all by default. */
+  list(from = 0, length: number = this.length - from): readonly T[] {
+    return createLazyArray(length, (index) => this.get(from + index))
+  }
+
+  #at(index: number): ScratchPage {
+    const number = Math.floor(index / this.#perPage)
+    while (this.#pages.length <= number) this.#pages.push(this.#scratch.take().id)
+    const id = this.#pages[number] as number
+    if (this.#page?.id !== id) this.#page = this.#scratch.page(id)
+    return this.#page
+  }
+}
+
+export const createEntryRows = (): PackedRows<ManifestEntry> =>
+  new PackedRows({
+    path: createPathColumn(),
+    part: numberColumn,
+    offset: numberColumn,
+    length: numberColumn,
+    bytes: numberColumn,
+    sha256: sha256Column,
+    encrypted: booleanColumn,
+  })
+
+export const createSegmentRows = (): PackedRows<ArchiveSegment> =>
+  new PackedRows({
+    path: createPathColumn(),
+    baseOffset: offsetTextColumn,
+    lastOffset: offsetTextColumn,
+    records: numberColumn,
+    batches: numberColumn,
+    minTimestamp: numberColumn,
+    maxTimestamp: numberColumn,
+    bytes: numberColumn,
+  })
+
+const NO_GAPS: readonly OffsetGap[] = []
+
+const createPartitionRows = (segments: PackedColumn<readonly ArchiveSegment[]>): PackedRows<PartitionBackup> =>
+  new PackedRows({
+    topic: createTextColumn(),
+    partition: numberColumn,
+    topicId: createNullableTextColumn(),
+    leaderEpoch: numberColumn,
+    logStart: offsetTextColumn,
+    start: offsetTextColumn,
+    end: offsetTextColumn,
+    highWatermark: offsetTextColumn,
+    records: numberColumn,
+    bytes: numberColumn,
+    minTimestamp: numberColumn,
+    maxTimestamp: numberColumn,
+    largestBatch: numberColumn,
+    holes: numberColumn,
+    gaps: createSparseColumn(NO_GAPS, ({ length }) => length === 0),
+    segments,
+  })
+
+export class PartitionBackupRows {
+  readonly #segments = createSegmentRows()
+  /** The first segment of the partition that comes next. */
+  #from = 0
+  /** A partition has the number of its first segment, and how many there are. `set` has already stored them. */
+  readonly #rows = createPartitionRows({
+    cells: 2,
+    write: ({ floats }, at) => {
+      floats[at] = this.#from
+      floats[at + 1] = this.#segments.length - this.#from
+    },
+    read: ({ floats }, at) => this.#segments.list(floats[at], floats[at + 1]),
+  })
+
+  get length(): number {
+    return this.#rows.length
+  }
+
+  /** Adds a segment of the partition that comes next. */
+  addSegment(segment: ArchiveSegment): void {
+    this.#segments.push(segment)
+  }
+
+  push(partition: PartitionBackup): void {
+    this.set(this.length, partition)
+  }
+
+  /** Partitions may come in any order. */
+  set(index: number, partition: PartitionBackup): void {
+    for (const segment of partition.segments) this.#segments.push(segment)
+    this.#rows.set(index, partition)
+    this.#from = this.#segments.length
+  }
+
+  /** Replaces each partition for which `change` returns another one. */
+  change(change: (partition: PartitionBackup) => PartitionBackup): void {
+    for (let index = 0; index < this.length; index += 1) {
+      const partition = this.#rows.get(index)
+      const changed = change(partition)
+      if (changed !== partition) this.set(index, changed)
+    }
+  }
+
+  list(): readonly PartitionBackup[] {
+    return this.#rows.list()
+  }
+}
+
+// The consumer groups of a backup with their offsets packed: one group may have 200,000.
+
+export const packGroupBackups = (groups: readonly GroupBackup[]): readonly GroupBackup[] => {
+  const rows = new PackedRows<GroupBackup['offsets'][number]>({
+    topic: createTextColumn(),
+    partition: numberColumn,
+    offset: offsetTextColumn,
+    leaderEpoch: numberColumn,
+    metadata: createNullableTextColumn(),
+    archivedIndex: nullableNumberColumn,
+  })
+  return groups.map((group) => {
+    const first = rows.length
+    for (const row of group.offsets) rows.push(row)
+    return { ...group, offsets: rows.list(first) }
+  })
+}

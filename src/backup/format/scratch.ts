@@ -1,0 +1,147 @@
+// Memory for millions of rows, in pages of 64 KiB. The most recently used pages stay in memory; the others spill to a
+// temporary file. The file has no name, so the system deletes it when the process ends, even after a kill. If no folder
+// accepts the file, all pages stay in memory.
+import { randomBytes } from 'node:crypto'
+import fs from 'node:fs'
+import os from 'node:os'
+import path from 'node:path'
+
+export const SCRATCH_PAGE_BYTES = 64 * 1024
+const MIB = 1024 * 1024
+
+export interface ScratchPage {
+  /** The number of its content: kdr reuses the memory for other pages. */
+  id: number
+  /** The file does not have the content yet. */
+  changed: boolean
+  readonly bytes: Buffer
+  readonly floats: Float64Array
+  readonly longs: BigInt64Array
+}
+
+const allocatePage = (id: number): ScratchPage => {
+  const memory = new ArrayBuffer(SCRATCH_PAGE_BYTES)
+  return { id, changed: true, bytes: Buffer.from(memory), floats: new Float64Array(memory), longs: new BigInt64Array(memory) }
+}
+
+/** A folder on a disk comes first: `/tmp` is often in memory. */
+const listTempFolders = (): readonly string[] => [...(process.env['TMPDIR'] === undefined ? ['/var/tmp'] : []), os.tmpdir()]
+
+const openUnlinkedFile = (): number | null => {
+  for (const folder of listTempFolders()) {
+    const file = path.join(folder, `.kdr-${randomBytes(8).toString('hex')}`)
+    try {
+      const opened = fs.openSync(file, 'wx+', 0o600)
+      fs.unlinkSync(file)
+      return opened
+    } catch {
+      // The next folder may accept it.
+    }
+  }
+  return null
+}
+
+export class ScratchMemory {
+  readonly #kept: number
+  readonly #open: () => number | null
+  /** The pages in memory. The one that was used last is the last. */
+  readonly #pages = new Map<number, ScratchPage>()
+  readonly #free: number[] = []
+  #next = 0
+  #file: number | null | undefined
+
+  /** Keeps this many bytes in memory. `open` returns a file descriptor; null if no folder accepts the file. */
+  constructor(residentBytes: number = 16 * MIB, open: () => number | null = openUnlinkedFile) {
+    this.#kept = Math.max(1, Math.floor(residentBytes / SCRATCH_PAGE_BYTES))
+    this.#open = open
+  }
+
+  /** A new page with arbitrary content. */
+  take(): ScratchPage {
+    const id = this.#free.pop() ?? this.#next++
+    return this.#keep(this.#room(id))
+  }
+
+  /** The page with this number, valid until the next call of `take` or `page`. */
+  page(id: number): ScratchPage {
+    const here = this.#pages.get(id)
+    if (here !== undefined) {
+      this.#pages.delete(id)
+      return this.#keep(here)
+    }
+    const page = this.#room(id)
+    if (typeof this.#file === 'number') fs.readSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, id * SCRATCH_PAGE_BYTES)
+    page.changed = false
+    return this.#keep(page)
+  }
+
+  /** Frees these pages. */
+  drop(ids: readonly number[]): void {
+    for (const id of ids) {
+      this.#pages.delete(id)
+      this.#free.push(id)
+    }
+  }
+
+  #keep(page: ScratchPage): ScratchPage {
+    this.#pages.set(page.id, page)
+    return page
+  }
+
+  /** Memory for a page: that of the page which was not used for the longest time, if the file can have its content. */
+  #room(id: number): ScratchPage {
+    const [oldest] = this.#pages.size < this.#kept ? [] : this.#pages.values()
+    if (oldest === undefined || !this.#saved(oldest)) return allocatePage(id)
+    this.#pages.delete(oldest.id)
+    return Object.assign(oldest, { id, changed: true })
+  }
+
+  #saved(page: ScratchPage): boolean {
+    if (!page.changed) return true
+    if (this.#file === undefined) this.#file = this.#open()
+    if (this.#file === null) return false
+    try {
+      return fs.writeSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, page.id * SCRATCH_PAGE_BYTES) === SCRATCH_PAGE_BYTES
+    } catch {
+      // The disk is full, so this page stays in memory.
+      return false
+    }
+  }
+}
+
+/** All rows of the process share this memory. */
+export const sharedScratchMemory = new ScratchMemory()
+
+// Bytes of unknown number, kept like packed rows: the last ones in memory, the others in a temporary file.
+
+export class ScratchByteBuffer {
+  readonly #scratch: ScratchMemory
+  readonly #pages: number[] = []
+  length = 0
+
+  constructor(scratch: ScratchMemory = sharedScratchMemory) {
+    this.#scratch = scratch
+  }
+
+  push(bytes: Buffer): void {
+    for (let at = 0; at < bytes.length; ) {
+      const used = this.length % SCRATCH_PAGE_BYTES
+      const page = used === 0 ? this.#scratch.take() : this.#scratch.page(this.#pages[this.#pages.length - 1] as number)
+      if (used === 0) this.#pages.push(page.id)
+      const copied = bytes.copy(page.bytes, used, at)
+      page.changed = true
+      this.length += copied
+      at += copied
+    }
+  }
+
+  /** All bytes in order. Frees their memory, so call it once. */
+  *drain(): Generator<Buffer> {
+    for (let left = this.length; left > 0; left -= SCRATCH_PAGE_BYTES) {
+      const id = this.#pages.shift() as number
+      // A copy, because the page may get other content before the caller has used it.
+      yield Buffer.from(this.#scratch.page(id).bytes.subarray(0, Math.min(left, SCRATCH_PAGE_BYTES)))
+      this.#scratch.drop([id])
+    }
+  }
+}

@@ -1,0 +1,318 @@
+// Reads archives of the old script that kdr replaces. They have only text, so a restore loses data. The operator must
+// accept this first.
+// One gzip stream covers the whole tar, so kdr cannot jump to an entry and reads it as a stream. It accepts only folders
+// and regular files below the folder with the archive's name.
+import { pipeline } from 'node:stream/promises'
+import { createGunzip } from 'node:zlib'
+import * as v from 'valibot'
+import { KdrError } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { ArchiveDamageError, addDamageLocation } from '../format/errors.ts'
+import { ARCHIVE_TOPIC_PATTERN, computeTarPadding, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
+import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
+import { type LegacyRecord, parseConsoleRecords, parseLegacyGroup, parseLegacyTopic } from './tool-output.ts'
+
+interface LegacyTarEntry {
+  /** The path below the archive's folder. */
+  readonly path: string
+  readonly size: number
+  /** The content. kdr skips the part that the caller does not read. */
+  content(): AsyncGenerator<Buffer>
+}
+
+const MAX_NAME_BYTES = 4096
+
+/** Decompresses a stream. Callers may keep the chunks: zlib allocates a new one each time. Throws ArchiveDamageError. */
+async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const gunzip = createGunzip()
+  // zlib keeps its input for a while, but the store reuses that memory, so this copies it.
+  const copies = async function* (): AsyncGenerator<Buffer> {
+    for await (const chunk of source) yield Buffer.from(chunk)
+  }
+  const feeding = pipeline(copies, gunzip)
+  feeding.catch(() => {})
+  try {
+    for await (const chunk of gunzip) yield chunk as Buffer
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? String(error.code) : ''
+    throw code.startsWith('Z_') ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error') : error
+  }
+}
+
+/** Reads a given number of bytes from a stream. */
+const createByteReader = (source: AsyncIterable<Buffer>) => {
+  const chunks = source[Symbol.asyncIterator]()
+  let held: Buffer = Buffer.alloc(0)
+  /** Returns between 1 and `length` bytes, or none at the end. */
+  const some = async (length: number): Promise<Buffer> => {
+    while (held.length === 0) {
+      const next = await chunks.next()
+      if (next.done === true) return Buffer.alloc(0)
+      held = next.value
+    }
+    const part = held.subarray(0, length)
+    held = held.subarray(part.length)
+    return part
+  }
+  const exactly = async (length: number): Promise<Buffer> => {
+    const parts: Buffer[] = []
+    for (let left = length; left > 0; ) {
+      const part = await some(left)
+      if (part.length === 0) throw new ArchiveDamageError('it is cut off')
+      parts.push(part)
+      left -= part.length
+    }
+    return Buffer.concat(parts)
+  }
+  return { some, exactly, end: async () => void (await chunks.return?.()) }
+}
+
+/** The name of the next entry, if it is too long for a tar header (GNU, pax). */
+const parseLongName = (type: string, content: Buffer): string | null => {
+  if (type === 'NextFileHasLongPath' || type === 'OldGnuLongPath') return content.toString('utf8').replace(/\0.*$/s, '')
+  return /(?:^|\n)\d+ path=([^\n]*)\n/.exec(content.toString('utf8'))?.[1] ?? null
+}
+
+/** The path of a file below `folder`; null for a folder. Throws ArchiveDamageError for anything else. */
+const resolveEntryPath = (path: string, type: string, folder: string): string | null => {
+  const plain = path.replace(/^\.\//, '').replace(/\/$/, '')
+  if (plain !== '.' && (plain.startsWith('/') || plain.includes('\\') || plain.split('/').some((part) => part === '..' || part === ''))) {
+    throw new ArchiveDamageError(`it has an entry with the path ${JSON.stringify(path)}`)
+  }
+  if (type === 'Directory') return null
+  if (type !== 'File' && type !== 'OldFile') throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is a ${type}`)
+  if (!plain.startsWith(`${folder}/`)) throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder}`)
+  return plain.slice(folder.length + 1)
+}
+
+const META_ENTRY_TYPES = new Set(['NextFileHasLongPath', 'OldGnuLongPath', 'ExtendedHeader', 'OldExtendedHeader', 'GlobalExtendedHeader'])
+
+/** Throws ArchiveDamageError for an invalid header. */
+const parseTarHeader = (block: Buffer, Header: typeof import('tar').Header): { readonly path: string; readonly size: number; readonly type: string } => {
+  try {
+    const { size = 0, path = '', type, cksumValid } = new Header(block)
+    if (cksumValid && Number.isSafeInteger(size) && size >= 0) return { path, size, type }
+  } catch {
+    // The header has a size above 2^53.
+  }
+  throw new ArchiveDamageError('it is not a tar, or one of its headers is damaged')
+}
+
+/** The files, in the order of the tar. The caller must read each one before it asks for the next. Throws ArchiveDamageError. */
+async function* readTarEntries(source: AsyncIterable<Buffer>, folder: string): AsyncGenerator<LegacyTarEntry> {
+  const { Header } = await import('tar')
+  const reader = createByteReader(gunzipStream(source))
+  let pendingName: string | null = null
+  try {
+    for (;;) {
+      const block = await reader.exactly(TAR_BLOCK_BYTES)
+      if (block.every((byte) => byte === 0)) {
+        // gzip reports damage only at the end of the stream, so kdr reads to the end.
+        while ((await reader.some(1 << 20)).length > 0);
+        return
+      }
+      const { size, path, type } = parseTarHeader(block, Header)
+      if (META_ENTRY_TYPES.has(type)) {
+        if (size > MAX_NAME_BYTES) throw new ArchiveDamageError('a name in it is too long')
+        const content = (await reader.exactly(size + computeTarPadding(size))).subarray(0, size)
+        if (type !== 'GlobalExtendedHeader') pendingName = parseLongName(type, content) ?? pendingName
+        continue
+      }
+      const relativePath = resolveEntryPath(pendingName ?? path, type, folder)
+      pendingName = null
+      let left = size
+      const content = async function* (): AsyncGenerator<Buffer> {
+        while (left > 0) {
+          const part = await reader.some(left)
+          if (part.length === 0) throw new ArchiveDamageError('it is cut off')
+          left -= part.length
+          yield part
+        }
+      }
+      if (relativePath !== null) yield { path: relativePath, size, content }
+      for await (const _ of content()) {
+        // Skips the rest of the content.
+      }
+      await reader.exactly(computeTarPadding(size))
+    }
+  } finally {
+    await reader.end()
+  }
+}
+
+export const LEGACY_LOSS_WARNING =
+  'it has only the text of the console consumer: no headers, no binary values, no difference between null and the text "null", values cut at line ends, and at most 100,000 records of each topic'
+
+const LEGACY_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}$/
+/** The longest text about a topic or a group. */
+const MAX_TEXT_BYTES = 16 << 20
+/**
+ * Whether the size of a records file is plausible. The records are already compressed, so the archive cannot shrink them much
+ * more. A larger size is a trick to fill the memory.
+ */
+const isPlausibleSize = (size: number, archive: number): boolean => size <= (1 << 20) + archive * 16
+
+const legacyManifestSchema = v.object({
+  backup_date: v.string(),
+  backup_type: v.picklist(['full', 'incremental']),
+  since_timestamp: v.optional(v.union([v.string(), v.number()])),
+  kafka_brokers: v.optional(v.string(), ''),
+  topics: v.optional(v.array(v.string()), []),
+  consumer_groups: v.optional(v.array(v.string()), []),
+})
+
+type LegacyManifest = v.InferOutput<typeof legacyManifestSchema>
+
+export interface LegacyBackup {
+  readonly name: string
+  readonly bytes: number
+  readonly manifest: LegacyManifest
+  readonly topics: readonly TopicBackup[]
+  readonly groups: readonly GroupBackup[]
+  /** The topics with records. */
+  readonly withRecords: readonly string[]
+  /** The parts that kdr could not read, one line each. */
+  readonly unreadable: readonly string[]
+}
+
+const readArchiveSize = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<number | null> => {
+  if (!LEGACY_NAME_PATTERN.test(name) || (await store.head(toManifestFileName(name), signal)) !== null) return null
+  return (await store.head(toPartFileName(name), signal))?.bytes ?? null
+}
+
+/**
+ * Whether the old script wrote this archive. An archive of kdr begins with a manifest instead of a folder, or has a manifest file
+ * beside it.
+ */
+export const isLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> => {
+  if ((await readArchiveSize(store, name, signal)) === null) return false
+  try {
+    for await (const _ of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) return true
+    return false
+  } catch (error) {
+    if (error instanceof ArchiveDamageError) return false
+    throw error
+  }
+}
+
+const readText = async (content: AsyncIterable<Buffer>, size: number): Promise<string> => {
+  if (size > MAX_TEXT_BYTES) throw new ArchiveDamageError(`it has a text of ${size} bytes`)
+  const parts: Buffer[] = []
+  for await (const part of content) parts.push(Buffer.from(part))
+  return Buffer.concat(parts).toString('utf8')
+}
+
+const parseLegacyManifest = (text: string): LegacyManifest => {
+  try {
+    return v.parse(legacyManifestSchema, JSON.parse(text))
+  } catch {
+    throw new ArchiveDamageError('its manifest is unreadable')
+  }
+}
+
+/** `orders/orders-data.jsonl.gz` → orders, data.jsonl.gz */
+const parseTopicFilePath = (path: string): { readonly topic: string; readonly part: string } | null => {
+  const [topic = '', file = '', ...more] = path.split('/')
+  return more.length === 0 && ARCHIVE_TOPIC_PATTERN.test(topic) && file.startsWith(`${topic}-`) ? { topic, part: file.slice(topic.length + 1) } : null
+}
+
+interface LegacyContents {
+  manifest: LegacyManifest | null
+  readonly topics: Map<string, { description: string | null; configs: string | null }>
+  readonly groups: GroupBackup[]
+  readonly withRecords: string[]
+}
+
+const collectEntry = async (texts: LegacyContents, { path, size, content }: LegacyTarEntry, archive: number): Promise<void> => {
+  if (path === 'backup-manifest.json' || path === 'incremental-manifest.json') texts.manifest = parseLegacyManifest(await readText(content(), size))
+  const group = /^([^/]+)-offsets\.txt$/.exec(path)?.[1]
+  if (group !== undefined) texts.groups.push(parseLegacyGroup(group, await readText(content(), size)))
+  const { topic = '', part } = parseTopicFilePath(path) ?? {}
+  if (part === 'data.jsonl.gz') {
+    if (!isPlausibleSize(size, archive)) throw new ArchiveDamageError(`${path} has ${size} bytes, in an archive of ${archive}`)
+    texts.withRecords.push(topic)
+  }
+  if (part !== 'metadata.txt' && part !== 'config.txt') return
+  const held = texts.topics.get(topic) ?? { description: null, configs: null }
+  const text = await readText(content(), size)
+  texts.topics.set(topic, part === 'config.txt' ? { ...held, configs: text } : { ...held, description: text })
+}
+
+/** Reads everything except the records. Throws `no-such-backup`, `archive-corrupt` (exit 21), and the store's errors. */
+export const readLegacyBackup = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<LegacyBackup> => {
+  const bytes = await readArchiveSize(store, name, signal)
+  if (bytes === null) throw new KdrError(`${store.location}: there is no archive ${name} of the old script`, { code: 'no-such-backup', exit: 'noSuchStore' })
+  const texts: LegacyContents = { manifest: null, topics: new Map(), groups: [], withRecords: [] }
+  try {
+    for await (const entry of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) await collectEntry(texts, entry, bytes)
+    if (texts.manifest === null) throw new ArchiveDamageError('it has no manifest')
+  } catch (error) {
+    throw addDamageLocation(error, toPartFileName(name))
+  }
+  const { manifest, groups, withRecords } = texts
+  const described = [...texts.topics].map(([topic, { description, configs }]) => ({
+    topic,
+    known: description === null ? null : parseLegacyTopic(topic, description, configs),
+  }))
+  const topics = described.flatMap(({ known }) => (known === null ? [] : [known]))
+  const found = new Set(topics.map((topic) => topic.name))
+  const undescribed = [...new Set([...manifest.topics, ...withRecords])].filter((topic) => !found.has(topic))
+  return {
+    name,
+    bytes,
+    manifest,
+    topics,
+    groups,
+    withRecords,
+    unreadable: undescribed.map((topic) => `topic ${topic}: its description is missing or unreadable`),
+  }
+}
+
+interface LegacyTopicRecords {
+  readonly topic: string
+  /**
+   * The caller must read the records before it asks for the next topic. Calls `unreadable` with the number of each line that is
+   * not a record.
+   */
+  records(unreadable: (line: number) => void): AsyncGenerator<LegacyRecord>
+}
+
+/**
+ * The topics with records, each once, in the order of the archive. Reads the archive only once. Throws the errors of
+ * `readLegacyBackup`.
+ */
+export async function* streamLegacyTopics(store: BackupStoreReader, name: string, signal: AbortSignal): AsyncGenerator<LegacyTopicRecords> {
+  const seen = new Set<string>()
+  let where = toPartFileName(name)
+  try {
+    for await (const { path, content } of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) {
+      const { topic = '', part } = parseTopicFilePath(path) ?? {}
+      if (part !== 'data.jsonl.gz' || seen.has(topic)) continue
+      seen.add(topic)
+      where = `${toPartFileName(name)}: ${topic}`
+      yield { topic, records: (unreadable) => parseConsoleRecords(gunzipStream(content()), unreadable) }
+    }
+  } catch (error) {
+    throw addDamageLocation(error, where)
+  }
+}
+
+/** The records of one topic, in the order of the text. Throws the errors of `readLegacyBackup`. */
+export async function* streamLegacyRecords(
+  store: BackupStoreReader,
+  name: string,
+  topic: string,
+  unreadable: (line: number) => void,
+  signal: AbortSignal,
+): AsyncGenerator<LegacyRecord> {
+  for await (const found of streamLegacyTopics(store, name, signal)) {
+    if (found.topic !== topic) continue
+    try {
+      yield* found.records(unreadable)
+    } catch (error) {
+      throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
+    }
+    return
+  }
+}

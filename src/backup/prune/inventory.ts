@@ -1,0 +1,263 @@
+// The inventory of a store for a prune: the topics and the missing offsets of every backup (only the manifest in the
+// archive has them), the archives without a manifest file, and the chains with their restore points.
+// A backup that a restore would refuse does not count as a copy. A topic that was deleted and recreated counts as
+// another topic, even with the same name: the new one is not a copy of the old one.
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { type ArchiveManifest, type BackupManifest, getBackupStatus, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import { mapStoreRequests, scanBackupStore } from '../read/catalog.ts'
+import { loadBackupManifests } from '../read/read-archive.ts'
+import { classifyUnlistedArchives, readPartEnding, type UnlistedArchive } from '../read/unlisted-archives.ts'
+import { listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
+
+/** The offsets from the first up to, not including, the second. */
+export type MissingOffsetRange = readonly [bigint, bigint]
+
+export interface MissingOffsets {
+  readonly ranges: readonly MissingOffsetRange[]
+  /** The backup has no record of the partition. */
+  readonly all: boolean
+}
+
+export interface TopicCoverage {
+  readonly topic: string
+  readonly id: string | null
+  readonly partitions: number
+  /** By partition number. Complete partitions are not in the map. */
+  readonly lacks: ReadonlyMap<number, MissingOffsets>
+}
+
+/** The keys come from `toCoverageKey`. */
+export type CoverageByTopic = ReadonlyMap<string, TopicCoverage>
+
+/** The name and the id, with a blank between them: topic names have no blanks. */
+export const toCoverageKey = ({ topic, id }: { readonly topic: string; readonly id: string | null }): string => `${topic} ${id ?? ''}`
+
+/** For all topics without a gap. */
+const NOTHING_MISSING: Map<number, MissingOffsets> = new Map()
+
+const toRange = ({ from, to }: OffsetGap): MissingOffsetRange => [BigInt(from), BigInt(to)]
+
+/**
+ * The missing offsets of a partition. Records that had expired before kdr read them do not count: they are no reason to keep an
+ * older copy.
+ */
+const findMissingOffsets = ({ start, end, gaps }: PartitionBackup): MissingOffsets | null => {
+  const lost = gaps.filter((gap) => !isExpiredGap(gap))
+  return lost.length === 0 ? null : { ranges: lost.map(toRange), all: lost.some(({ from, to }) => from === start && to === end) }
+}
+
+/** The topics of one archive alone. kdr reads only archives that have all partitions of their topics. */
+export const computeCoverage = ({ partitions }: ArchiveManifest): CoverageByTopic => {
+  const topics = new Map<string, { topic: string; id: string | null; partitions: number; lacks: Map<number, MissingOffsets> }>()
+  for (const row of partitions) {
+    const key = toCoverageKey({ topic: row.topic, id: row.topicId })
+    const held = topics.get(key) ?? { topic: row.topic, id: row.topicId, partitions: 0, lacks: NOTHING_MISSING }
+    const lack = findMissingOffsets(row)
+    if (lack !== null) {
+      if (held.lacks === NOTHING_MISSING) held.lacks = new Map()
+      held.lacks.set(row.partition, lack)
+    }
+    held.partitions = Math.max(held.partitions, row.partition + 1)
+    topics.set(key, held)
+  }
+  return topics
+}
+
+const mergeTopicCoverage = (before: TopicCoverage, own: TopicCoverage): TopicCoverage => {
+  if (before.lacks.size === 0 && own.lacks.size === 0) return own
+  const lacks = new Map<number, MissingOffsets>()
+  for (let at = 0; at < own.partitions; at += 1) {
+    const [earlier, now] = [before.lacks.get(at), own.lacks.get(at)]
+    if (earlier === undefined && now === undefined) continue
+    const nothingBefore = at >= before.partitions || earlier?.all === true
+    const ranges = [...(earlier?.ranges ?? []), ...(now?.ranges ?? [])]
+    lacks.set(at, { ranges, all: nothingBefore && now?.all === true })
+  }
+  return { ...own, lacks }
+}
+
+/** The topics that a restore brings back from an archive after `before`: its own topics, with their earlier records. */
+const extendCoverage = (before: CoverageByTopic, own: CoverageByTopic): CoverageByTopic =>
+  new Map(
+    [...own].map(([key, topic]) => {
+      const earlier = before.get(key)
+      return [key, earlier === undefined ? topic : mergeTopicCoverage(earlier, topic)]
+    }),
+  )
+
+const minOffset = (one: bigint, other: bigint): bigint => (one < other ? one : other)
+const maxOffset = (one: bigint, other: bigint): bigint => (one > other ? one : other)
+const subtractRange = ([from, to]: MissingOffsetRange, [start, end]: MissingOffsetRange): readonly MissingOffsetRange[] => [
+  [from, minOffset(to, start)],
+  [maxOffset(from, end), to],
+]
+
+/** The parts of `ranges` that are in none of `others`. */
+export const subtractOffsetRanges = (ranges: readonly MissingOffsetRange[], others: readonly MissingOffsetRange[]): readonly MissingOffsetRange[] =>
+  others.reduce((left, other) => left.flatMap((range) => subtractRange(range, other)).filter(([from, to]) => from < to), ranges)
+
+export interface InventoriedBackup {
+  readonly backupManifest: BackupManifest
+  /** The topics in this archive alone. A restore also needs the earlier backups of the chain. */
+  readonly topics: CoverageByTopic
+  /** The recipients that can decrypt it; '' without encryption. */
+  readonly recipients: string
+  /** Why kdr cannot use it; null if it can. */
+  readonly broken: string | null
+}
+
+interface UnreadableBackup {
+  readonly name: string
+  readonly why: string
+  /** The id of its chain, if the archive still has it. */
+  readonly chain: string | null
+}
+
+export interface StoreInventory {
+  readonly backups: readonly InventoriedBackup[]
+  /** Backups with an invalid manifest file. */
+  readonly unreadable: readonly UnreadableBackup[]
+  /** Archives without a manifest file. */
+  readonly loose: readonly UnlistedArchive[]
+  /** Sharded backups in progress: some of their archives may be days older than the others. */
+  readonly shared: readonly PendingShardedBackup[]
+}
+
+/** Reads a backup as a restore would: the manifest file must match the archive. */
+const inspectBackup = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<InventoriedBackup> => {
+  const broken = (why: string): InventoriedBackup => ({ backupManifest, topics: new Map(), recipients: '', broken: why })
+  try {
+    const { manifest, problems } = await loadBackupManifests(store, backupManifest.name, signal)
+    const [problem] = problems
+    if (problem !== undefined) return broken(`${problem.where}: ${problem.what}`)
+    return { backupManifest, topics: computeCoverage(manifest), recipients: [...(manifest.encryption?.recipients ?? [])].sort().join(', '), broken: null }
+  } catch (error) {
+    const gone = error instanceof KdrError && (error.code === 'no-such-object' || error.code === 'no-such-backup')
+    if (!gone && !(error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown'))) throw error
+    return broken(errorMessage(error))
+  }
+}
+
+/** The chain of a backup with an unreadable manifest file, from the manifest at the end of its archive. */
+const readChainId = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string | null> => {
+  const parts: StoredObject[] = []
+  for await (const object of store.list({ prefix: `${name}.` }, signal)) if (object.name.endsWith('.tar.gz')) parts.push(object)
+  for (const part of parts) {
+    const ending = await readPartEnding(store, part, signal)
+    if (typeof ending === 'object') return ending.manifest.chain.id
+  }
+  return null
+}
+
+/** The memory limit for manifests that kdr reads in parallel: large backups have manifests of tens of megabytes. */
+const MAX_MANIFEST_MEMORY_BYTES = 32 << 20
+
+/** Throws the store's errors. */
+export const readStoreInventory = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreInventory> => {
+  const { backups, damaged, loose } = await scanBackupStore(store, signal)
+  const largest = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
+  const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largest)))
+  const named = new Set(backups.map(({ name }) => name))
+  return {
+    backups: await mapStoreRequests(backups, (backupManifest) => inspectBackup(store, backupManifest, signal), concurrency),
+    unreadable: await mapStoreRequests(
+      damaged.filter(({ name }) => !named.has(name)),
+      async ({ name, why }) => ({ name, why, chain: await readChainId(store, name, signal) }),
+      1,
+    ),
+    loose: await classifyUnlistedArchives(store, loose, signal),
+    shared: await listPendingShardedBackups(store, signal),
+  }
+}
+
+// Finds the chains of a store, and the points in time to which each chain can restore each topic. A backup belongs to a chain
+// only if a restore would follow it.
+
+/** The key for the parts that are not topics: ACLs, users, groups, settings. Every backup has them. */
+export const CLUSTER_METADATA_KEY = ''
+const METADATA_COVERAGE: TopicCoverage = { topic: CLUSTER_METADATA_KEY, id: null, partitions: 0, lacks: new Map() }
+
+/** A backup of the chain that can restore the topic. */
+export interface RestorePoint {
+  readonly at: Instant
+  readonly held: TopicCoverage
+  /** The chain is complete up to this backup, for all topics and the cluster. */
+  readonly complete: boolean
+}
+
+export interface StoredChain {
+  readonly full: BackupManifest
+  /** Parents before children. */
+  readonly backups: BackupManifest[]
+  /** The date of its newest backup. */
+  newest: Instant
+  /** Its first fault; null if there is none. */
+  broken: string | null
+  /** The recipients of its encrypted backups; '' for a backup without encryption. */
+  readonly recipients: Set<string>
+  /** By topic, the newest first; also has `CLUSTER_METADATA_KEY`. */
+  readonly copies: Map<string, RestorePoint[]>
+}
+
+interface ResolvedChainLink {
+  readonly chain: StoredChain
+  readonly backupManifest: BackupManifest
+  /** null if this backup or an earlier one of its chain is unreadable. */
+  readonly held: CoverageByTopic | null
+  readonly complete: boolean
+}
+
+/** The parent of this backup; null if a restore would not accept it. */
+const findParentLink = ({ chain, cluster_id: cluster }: BackupManifest, links: ReadonlyMap<string, ResolvedChainLink>): ResolvedChainLink | null => {
+  const parent = links.get(chain.parent?.name ?? '')
+  if (parent === undefined) return null
+  const { backupManifest } = parent
+  const fits = backupManifest.manifest.sha256 === chain.parent?.sha256 && backupManifest.chain.sequence === chain.sequence - 1
+  return fits && backupManifest.chain.id === chain.id && backupManifest.cluster_id === cluster ? parent : null
+}
+
+const createChain = (full: BackupManifest): StoredChain => ({ full, backups: [], newest: 0, broken: null, recipients: new Set(), copies: new Map() })
+
+const NO_COVERAGE: CoverageByTopic = new Map()
+
+const addToChain = ({ backupManifest, topics, recipients, broken }: InventoriedBackup, parent: ResolvedChainLink | null): ResolvedChainLink => {
+  const chain = parent?.chain ?? createChain(backupManifest)
+  const at = parseInstant(backupManifest.date)
+  chain.backups.push(backupManifest)
+  chain.newest = Math.max(chain.newest, at)
+  if (broken !== null) chain.broken ??= `${backupManifest.name}: ${broken}`
+  const before = parent === null ? NO_COVERAGE : parent.held
+  const held = broken !== null || before === null ? null : extendCoverage(before, topics)
+  const complete = getBackupStatus(backupManifest) === 'complete' && (parent?.complete ?? true)
+  if (held === null) return { chain, backupManifest, held, complete }
+  chain.recipients.add(recipients)
+  for (const [key, topic] of [[CLUSTER_METADATA_KEY, METADATA_COVERAGE] as const, ...held]) {
+    const point = { at, held: topic, complete }
+    const points = chain.copies.get(key)
+    if (points === undefined) chain.copies.set(key, [point])
+    else points.push(point)
+  }
+  return { chain, backupManifest, held, complete }
+}
+
+/**
+ * The chains, sorted by the date of their newest backup, the oldest first. `orphans` are backups whose chain does not reach back
+ * to a full one.
+ */
+export const groupIntoChains = (
+  backups: readonly InventoriedBackup[],
+): { readonly chains: readonly StoredChain[]; readonly orphans: readonly BackupManifest[] } => {
+  const links = new Map<string, ResolvedChainLink>()
+  const orphans: BackupManifest[] = []
+  for (const backup of [...backups].sort((one, other) => one.backupManifest.chain.sequence - other.backupManifest.chain.sequence)) {
+    const { backupManifest } = backup
+    const parent = findParentLink(backupManifest, links)
+    if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)
+    else links.set(backupManifest.name, addToChain(backup, parent))
+  }
+  const chains = [...new Set([...links.values()].map(({ chain }) => chain))]
+  for (const { copies } of chains) for (const points of copies.values()) points.sort((one, other) => other.at - one.at)
+  return { chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)), orphans }
+}

@@ -1,0 +1,198 @@
+// The rules that keep a chain. They count copies for each topic. If a copy lacks records, they also count for each
+// partition: a copy with gaps does not replace a complete one, or one that has the missing offsets.
+import { KdrError } from '../../errors.ts'
+import { type Instant, plural } from '../../units.ts'
+import { topicGlobToRegExp } from '../topic-selection.ts'
+import { CLUSTER_METADATA_KEY, type MissingOffsetRange, type RestorePoint, type StoredChain, subtractOffsetRanges, type TopicCoverage } from './inventory.ts'
+
+// The topics of one cluster by the names that people use. A recreated topic is another topic: the old one gets its id in the
+// name, `orders@4XDbSfC2TmqXgYqv0o2hDw`.
+
+export interface TopicCopies {
+  /** The copies by topic, the newest first. */
+  readonly copies: ReadonlyMap<string, readonly StoredChain[]>
+  nameOf(key: string): string
+  /**
+   * Whether one of the globs matches the topic: its name, `name@id`, or `name@former` for a deleted topic with a newer one of the
+   * same name.
+   */
+  matches(key: string, globs: readonly string[]): boolean
+}
+
+const getNewestPointTime = (chain: StoredChain, key: string): number => chain.copies.get(key)?.[0]?.at ?? 0
+
+export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies => {
+  const copies = new Map<string, StoredChain[]>()
+  const known = new Map<string, TopicCoverage>()
+  for (const chain of chains)
+    for (const [key, [point]] of chain.copies) {
+      if (point === undefined) continue
+      known.set(key, point.held)
+      const others = copies.get(key)
+      if (others === undefined) copies.set(key, [chain])
+      else others.push(chain)
+    }
+  for (const [key, of] of copies) of.sort((one, other) => getNewestPointTime(other, key) - getNewestPointTime(one, key))
+  const present = new Map<string, { readonly key: string; readonly at: number }>()
+  for (const [key, { topic }] of known) {
+    const at = getNewestPointTime(copies.get(key)?.[0] as StoredChain, key)
+    if (at >= (present.get(topic)?.at ?? 0)) present.set(topic, { key, at })
+  }
+  const isFormer = (key: string): boolean => present.get(known.get(key)?.topic ?? '')?.key !== key
+  const withId = (key: string): string => `${known.get(key)?.topic}@${known.get(key)?.id ?? 'none'}`
+  return {
+    copies,
+    nameOf: (key) => (isFormer(key) ? withId(key) : (known.get(key)?.topic ?? '')),
+    matches: (key, globs) => {
+      const { topic = '' } = known.get(key) ?? {}
+      const names = [topic, withId(key), ...(isFormer(key) ? [`${topic}@former`] : [])]
+      return key !== CLUSTER_METADATA_KEY && globs.map(topicGlobToRegExp).some((pattern) => names.some((name) => pattern.test(name)))
+    },
+  }
+}
+
+/** Throws `no-such-topic` (exit usage) if a glob matches nothing: otherwise a typing error would stay unnoticed. */
+export const validateForgetGlobs = (all: readonly TopicCopies[], globs: readonly string[]): void => {
+  const unmatched = globs.filter((glob) => !all.some(({ copies, matches }) => [...copies.keys()].some((key) => matches(key, [glob]))))
+  if (unmatched.length === 0) return
+  throw new KdrError(`--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`, {
+    code: 'no-such-topic',
+    exit: 'usage',
+    hint: 'remove the flag if the last copy of the topic is already deleted',
+  })
+}
+
+/** kdr keeps a chain if at least one rule keeps it. */
+export interface PrunePolicy {
+  /** Keeps chains with a backup that is at most this many days older than the newest. */
+  readonly keepDays?: number
+  /** Keeps the newest chains of every topic, this many. */
+  readonly keepFull?: number
+  /** Topics that need no copy. Otherwise a topic that was deleted long ago would keep its last chain forever. */
+  readonly forget?: readonly string[]
+  readonly inUse?: readonly BackupInUse[]
+}
+
+/** A backup that `run` restores from, or would restore from after a resume. */
+export interface BackupInUse {
+  readonly backup: string
+  readonly run: string
+}
+
+const DAY_MS = 86_400_000
+
+type KeepReasons = Map<StoredChain, string>
+
+const getRestorePoints = (chain: StoredChain, key: string): readonly RestorePoint[] => chain.copies.get(key) ?? []
+const isPartitionIncomplete = ({ held }: RestorePoint, partition: number): boolean => partition >= held.partitions || held.lacks.has(partition)
+
+/** The chain with the newest point for which `holds` is true. */
+const findNewestChain = (chains: readonly StoredChain[], key: string, holds: (point: RestorePoint) => boolean): StoredChain | null => {
+  let found: { readonly chain: StoredChain; readonly at: Instant } | null = null
+  for (const chain of chains) {
+    const point = getRestorePoints(chain, key).find(holds)
+    if (point !== undefined && (found === null || point.at > found.at)) found = { chain, at: point.at }
+  }
+  return found?.chain ?? null
+}
+
+/** Chains with offsets of this partition that no newer chain has, the newest first. */
+const findChainsWithUniqueOffsets = (copies: readonly StoredChain[], key: string, partition: number): readonly StoredChain[] => {
+  const found: StoredChain[] = []
+  let missing: readonly MissingOffsetRange[] | null = null
+  for (const chain of copies) {
+    const [newest] = getRestorePoints(chain, key)
+    if (newest === undefined || partition >= newest.held.partitions) continue
+    const lack = newest.held.lacks.get(partition)
+    if (lack?.all === true) continue
+    const ranges: readonly MissingOffsetRange[] = lack?.ranges ?? []
+    const adds: readonly MissingOffsetRange[] = missing === null ? [] : subtractOffsetRanges(missing, ranges)
+    if (missing === null || adds.length > 0) found.push(chain)
+    missing = missing === null ? ranges : subtractOffsetRanges(missing, adds)
+    if (lack === undefined) break
+  }
+  return found
+}
+
+/** Partitions that are incomplete in the newest copy. */
+const listIncompletePartitions = (copies: readonly StoredChain[], key: string): readonly number[] => {
+  const newest = copies[0] && getRestorePoints(copies[0], key)[0]
+  const most = copies.reduce((count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.held.partitions ?? 0), 0)
+  if (newest === undefined || (newest.held.lacks.size === 0 && newest.held.partitions >= most)) return []
+  return Array.from({ length: most }, (_, partition) => partition).filter((partition) => isPartitionIncomplete(newest, partition))
+}
+
+/** ` of orders, payments and 3 more`; empty if the rule keeps the whole chain. */
+const formatTopicSuffix = (names: ReadonlySet<string>): string => {
+  if (names.has(CLUSTER_METADATA_KEY) || names.size === 0) return ''
+  const sorted = [...names].sort()
+  return ` of ${sorted.slice(0, 2).join(', ')}${sorted.length > 2 ? ` and ${sorted.length - 2} more` : ''}`
+}
+
+/** The text of a rule, with the topics for which it keeps each chain. */
+class RetentionRule {
+  readonly #words: string
+  readonly #names = new Map<StoredChain, Set<string>>()
+
+  constructor(label: string) {
+    this.#words = label
+  }
+
+  keep(chain: StoredChain | null, name: string): void {
+    if (chain !== null) this.#names.set(chain, (this.#names.get(chain) ?? new Set()).add(name))
+  }
+
+  addReasons(kept: KeepReasons): void {
+    for (const [chain, names] of this.#names) kept.set(chain, `${this.#words}${formatTopicSuffix(names)}`)
+  }
+}
+
+/**
+ * The days count from the newest backup, or from now if its date is in the future. So backups do not expire when new ones stop or
+ * a clock is wrong.
+ */
+const filterRecentChains = (chains: readonly StoredChain[], days: number, now: Instant): readonly StoredChain[] => {
+  const newest = Math.min(
+    now,
+    chains.reduce((latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest), 0),
+  )
+  return chains.filter((chain) => chain.newest >= newest - days * DAY_MS)
+}
+
+/** For chains of one cluster with plausible dates: why kdr keeps each. It may delete chains that are not in the result. */
+export const applyRetentionRules = (
+  chains: readonly StoredChain[],
+  topics: TopicCopies,
+  { keepDays, keepFull = 0, forget = [] }: PrunePolicy,
+  now: Instant,
+): KeepReasons => {
+  const offsets = new RetentionRule('the last copy of some offsets')
+  const whole = new RetentionRule('the last complete copy')
+  const last = new RetentionRule('the last copy')
+  const newest = new RetentionRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
+  for (const [key, copies] of topics.copies) {
+    if (topics.matches(key, forget)) continue
+    const name = topics.nameOf(key)
+    whole.keep(
+      findNewestChain(copies, key, ({ complete }) => complete),
+      name,
+    )
+    whole.keep(
+      findNewestChain(copies, key, ({ held }) => held.lacks.size === 0),
+      name,
+    )
+    last.keep(copies[0] ?? null, name)
+    for (const partition of listIncompletePartitions(copies, key)) {
+      whole.keep(
+        findNewestChain(copies, key, (point) => !isPartitionIncomplete(point, partition)),
+        `${name}-${partition}`,
+      )
+      for (const chain of findChainsWithUniqueOffsets(copies, key, partition)) offsets.keep(chain, `${name}-${partition}`)
+    }
+    for (const chain of copies.slice(0, keepFull)) newest.keep(chain, name)
+  }
+  const kept: KeepReasons = new Map()
+  for (const rule of [offsets, whole, last, newest]) rule.addReasons(kept)
+  if (keepDays !== undefined) for (const chain of filterRecentChains(chains, keepDays, now)) kept.set(chain, `within ${plural(keepDays, 'day')} of the newest`)
+  return kept
+}

@@ -1,0 +1,250 @@
+// Archives without a manifest file: an interrupted or running backup, a complete one that lost the file, or a foreign
+// file. The beginning and the end of an archive show which: only a complete one ends with its final manifest. So kdr
+// never deletes a foreign file or an archive that can still be restored, and it can write a lost manifest file again.
+import { constants, gunzipSync } from 'node:zlib'
+import { KdrError } from '../../errors.ts'
+import { crc32 } from '../../model/batches/batch.ts'
+import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
+import { ArchiveDamageError } from '../format/errors.ts'
+import {
+  computeStoredMemberBytes,
+  DEFLATED_HEADER_BYTES,
+  findDeflatedHeaders,
+  isDeflatedMemberStart,
+  isStoredMemberStart,
+  readDeflatedHeaderCrc,
+} from '../format/gzip-member.ts'
+import { readTarEntrySize, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
+import { type ArchiveManifest, type BackupChainLink, type BackupManifest, MANIFEST_ENTRY_PATH } from '../format/manifest.ts'
+import { checkManifestConsistency, findBackupNameProblems, PART_END_MEMBER } from '../verify/check-manifest.ts'
+import { BACKUP_STORE_LOCK_KEY } from '../write/store-lock.ts'
+import { mapStoreRequests } from './catalog.ts'
+import { readManifestAt } from './read-archive.ts'
+
+interface FinalManifest {
+  readonly manifest: ArchiveManifest
+  readonly location: BackupManifest['manifest']
+}
+
+/**
+ * `none`: a complete part, but not the last one. `unclear`: the file does not end like a part of kdr, so kdr draws no conclusion.
+ */
+type PartEnding = FinalManifest | 'none' | 'unclear'
+
+const FIRST_SCAN_BYTES = 64 << 10
+const MAX_SCAN_BYTES = 4 << 20
+
+/** Whether a deflated member reaches from `start` to `end`: its header has the CRC-32 of everything behind it. */
+const isMemberSpan = async (store: BackupStoreReader, name: string, start: number, end: number, signal: AbortSignal): Promise<boolean> => {
+  const expectedCrc = readDeflatedHeaderCrc(await store.read(name, { start, end: start + DEFLATED_HEADER_BYTES }, signal))
+  let sum = 0
+  for (let at = start + DEFLATED_HEADER_BYTES; at < end; at += MAX_SCAN_BYTES)
+    sum = crc32(await store.read(name, { start: at, end: Math.min(end, at + MAX_SCAN_BYTES) }, signal), sum)
+  return sum === expectedCrc
+}
+
+/** Where the deflated member begins that ends at `end` and has `size` bytes of content; null if there is none. */
+const findDeflatedMemberStart = async (store: BackupStoreReader, name: string, end: number, size: number, signal: AbortSignal): Promise<number | null> => {
+  // Incompressible data has at most this size after deflate.
+  const first = Math.max(0, end - size - (size >> 8) - FIRST_SCAN_BYTES)
+  for (let [to, scanBytes] = [end, FIRST_SCAN_BYTES]; to > first; to -= scanBytes, scanBytes = Math.min(MAX_SCAN_BYTES, scanBytes * 4)) {
+    const from = Math.max(first, to - scanBytes)
+    // A header may begin in this piece and end in the one after it.
+    const piece = await store.read(name, { start: from, end: Math.min(end, to + DEFLATED_HEADER_BYTES) }, signal)
+    for (const at of findDeflatedHeaders(piece))
+      if (from + at + DEFLATED_HEADER_BYTES < end && (await isMemberSpan(store, name, from + at, end, signal))) return from + at
+  }
+  return null
+}
+
+/** The end of a part. Throws the store's errors. */
+export const readPartEnding = async (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<PartEnding> => {
+  const end = bytes - PART_END_MEMBER.length
+  if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(PART_END_MEMBER)) return 'unclear'
+  const size = (await store.read(name, { start: end - 4, end }, signal)).readUInt32LE()
+  const stored = end - computeStoredMemberBytes(size)
+  // The manifest is always deflated, so a stored member is not one.
+  if (stored >= 0 && isStoredMemberStart(await store.read(name, { start: stored, end: Math.min(end, stored + TAR_BLOCK_BYTES) }, signal))) return 'none'
+  const start = await findDeflatedMemberStart(store, name, end, size, signal)
+  if (start === null) return 'unclear'
+  try {
+    const found = await readManifestAt(store, { part: name, range: { start, end }, where: `${name}: ${MANIFEST_ENTRY_PATH}` }, null, signal)
+    // Any other deflated member at the end is a segment, or the provisional manifest of a part without entries.
+    if (found === null || found.manifest.status === 'in-progress') return 'none'
+    return { manifest: found.manifest, location: { offset: start, length: end - start, bytes: found.bytes, sha256: found.sha256 } }
+  } catch (error) {
+    if (error instanceof ArchiveDamageError || (error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown'))) return 'unclear'
+    throw error
+  }
+}
+
+export interface UnlistedArchive {
+  /** The name of the backup that this archive belongs to. */
+  readonly name: string
+  /** Its parts, in order. */
+  readonly parts: readonly StoredObject[]
+  /**
+   * `whole`: the archive ends with its final manifest. `unfinished`: kdr has not finished it. `unclear`: kdr wrote it, but its
+   * end is unreadable.
+   */
+  readonly kind: 'whole' | 'unfinished' | 'unclear' | 'foreign'
+  /** Its position in its chain; null unless the archive is `whole`. */
+  readonly chain: BackupChainLink | null
+}
+
+/** The names of kdr's archives (`nameFor`). Archives of the old script have no part and no number. */
+const ARCHIVE_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?\.tar\.gz$/
+const PART_SUFFIX_PATTERN = /(?:\.part-(\d+))?\.tar\.gz$/
+/** The first bytes to read: enough for a deflated tar header. */
+const HEAD_READ_BYTES = 4096
+/** Reading the end of an archive may need tens of megabytes, so only a few run in parallel. */
+const TAIL_READ_CONCURRENCY = 4
+
+/**
+ * Whether the archive begins like every part that kdr writes. Archives of the old script begin with a folder. `nothing`: the file
+ * ends within its first manifest.
+ */
+const classifyPartStart = async (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<'ours' | 'nothing' | 'foreign'> => {
+  if (!ARCHIVE_FILE_PATTERN.test(name)) return 'foreign'
+  if (bytes === 0) return 'nothing'
+  const beginning = await store.read(name, { start: 0, end: Math.min(bytes, HEAD_READ_BYTES) }, signal)
+  if (!isDeflatedMemberStart(beginning)) return 'foreign'
+  try {
+    const tar = gunzipSync(beginning, { finishFlush: constants.Z_SYNC_FLUSH })
+    if (tar.length < TAR_BLOCK_BYTES) return 'nothing'
+    const size = readTarEntrySize(tar, MANIFEST_ENTRY_PATH)
+    if (size === null) return 'foreign'
+    return bytes <= HEAD_READ_BYTES && tar.length < TAR_BLOCK_BYTES + size ? 'nothing' : 'ours'
+  } catch {
+    return 'foreign'
+  }
+}
+
+interface ArchivePartGroup {
+  readonly name: string
+  /** In order. */
+  readonly parts: readonly StoredObject[]
+}
+
+const classifyByStart = async (
+  store: BackupStoreReader,
+  { name, parts }: ArchivePartGroup,
+  signal: AbortSignal,
+): Promise<'ours' | 'nothing' | 'foreign' | 'listed'> => {
+  const starts = new Set<string>()
+  for (const part of parts) starts.add(await classifyPartStart(store, part, signal))
+  if (starts.has('foreign')) return 'foreign'
+  // A long listing may miss an object. A request for its name finds it.
+  if ((await store.head(toManifestFileName(name), signal)) !== null) return 'listed'
+  return starts.has('nothing') ? 'nothing' : 'ours'
+}
+
+const classifyByEnd = async (store: BackupStoreReader, { name, parts }: ArchivePartGroup, signal: AbortSignal): Promise<UnlistedArchive> => {
+  const ending = await readPartEnding(store, parts.at(-1) as StoredObject, signal)
+  if (ending === 'none') return { name, parts, kind: 'unfinished', chain: null }
+  return ending === 'unclear' ? { name, parts, kind: 'unclear', chain: null } : { name, parts, kind: 'whole', chain: ending.manifest.chain }
+}
+
+const parsePartNumber = ({ name }: StoredObject): number => Number(PART_SUFFIX_PATTERN.exec(name)?.[1] ?? 1)
+
+/** `loose` has the archives that a listing shows without a manifest file. Throws the store's errors. */
+export const classifyUnlistedArchives = async (
+  store: BackupStoreReader,
+  loose: readonly StoredObject[],
+  signal: AbortSignal,
+): Promise<readonly UnlistedArchive[]> => {
+  const byName = new Map<string, StoredObject[]>()
+  for (const object of loose) {
+    const name = object.name.replace(PART_SUFFIX_PATTERN, '')
+    byName.set(name, [...(byName.get(name) ?? []), object])
+  }
+  const groups = [...byName].map(([name, parts]) => ({ name, parts: parts.sort((one, other) => parsePartNumber(one) - parsePartNumber(other)) }))
+  const kinds = await mapStoreRequests(groups, (group) => classifyByStart(store, group, signal))
+  const filterByKind = (kind: string): readonly ArchivePartGroup[] => groups.filter((_, at) => kinds[at] === kind)
+  const withKind = (group: ArchivePartGroup, kind: UnlistedArchive['kind']): UnlistedArchive => ({ ...group, kind, chain: null })
+  return [
+    ...filterByKind('foreign').map((group) => withKind(group, 'foreign')),
+    // After other parts, an almost empty part may have been cut off.
+    ...filterByKind('nothing').map((group) => withKind(group, group.parts.length === 1 ? 'unfinished' : 'unclear')),
+    ...(await mapStoreRequests(filterByKind('ours'), (group) => classifyByEnd(store, group, signal), TAIL_READ_CONCURRENCY)),
+  ]
+}
+
+// The text of a lost backup manifest follows from the archive byte by byte. kdr reads the whole archive first, and never overwrites an existing file.
+
+interface RebuiltManifestFile {
+  readonly name: string
+  readonly text: Buffer
+}
+
+const listParts = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly StoredObject[]> => {
+  const parts: StoredObject[] = []
+  for (let part = await store.head(toPartFileName(name), signal); part !== null; part = await store.head(toPartFileName(name, parts.length + 1), signal))
+    parts.push(part)
+  return parts
+}
+
+const cannotRebuildError = (name: string, why: string): KdrError =>
+  new KdrError(`kdr cannot write the backup manifest of ${name} again: ${why}`, {
+    code: 'archive-corrupt',
+    exit: 'corrupt',
+    hint: 'make a new full backup; tar may still extract parts of this archive',
+  })
+
+/**
+ * The text of a missing manifest file; null if the file exists. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21),
+ * and the store's errors.
+ */
+export const rebuildManifestFile = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<RebuiltManifestFile | null> => {
+  if ((await store.head(toManifestFileName(name), signal)) !== null) return null
+  const parts = await listParts(store, name, signal)
+  const last = parts.at(-1)
+  if (last === undefined) throw new KdrError(`there is no ${toPartFileName(name)} in ${store.location}`, { code: 'no-such-backup', exit: 'noSuchStore' })
+  const ending = await readPartEnding(store, last, signal)
+  if (ending === 'none') throw cannotRebuildError(name, `${last.name} has no final manifest: the backup was never finished, or a later part is missing`)
+  if (ending === 'unclear') throw cannotRebuildError(name, `${last.name} does not end like an archive of kdr`)
+  const backupManifest = buildBackupManifest(ending.manifest, parts, ending.location)
+  const text = serializeBackupManifest(backupManifest)
+  const { problems } = checkManifestConsistency(text, backupManifest, ending.manifest, {
+    sidecar: toManifestFileName(name),
+    manifest: `${last.name}: ${MANIFEST_ENTRY_PATH}`,
+  })
+  const [problem] = problems
+  const [misnamed] = findBackupNameProblems(backupManifest, name)
+  if (misnamed !== undefined) throw cannotRebuildError(name, misnamed)
+  if (problem !== undefined) throw cannotRebuildError(name, `${problem.where}: ${problem.what}`)
+  return { name, text: Buffer.from(text) }
+}
+
+/** The store as it would be with this manifest file. */
+export const overlayManifestFile = (store: BackupStoreReader, { name, text }: RebuiltManifestFile): BackupStoreReader => ({
+  ...store,
+  head: async (object, signal) => (object === toManifestFileName(name) ? { name: object, bytes: text.length, modified: 0 } : store.head(object, signal)),
+  read: async (object, range, signal, into) =>
+    object === toManifestFileName(name) ? text.subarray(range.start, range.end) : store.read(object, range, signal, into),
+})
+
+/** Writes the file. The caller must have the lock of the store. Throws `archive-changed` if the archive has changed meanwhile. */
+export const writeRebuiltManifest = async (store: BackupStore, { name, text }: RebuiltManifestFile, signal: AbortSignal): Promise<void> => {
+  const again = await rebuildManifestFile(store, name, signal)
+  if (again === null || !again.text.equals(text))
+    throw new KdrError(`${name} changed while kdr read it`, { code: 'archive-changed', hint: 'kdr backup list shows the current state' })
+  const once = async function* () {
+    yield text
+  }
+  await store.put(toManifestFileName(name), once(), signal)
+}
+
+/**
+ * Writes the file under the lock of the store. Throws `store-locked` (exit 8), and `archive-changed` if the archive has changed
+ * meanwhile.
+ */
+export const relistBackup = async (store: BackupStore, rebuilt: RebuiltManifestFile, signal: AbortSignal): Promise<void> => {
+  const lock = await store.lock(BACKUP_STORE_LOCK_KEY, `kdr backup verify ${rebuilt.name} --relist`, signal)
+  try {
+    await writeRebuiltManifest(store, rebuilt, signal)
+  } finally {
+    await lock.release()
+  }
+}

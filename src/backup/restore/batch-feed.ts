@@ -1,0 +1,363 @@
+// Provides the batches of one partition for a restore, in order, from any record on. Reads one segment ahead, and frees
+// a segment when the brokers have acknowledged all its records.
+// Most batches go unchanged. kdr decodes and re-encodes batches that a broker would not accept (missing offsets,
+// LogAppendTime), batches of which it needs only a part, and very small ones, which would need too many requests.
+import { type BatchView, hasOffsetGaps, walkBatches } from '../../model/batches/batch.ts'
+import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from '../../model/batches/compression.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import { BatchMerger, buildFillerBatch, isMergeableBatch } from '../../model/batches/rewrite.ts'
+import { type Slab, SlabPool } from '../../model/memory.ts'
+import { type Instant, plural } from '../../units.ts'
+import type { RestoreArchive } from './options.ts'
+import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
+
+export interface OutgoingBatch {
+  readonly batch: Buffer
+  readonly count: number
+  /** Frees the batch's own memory after the acknowledgement; undefined if the batch uses the segment's memory. */
+  readonly release?: () => void
+}
+
+export interface RecordFilter {
+  /** The number of records that the target already has. */
+  readonly skip: number
+  /** Keeps only records up to this time; null for all. */
+  readonly toTime: Instant | null
+}
+
+/**
+ * kdr merges batches with a smaller average size, even if it must decode them: a request has only one batch for each partition.
+ */
+const TINY_BATCH_BYTES = 4 * 1024
+/** The same limit for batches that are not compressed, or only in name. Their records only have to be copied. */
+const SMALL_BATCH_BYTES = 64 * 1024
+const MERGED_BATCH_BYTES = 512 * 1024
+
+/** The memory for merged batches, shared by all partitions. */
+const mergeBuffers = new SlabPool(64 << 20)
+
+const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
+  (key?.length ?? 0) + (value?.length ?? 0) + headers.reduce((sum, header) => sum + header.key.length + (header.value?.length ?? 0) + 4, 24)
+
+const hasRecordsAfter = ({ maxTimestamp }: BatchView, toTime: Instant | null): boolean => toTime !== null && maxTimestamp > toTime
+
+/** The kept records of a batch. */
+export const decodeRecordsUpTo = (batch: BatchView, toTime: Instant | null): readonly DecodedRecord[] => {
+  const records = decodeRecords(batch)
+  return toTime === null ? records : records.filter(({ timestamp }) => timestamp <= toTime)
+}
+
+interface RecordsToEncode {
+  readonly codec: number
+  readonly records: DecodedRecord[]
+  bytes: number
+}
+
+const encodePending = function* (pending: RecordsToEncode | null): Generator<OutgoingBatch> {
+  if (pending === null || pending.records.length === 0) return
+  for (const { batch, count } of encodeBatches(pending.records, {
+    codec: canCompressWith(pending.codec) ? pending.codec : CODEC_GZIP,
+    maxBytes: MERGED_BATCH_BYTES,
+  }))
+    yield { batch, count }
+}
+
+/** Memory for one merged batch of a segment with `bytes` bytes. Thousands of small partitions may be open at once, so it is no larger than needed. */
+const allocateMergeBuffer = (bytes: number): Slab => {
+  // In a merged batch, a record takes less than four times as much as before.
+  const enough = 4 * bytes
+  return enough < MERGED_BATCH_BYTES ? { bytes: Buffer.allocUnsafeSlow(enough), release: () => {} } : mergeBuffers.take(MERGED_BATCH_BYTES)
+}
+
+/** Collects plain batches in one, until no more fit. */
+class PlainBatchMerger {
+  readonly #segment: number
+  #lent: Slab | null = null
+  #merge: BatchMerger | null = null
+
+  /** `segment`: the size of the segment with the batches. */
+  constructor(segment: number) {
+    this.#segment = segment
+  }
+
+  /** Returns false if the batch does not fit. */
+  add(batch: BatchView): boolean {
+    if (this.#merge === null) {
+      this.#lent = allocateMergeBuffer(this.#segment)
+      this.#merge = new BatchMerger(this.#lent.bytes.subarray(0, MERGED_BATCH_BYTES))
+    }
+    return this.#merge.add(batch)
+  }
+
+  *flush(): Generator<OutgoingBatch> {
+    const [lent, merge] = [this.#lent, this.#merge]
+    this.#lent = null
+    this.#merge = null
+    if (lent === null || merge === null) return
+    if (merge.count === 0) lent.release()
+    else yield { batch: merge.finish(), count: merge.count, release: lent.release }
+  }
+}
+
+/** The pieces to send from this segment, in order. Unchanged batches are views of `bytes`. */
+export const prepareSegmentBatches = function* (bytes: Buffer, batches: number, { skip, toTime }: RecordFilter): Generator<OutgoingBatch> {
+  const average = bytes.length / Math.max(1, batches)
+  const tiny = batches > 1 && average < TINY_BATCH_BYTES
+  const small = batches > 1 && average < SMALL_BATCH_BYTES
+  const merger = new PlainBatchMerger(bytes.length)
+  let left = skip
+  let pending: RecordsToEncode | null = null
+  for (const batch of walkBatches(bytes)) {
+    const partial = hasRecordsAfter(batch, toTime)
+    if (!partial && left >= batch.count) {
+      left -= batch.count
+      continue
+    }
+    // Tiny batches of a codec are compressed together: alone, they were perhaps too short for it.
+    if (left === 0 && !partial && small && batch.bytes.length < SMALL_BATCH_BYTES && (batch.codec === 0 || !tiny) && isMergeableBatch(batch)) {
+      yield* encodePending(pending)
+      pending = null
+      if (merger.add(batch)) continue
+      yield* merger.flush()
+      if (merger.add(batch)) continue
+      // The batch has too many records to merge. It goes to the broker unchanged.
+      yield* merger.flush()
+      yield { batch: batch.bytes, count: batch.count }
+      continue
+    }
+    yield* merger.flush()
+    if (left === 0 && !partial && !tiny && !hasOffsetGaps(batch) && !batch.logAppendTime) {
+      yield* encodePending(pending)
+      pending = null
+      yield { batch: batch.bytes, count: batch.count }
+      continue
+    }
+    const kept = partial ? decodeRecordsUpTo(batch, toTime) : decodeRecords(batch)
+    const records = kept.slice(left)
+    left = Math.max(0, left - kept.length)
+    if (pending !== null && pending.codec !== batch.codec) {
+      yield* encodePending(pending)
+      pending = null
+    }
+    pending ??= { codec: batch.codec, records: [], bytes: 0 }
+    for (const record of records) {
+      pending.records.push(record)
+      pending.bytes += estimateRecordBytes(record)
+    }
+    if (pending.bytes >= MERGED_BATCH_BYTES) {
+      yield* encodePending(pending)
+      pending = null
+    }
+  }
+  yield* merger.flush()
+  yield* encodePending(pending)
+}
+
+/** The number of kept records in this segment. */
+export const countRecordsUpTo = (bytes: Buffer, toTime: Instant): number => {
+  let count = 0
+  for (const batch of walkBatches(bytes)) count += hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime).length : batch.count
+  return count
+}
+
+export interface BatchFeed {
+  /** The next piece, without taking it; null if the caller must call `load` first, or if there is none. */
+  peek(): OutgoingBatch | null
+  take(): OutgoingBatch
+  /** Loads until `peek` has a piece. Returns false at the end. Only one call may run at a time. */
+  load(signal: AbortSignal): Promise<boolean>
+  /** Reports that this many pieces are acknowledged, in the order in which they were taken. */
+  acknowledge(pieces: number): void
+  close(): void
+}
+
+const MIB = 1024 * 1024
+/**
+ * kdr copies smaller segments into memory of their own size. An archive lends memory in units of 1 MiB, and thousands of small partitions may be open at once.
+ */
+const MAX_COPIED_SEGMENT_BYTES = MIB / 4
+/** The least memory of an open partition, with its requests. It limits how many are open at once. */
+const MIN_FEED_BYTES = 64 * 1024
+
+/** The most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is already read. */
+export const estimateFeedMemory = ({ largestSegment: largest }: Pick<StoredPartition, 'largestSegment'>): number =>
+  Math.max(MIN_FEED_BYTES, 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest))
+
+interface OpenFeedSegment {
+  readonly release: () => void
+  /** The number of its pieces that are not yet acknowledged. */
+  lent: number
+  ended: boolean
+}
+
+type SegmentContent = Awaited<ReturnType<RestoreArchive['segment']>>
+type SegmentLoad = Promise<SegmentContent>
+
+const copyIfSmall = (content: SegmentContent): SegmentContent => {
+  if (content.bytes.length > MAX_COPIED_SEGMENT_BYTES) return content
+  const bytes = Buffer.from(content.bytes)
+  content.release()
+  return { bytes, release: () => {} }
+}
+
+class SegmentFeed implements BatchFeed {
+  readonly #segments: readonly StoredSegment[]
+  readonly #toTime: Instant | null
+  #skip: number
+  #next = 0
+  #ahead: SegmentLoad | null = null
+  #pieces: Iterator<OutgoingBatch> | null = null
+  #current: OutgoingBatch | null = null
+  readonly #open: OpenFeedSegment[] = []
+  /** Frees the memory of each piece that was taken and is not acknowledged, in order. */
+  readonly #lent: (() => void)[] = []
+
+  constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
+    this.#segments = segments
+    this.#toTime = toTime
+    this.#skip = from
+    // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are left out.
+    if (toTime === null)
+      for (; this.#next < segments.length && this.#skip >= (segments[this.#next]?.segment.records ?? 0); this.#next += 1)
+        this.#skip -= segments[this.#next]?.segment.records ?? 0
+  }
+
+  peek(): OutgoingBatch | null {
+    return this.#current
+  }
+
+  take(): OutgoingBatch {
+    const piece = this.#current
+    const open = this.#open.at(-1)
+    if (piece === null || open === undefined) throw new Error('there is no piece to take')
+    this.#lent.push(piece.release ?? this.#lying(open))
+    this.#advance()
+    return piece
+  }
+
+  #lying(open: OpenFeedSegment): () => void {
+    open.lent += 1
+    return () => {
+      open.lent -= 1
+      this.#free()
+    }
+  }
+
+  async load(signal: AbortSignal): Promise<boolean> {
+    while (this.#current === null) {
+      const at = this.#segments[this.#next]
+      if (at === undefined) return false
+      const { bytes, release } = await (this.#ahead ?? this.#read(this.#next, signal))
+      this.#next += 1
+      this.#ahead = this.#next < this.#segments.length ? this.#read(this.#next, signal) : null
+      this.#open.push({ release, lent: 0, ended: false })
+      this.#pieces = this.#counted(bytes, at)
+      this.#advance()
+    }
+    return true
+  }
+
+  #read(index: number, signal: AbortSignal): SegmentLoad {
+    const { archive, partition, segment } = this.#segments[index] as StoredSegment
+    const loading = archive.segment(partition, segment, signal).then(copyIfSmall)
+    loading.catch(() => {})
+    return loading
+  }
+
+  /** With --to-time, kdr must read a segment to know how many of the skipped records it has. */
+  *#counted(bytes: Buffer, { segment }: StoredSegment): Generator<OutgoingBatch> {
+    const skipping = this.#skip
+    let skipped = 0
+    this.#skip = 0
+    if (this.#toTime !== null && skipping > 0) {
+      skipped = countRecordsUpTo(bytes, this.#toTime)
+      this.#skip = Math.max(0, skipping - skipped)
+      if (this.#skip > 0 || skipped === skipping) return
+    }
+    yield* prepareSegmentBatches(bytes, segment.batches, { skip: skipping, toTime: this.#toTime })
+  }
+
+  #advance(): void {
+    const next = this.#pieces?.next()
+    this.#current = next === undefined || next.done === true ? null : next.value
+    const open = this.#open.at(-1)
+    if (this.#current === null && open !== undefined) {
+      open.ended = true
+      this.#pieces = null
+      this.#free()
+    }
+  }
+
+  acknowledge(pieces: number): void {
+    for (const release of this.#lent.splice(0, pieces)) release()
+  }
+
+  #free(): void {
+    for (let first = this.#open[0]; first?.ended === true && first.lent === 0; first = this.#open[0]) {
+      this.#open.shift()
+      first.release()
+    }
+  }
+
+  close(): void {
+    // Unacknowledged pieces may still be on their way to a broker, so the garbage collector frees their memory.
+    this.#lent.length = 0
+    this.#open.length = 0
+    this.#ahead = null
+    this.#current = null
+    this.#pieces = null
+  }
+}
+
+/** The records of the partition, from record number `from` on. */
+export const openPartitionFeed = (stored: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null): BatchFeed =>
+  new SegmentFeed(stored, from, toTime)
+
+/** The number of records in one filler batch. Compressed, it is much smaller than 1 MiB. */
+const FILLER_BATCH_RECORDS = 100_000
+
+let cachedFillerBatch: Buffer | null = null
+
+/** The most memory that a filler feed of this length takes, in bytes: 60 KB for each whole batch under way. */
+export const estimateFillerMemory = (count: bigint): number => (count < BigInt(FILLER_BATCH_RECORDS) ? MIN_FEED_BYTES : MIB / 2)
+
+/** Empty records that take up `count` offsets. */
+export const openFillerFeed = (count: bigint): BatchFeed => {
+  let left = count
+  let current: OutgoingBatch | null = null
+  const next = (): OutgoingBatch | null => {
+    if (left <= 0n) return null
+    if (left < BigInt(FILLER_BATCH_RECORDS)) return { batch: buildFillerBatch(Number(left)), count: Number(left) }
+    cachedFillerBatch ??= buildFillerBatch(FILLER_BATCH_RECORDS)
+    return { batch: Buffer.from(cachedFillerBatch), count: FILLER_BATCH_RECORDS }
+  }
+  return {
+    peek: () => current,
+    take: () => {
+      const piece = current
+      if (piece === null) throw new Error('there is no piece to take')
+      left -= BigInt(piece.count)
+      current = next()
+      return piece
+    },
+    load: async () => {
+      current ??= next()
+      return current !== null
+    },
+    acknowledge: () => {},
+    close: () => {},
+  }
+}
+
+const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
+  !dense || segments.some(({ segment: { bytes, batches } }) => batches > 1 && bytes < batches * TINY_BATCH_BYTES)
+
+/**
+ * A note for the operator if this Node can read zstd but not write it, and kdr must re-encode batches; else null. Only the batches themselves have the codec,
+ * so the note may concern fewer batches.
+ */
+export const describeZstdFallback = (stored: readonly StoredPartition[], canWriteZstd: boolean = canCompressWith(CODEC_ZSTD)): string | null => {
+  const partitions = canWriteZstd ? 0 : stored.filter(needsReencoding).length
+  if (partitions === 0) return null
+  return `kdr must re-encode batches of ${plural(partitions, 'partition')} (missing offsets, very small batches): those with zstd become gzip, because only Node 22.15 or later can write zstd`
+}

@@ -1,0 +1,161 @@
+// Finds out how far an earlier restore of a partition came. The target itself is the checkpoint: kdr compares its last record
+// with the record that the backup has for this place. If they differ, another program wrote to the partition.
+import { KdrError } from '../../errors.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import type { OffsetExtent } from '../../model/contents.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
+import type { Instant } from '../../units.ts'
+import { decodeRecordsUpTo } from './batch-feed.ts'
+import { locateRecordInSegments, type StoredPartition } from './stored-partitions.ts'
+
+/** The size of one fetch. The broker sends a larger batch completely. */
+const FETCH_BYTES = 64 * 1024
+
+const isSameBytes = (a: Buffer | null, b: Buffer | null): boolean => (a === null || b === null ? a === b : a.equals(b))
+
+/** Compares two records without their offsets, because a restore may change offsets. */
+export const isSameRecordContent = (a: DecodedRecord, b: DecodedRecord): boolean =>
+  a.timestamp === b.timestamp &&
+  isSameBytes(a.key, b.key) &&
+  isSameBytes(a.value, b.value) &&
+  a.headers.length === b.headers.length &&
+  a.headers.every(({ key, value }, at) => {
+    const other = b.headers[at]
+    return other !== undefined && key.equals(other.key) && isSameBytes(value, other.value)
+  })
+
+/** The kept record with this number; null if there are fewer. */
+export const readBackupRecord = async (stored: StoredPartition, index: number, toTime: Instant | null, signal: AbortSignal): Promise<DecodedRecord | null> => {
+  const { segments } = stored
+  const whole = toTime === null ? locateRecordInSegments(segments, index) : { at: 0, within: index }
+  if (whole === null) return null
+  let left = whole.within
+  for (const { archive, partition, segment } of segments.slice(whole.at)) {
+    const { bytes, release } = await archive.segment(partition, segment, signal)
+    try {
+      for (const batch of walkBatches(bytes)) {
+        const cut = toTime !== null && batch.maxTimestamp > toTime
+        const kept = cut ? decodeRecordsUpTo(batch, toTime) : null
+        const count = kept?.length ?? batch.count
+        if (left < count) return copyRecord((kept ?? decodeRecords(batch))[left])
+        left -= count
+      }
+    } finally {
+      release()
+    }
+  }
+  return null
+}
+
+const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
+  if (record === undefined) return null
+  const own = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
+  return {
+    ...record,
+    key: own(record.key),
+    value: own(record.value),
+    headers: record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: own(value) })),
+  }
+}
+
+const OUT_OF_RANGE_ERROR = 'OFFSET_OUT_OF_RANGE'
+
+const recordNotReadError = (at: TopicPartition, offset: bigint, why: string): KdrError =>
+  new KdrError(`kdr could not read ${formatPartition(at)} at offset ${offset}: ${why}`, {
+    code: 'record-not-read',
+    exit: 'unknown',
+    hint: 'check the leader of this partition (kdr diagnose), then run the same command again: the loaded records stay',
+  })
+
+/** The record at this offset of the target; null only if there is none. Throws `record-not-read`. */
+export const readTargetRecord = async (backup: KafkaBackupReader, at: TopicPartition, offset: bigint, signal: AbortSignal): Promise<DecodedRecord | null> => {
+  const fetched = await backup.fetchRaw(at, offset, { maxBytes: FETCH_BYTES, rack: null }, signal)
+  try {
+    if (fetched.error === OUT_OF_RANGE_ERROR) return null
+    if (fetched.error !== null) throw recordNotReadError(at, offset, fetched.error)
+    if (fetched.batches.length === 0 && offset < fetched.lastStable)
+      throw recordNotReadError(at, offset, `the broker returned no records, although the log ends at ${fetched.lastStable}`)
+    for (const batch of walkBatches(fetched.batches)) {
+      if (batch.control || batch.lastOffset < offset) continue
+      const found = decodeRecords(batch).find((record) => record.offset >= offset)
+      if (found !== undefined) return found.offset === offset ? copyRecord(found) : null
+    }
+    return null
+  } finally {
+    fetched.release()
+  }
+}
+
+export interface ExpectedRestore {
+  readonly stored: StoredPartition
+  /** The number of records after a complete restore. */
+  readonly records: number
+  /** The offset for the first record if kdr can preserve the offsets, else null. */
+  readonly preserve: bigint | null
+  readonly toTime: Instant | null
+}
+
+/**
+ * `empty`: the partition has no records. `filling`: an earlier restore was filling it up to the offset of the first record.
+ * `partial`: it has the first records of the backup. `whole`: it ends at the right offset, and Kafka has deleted `gone` of its
+ * records since (retention, DeleteRecords). `purged`: it ends at the right offset but has no records, so kdr cannot tell whether
+ * it ever had those of the backup.
+ * `foreign`: it has other records.
+ */
+export type RestoreCheckpoint =
+  | { readonly state: 'empty' | 'filling' | 'purged' }
+  | { readonly state: 'partial'; readonly how: 'preserved' | 'mapped'; readonly base: bigint; readonly restored: number }
+  | { readonly state: 'whole'; readonly how: 'preserved' | 'mapped'; readonly base: bigint; readonly restored: number; readonly gone: number }
+  | { readonly state: 'foreign'; readonly because: string }
+
+/** Whether this record only fills an offset (src/model/batches/rewrite.ts). */
+export const isFillerRecord = ({ timestamp, key, value }: DecodedRecord): boolean => timestamp === -1 && key === null && value === null
+
+/** `loading`: the topic is in load mode, as after an interrupted restore. */
+export const readRestoreCheckpoint = async (
+  backup: KafkaBackupReader,
+  at: TopicPartition,
+  { start, end }: OffsetExtent,
+  { stored, records, preserve, toTime }: ExpectedRestore,
+  loading: boolean,
+  signal: AbortSignal,
+): Promise<RestoreCheckpoint> => {
+  const bases = [
+    ...(preserve === null ? [] : [{ how: 'preserved' as const, base: preserve }]),
+    { how: 'mapped' as const, base: start },
+    ...(loading ? [] : [{ how: 'mapped' as const, base: 0n }]),
+  ]
+  // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
+  const hasReturnedFiller = (how: 'preserved' | 'mapped', base: bigint): boolean => how === 'preserved' && start < base
+  const whole = (how: 'preserved' | 'mapped', base: bigint): RestoreCheckpoint => ({
+    state: 'whole',
+    how,
+    base,
+    restored: records,
+    gone: start > base ? Number(start - base) : 0,
+  })
+  if (start === end) {
+    const purged = !loading && records > 0 && bases.some(({ base }) => end === base + BigInt(records))
+    return { state: purged ? 'purged' : 'empty' }
+  }
+  const last = await readTargetRecord(backup, at, end - 1n, signal)
+  if (last === null) return { state: 'foreign', because: `kdr could not read its last record, at offset ${end - 1n}` }
+  for (const { how, base } of bases) {
+    const restored = Number(end - base)
+    if (restored <= 0 || restored > records || (loading && base !== start && !hasReturnedFiller(how, base))) continue
+    if (!loading && restored !== records) continue
+    const expected = await readBackupRecord(stored, restored - 1, toTime, signal)
+    if (expected === null || !isSameRecordContent(expected, last)) continue
+    if (hasReturnedFiller(how, base)) {
+      const first = await readTargetRecord(backup, at, start, signal)
+      if (first === null || !isFillerRecord(first))
+        return { state: 'foreign', because: `its records from offset ${start} to ${base} do not come from this backup` }
+    }
+    return restored === records ? whole(how, base) : { state: 'partial', how, base, restored }
+  }
+  if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve)) return { state: 'filling' }
+  return { state: 'foreign', because: `its last record, at offset ${end - 1n}, does not come from this backup` }
+}

@@ -1,0 +1,88 @@
+// Compares the permissions that a restore needs with those that kdr has, and prints the commands that grant the missing ones.
+// Pure: other code asks the brokers. A permission without an answer does not stop the restore.
+import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
+
+/** A permission, with the names of Kafka's own tools. */
+export interface RequiredPermission {
+  readonly resource: 'CLUSTER' | 'TOPIC' | 'GROUP'
+  /** Empty for the cluster. */
+  readonly name: string
+  readonly operation: string
+  /** The same permission on the cluster is also enough, as for CREATE of topics. */
+  readonly orOnCluster?: true
+}
+
+export interface PermissionGaps {
+  readonly missing: readonly RequiredPermission[]
+  readonly unknown: readonly RequiredPermission[]
+}
+
+const hasOperation = ({ cluster, topics, groups }: AuthorizedOperations, { resource, name, operation }: RequiredPermission): boolean | null => {
+  const granted = resource === 'CLUSTER' ? cluster : (resource === 'TOPIC' ? topics : groups).get(name)
+  return granted?.known === true ? granted.value.has(operation) : null
+}
+
+const isAllowed = (permits: AuthorizedOperations, need: RequiredPermission): boolean | null => {
+  const own = hasOperation(permits, need)
+  if (own === true || need.orOnCluster !== true) return own
+  const onCluster = hasOperation(permits, { ...need, resource: 'CLUSTER' })
+  return onCluster === false ? own : onCluster
+}
+
+export const findPermissionGaps = (permits: AuthorizedOperations, needs: readonly RequiredPermission[]): PermissionGaps => ({
+  missing: needs.filter((need) => isAllowed(permits, need) === false),
+  unknown: needs.filter((need) => isAllowed(permits, need) === null),
+})
+
+interface AclGrant {
+  readonly resource: RequiredPermission['resource']
+  readonly names: readonly string[]
+  readonly operations: readonly string[]
+}
+
+/** Groups names with the same missing permissions, to print one command for each group. */
+export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readonly AclGrant[] => {
+  const operations = new Map<string, { readonly resource: RequiredPermission['resource']; readonly name: string; readonly operations: Set<string> }>()
+  for (const { resource, name, operation } of needs) {
+    const key = JSON.stringify([resource, name])
+    const one = operations.get(key) ?? { resource, name, operations: new Set<string>() }
+    one.operations.add(operation)
+    operations.set(key, one)
+  }
+  const grants = new Map<string, AclGrant & { readonly names: string[] }>()
+  for (const one of operations.values()) {
+    const sorted = [...one.operations].sort()
+    const key = JSON.stringify([one.resource, sorted])
+    const grant = grants.get(key)
+    if (grant === undefined) grants.set(key, { resource: one.resource, names: [one.name], operations: sorted })
+    else grant.names.push(one.name)
+  }
+  return [...grants.values()]
+}
+
+/** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
+const toCliOperationName = (operation: string): string =>
+  operation
+    .toLowerCase()
+    .split('_')
+    .map((word) => word.slice(0, 1).toUpperCase() + word.slice(1))
+    .join('')
+
+const MAX_LISTED_NAMES = 5
+const RESOURCE_LABELS = { CLUSTER: 'the cluster', TOPIC: 'topic', GROUP: 'group' } as const
+
+export const describeAclGrant = ({ resource, names, operations }: AclGrant): string => {
+  const operationList = operations.map(toCliOperationName).join(', ')
+  if (resource === 'CLUSTER') return `${operationList} on ${RESOURCE_LABELS.CLUSTER}`
+  const more = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : ''
+  return `${operationList} on ${RESOURCE_LABELS[resource]}${names.length === 1 ? '' : 's'} ${names.slice(0, MAX_LISTED_NAMES).join(', ')}${more}`
+}
+
+/** The arguments of kafka-acls, with every name, so that the operator can run the command unchanged. */
+export const buildKafkaAclsArgs = ({ resource, names, operations }: AclGrant, principal: string): readonly string[] => [
+  '--add',
+  '--allow-principal',
+  principal,
+  ...operations.flatMap((operation) => ['--operation', toCliOperationName(operation)]),
+  ...(resource === 'CLUSTER' ? ['--cluster'] : names.flatMap((name) => [resource === 'TOPIC' ? '--topic' : '--group', name])),
+]

@@ -1,0 +1,269 @@
+// Fencing for a sharded restore: two kdr processes never write one partition at the same time.
+// A worker renews its write lease by reading the marker files every few seconds, and stops writing when the lease has
+// expired. So another worker can take over from one that seems dead: a process that was only suspended finds out before
+// it sends anything.
+// To take a shard or to stop a whole load, kdr first writes a marker, then waits until all earlier writers have stopped.
+import { KdrError } from '../../errors.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { ProcessIdentity } from '../../ports/workers.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import {
+  type LoadMarkerStore,
+  markLoadEnded,
+  readClaimOwner,
+  readShardedLoad,
+  releaseShardClaim,
+  removeLoadMarkers,
+  type ShardedLoad,
+  tryClaimShard,
+} from './shard-markers.ts'
+
+export const LEASE_POLL_INTERVAL_MS: Millis = seconds(5)
+const LEASE_DURATION_MS: Millis = seconds(20)
+
+export interface ShardedLoadPorts {
+  readonly markers: LoadMarkerStore
+  readonly clock: Clock
+  /** The id of the cluster that answers now. A new cluster at the old addresses must not get the records. */
+  readonly cluster: (signal: AbortSignal) => Promise<string | null>
+}
+
+const LOAD_ENDED_CODE = 'load-over'
+const SHARD_TAKEN_CODE = 'shard-taken'
+
+const isKdrErrorWithCode = (error: unknown, code: string): boolean => error instanceof KdrError && error.code === code
+/** No kdr may write for this load any longer. */
+export const isLoadEndedError = (error: unknown): boolean => isKdrErrorWithCode(error, LOAD_ENDED_CODE)
+/** Another kdr has taken the shard. */
+export const isShardTakenError = (error: unknown): boolean => isKdrErrorWithCode(error, SHARD_TAKEN_CODE)
+
+export class LoadWriteLease {
+  readonly id: string
+  readonly #ports: ShardedLoadPorts
+  readonly #cluster: string
+  readonly #closed = new AbortController()
+  #load: ShardedLoad
+  /** When the last successful renewal began. Both clocks are those of this machine: the clocks of two machines are never compared. */
+  #seen: { readonly now: number; readonly monotonic: number }
+  #over = false
+
+  constructor(load: ShardedLoad, cluster: string, ports: ShardedLoadPorts) {
+    this.id = load.id
+    this.#load = load
+    this.#cluster = cluster
+    this.#ports = ports
+    this.#seen = this.#times()
+    void this.#watch()
+  }
+
+  /** The markers as kdr last read them. */
+  get load(): ShardedLoad {
+    return this.#load
+  }
+
+  close(): void {
+    this.#closed.abort()
+  }
+
+  /** False: the lease has expired. Throws `load-over`. */
+  mayWrite(): boolean {
+    if (this.#over) throw new KdrError('the restore that this kdr loads records for has been stopped', { code: LOAD_ENDED_CODE, exit: 'stopped' })
+    const { now, monotonic } = this.#times()
+    // A suspended machine stops one of the clocks.
+    return Math.max(now - this.#seen.now, monotonic - this.#seen.monotonic) < LEASE_DURATION_MS
+  }
+
+  /** The same for a shard that kdr has claimed. Throws `shard-taken`, too. */
+  mayWriteShard(shard: number, claimed: number): boolean {
+    if ((this.#load.claims.get(shard)?.last ?? 0) > claimed)
+      throw new KdrError(`another kdr has taken shard ${shard}`, { code: SHARD_TAKEN_CODE, exit: 'locked', hint: 'it goes on where this one stopped' })
+    return this.mayWrite()
+  }
+
+  #times() {
+    const { clock } = this.#ports
+    return { now: clock.now(), monotonic: clock.monotonic() }
+  }
+
+  /** False: kdr could not read the markers or the cluster id. Then the previous renewal counts, until it expires. */
+  async tryRenew(signal: AbortSignal): Promise<boolean> {
+    const times = this.#times()
+    const { markers, cluster } = this.#ports
+    try {
+      const [load, id] = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)])
+      if (load === null || load.over || (id !== null && id !== this.#cluster)) this.#over = true
+      // A renewal that began later has already finished.
+      if (load === null || times.monotonic < this.#seen.monotonic) return true
+      this.#load = load
+      if (id === null) return false
+      this.#seen = times
+      return true
+    } catch (error) {
+      signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+      return false
+    }
+  }
+
+  /** Returns once kdr has read the markers and the cluster id. */
+  async waitForRenewal(report: (message: string) => void, signal: AbortSignal): Promise<void> {
+    for (let reported = false; !(await this.tryRenew(signal)); reported = true) {
+      if (!reported) report('waiting until the store and the brokers answer')
+      await this.#ports.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
+    }
+  }
+
+  async #watch(): Promise<void> {
+    const { signal } = this.#closed
+    try {
+      for (;;) {
+        await this.#ports.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
+        await this.tryRenew(signal)
+      }
+    } catch {
+      // Closed, or kdr exits. Without renewals, the lease expires by itself.
+    }
+  }
+}
+
+/**
+ * After this time, a worker that has lost its shard has stopped writing: a lease lasts 20 s, load.ts aborts requests that are still in flight 32 s later, and a
+ * network file system may show a new file 60 s late.
+ */
+const TAKEOVER_TIMEOUT_MS: Millis = minutes(2)
+
+export interface HeldRestoreShard {
+  /** False: the lease has expired for now. Throws `shard-taken` and `load-over`. */
+  mayWrite(): boolean
+  /** Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits for 2 min. */
+  release(): Promise<void>
+  /**
+   * Ends the whole load. False: another kdr has taken this shard and coordinates now, perhaps while this one was suspended; or kdr cannot tell. Never throws.
+   */
+  end(): Promise<boolean>
+}
+
+interface ShardWriterClaim {
+  readonly id: string
+  readonly shard: number
+  readonly number: number
+}
+
+const listOpenClaims = (load: ShardedLoad | null): readonly ShardWriterClaim[] =>
+  load === null ? [] : [...load.claims].flatMap(([shard, { open }]) => open.map((number) => ({ id: load.id, shard, number })))
+
+/** Without Kubernetes, only a process of this boot can be proven gone. Copies of one machine may share their name and id, but never that of a boot. */
+const filterLiveWriters = async (
+  { markers }: ShardedLoadPorts,
+  writers: readonly ShardWriterClaim[],
+  signal: AbortSignal,
+): Promise<readonly ShardWriterClaim[]> => {
+  const { own, isGone, replaces } = markers.processes
+  const isOver = (by: ProcessIdentity): boolean => replaces?.(by) === true || (own.boot !== '' && by.boot === own.boot && isGone(by))
+  const holders = await Promise.all(writers.map(async (each) => ({ each, by: await readClaimOwner(markers, each.id, each.shard, each.number, signal) })))
+  return holders.flatMap(({ each, by }) => (by !== null && isOver(by) ? [] : [each]))
+}
+
+/** The writers that have not released their claims, by the current markers. */
+const filterUnreleased = async (
+  { markers }: ShardedLoadPorts,
+  writers: readonly ShardWriterClaim[],
+  signal: AbortSignal,
+): Promise<readonly ShardWriterClaim[]> => {
+  const loads = await Promise.all([...new Set(writers.map(({ id }) => id))].map((id) => readShardedLoad(markers, id, signal)))
+  const open = new Set(loads.flatMap(listOpenClaims).map((writer) => JSON.stringify(writer)))
+  return writers.filter((writer) => open.has(JSON.stringify(writer)))
+}
+
+/** Waits until these workers, which have lost their shards, have stopped writing, or until the takeover timeout. */
+const waitForWritersToStop = async (
+  ports: ShardedLoadPorts,
+  writers: readonly ShardWriterClaim[],
+  report: (message: string) => void,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { markers, clock } = ports
+  const left = await filterLiveWriters(ports, writers, signal)
+  if (left.length > 0) {
+    const shards = [...new Set(left.map(({ shard }) => shard))].sort((a, b) => a - b).join(', ')
+    report(`another kdr had shard ${shards}: if it still runs, it stops within 2 min; waiting for that`)
+  }
+  for (
+    const deadline = clock.monotonic() + TAKEOVER_TIMEOUT_MS;
+    left.length > 0 && clock.monotonic() < deadline;
+    await clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
+  )
+    if ((await filterUnreleased(ports, left, signal)).length === 0) break
+  // Releases their claims, so that the next kdr need not wait for them again. Without write access to the store, kdr has waited all the same.
+  for (const { id, shard, number } of await filterUnreleased(ports, writers, signal))
+    await releaseShardClaim(markers, id, shard, number, signal).catch((error: unknown) => {
+      signal.throwIfAborted()
+      if (!(error instanceof KdrError)) throw error
+    })
+}
+
+/** Ends these loads, and returns when no kdr writes for them any longer. */
+export const stopShardedLoads = async (
+  ports: ShardedLoadPorts,
+  loads: readonly ShardedLoad[],
+  report: (message: string) => void,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { markers } = ports
+  for (const { id, over } of loads) if (!over) await markLoadEnded(markers, id, signal)
+  // Read after the end marker: a worker that claims a shard later renews its lease before it writes, and sees the end.
+  const ended = await Promise.all(loads.map(({ id }) => readShardedLoad(markers, id, signal)))
+  await waitForWritersToStop(ports, ended.flatMap(listOpenClaims), report, signal)
+  for (const load of loads) await removeLoadMarkers(markers, load, signal)
+}
+
+/**
+ * Takes a shard, also from a worker that owns it. Throws `load-over`. `isCoordinator`: if this fails, the whole load ends, because the other workers follow
+ * this shard.
+ */
+export const acquireRestoreShard = async (
+  lease: LoadWriteLease,
+  ports: ShardedLoadPorts,
+  shard: number,
+  report: (message: string) => void,
+  signal: AbortSignal,
+  isCoordinator = false,
+): Promise<HeldRestoreShard> => {
+  const { markers, clock } = ports
+  const next = async () => {
+    await lease.waitForRenewal(report, signal)
+    lease.mayWrite()
+    const { last, open } = lease.load.claims.get(shard) ?? { last: 0, open: [] }
+    return { number: last + 1, before: open.map((number) => ({ id: lease.id, shard, number })) }
+  }
+  let candidate = await next()
+  while (!(await tryClaimShard(markers, lease.id, shard, candidate.number, signal))) candidate = await next()
+  const { number, before } = candidate
+  const release = async () => {
+    // Also after an interrupt.
+    const deadline = clock.deadline(seconds(30))
+    const writeRelease = async () =>
+      (await readShardedLoad(markers, lease.id, deadline)) !== null && releaseShardClaim(markers, lease.id, shard, number, deadline)
+    await writeRelease().catch(() => {})
+  }
+  const end = async () => {
+    const deadline = clock.deadline(seconds(30))
+    const ended = async (): Promise<boolean> => {
+      const load = await readShardedLoad(markers, lease.id, deadline)
+      if (load === null || (load.claims.get(shard)?.last ?? 0) > number) return false
+      if (!load.over) await markLoadEnded(markers, lease.id, deadline)
+      return true
+    }
+    return ended().catch(() => false)
+  }
+  try {
+    await waitForWritersToStop(ports, before, report, signal)
+    await lease.waitForRenewal(report, signal)
+    lease.mayWriteShard(shard, number)
+  } catch (error) {
+    if (isCoordinator) await end()
+    await release()
+    throw error
+  }
+  return { mayWrite: () => lease.mayWriteShard(shard, number), release, end }
+}

@@ -1,0 +1,199 @@
+// Combines the archives of a chain for each partition: its segments, its records and its missing offsets.
+import { type ArchiveSegment, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import type { RestoreArchive } from './options.ts'
+
+export interface StoredSegment {
+  readonly archive: RestoreArchive
+  readonly partition: PartitionBackup
+  readonly segment: ArchiveSegment
+}
+
+export interface StoredPartition {
+  readonly topic: string
+  readonly partition: number
+  /** The id of the topic in the last archive. */
+  readonly topicId: string | null
+  /** In the order of their offsets. Reads the manifests each time, because all segments of a large backup would fill the memory. */
+  readonly segments: readonly StoredSegment[]
+  /** The size of its largest segment. */
+  readonly largestSegment: number
+  readonly records: number
+  /** The size of the batches as the brokers stored them. */
+  readonly bytes: number
+  readonly largestBatch: number
+  /** -1 if there is no record. */
+  readonly maxTimestamp: number
+  /** The offset of the first kept record; without records, the end offset of the source. */
+  readonly first: bigint
+  /**
+   * Every offset between the first and the last record has a record, or had one that expired before a backup read it. Only then
+   * can kdr preserve the offsets.
+   */
+  readonly dense: boolean
+  /** The end of the backup, as an offset of the source. */
+  readonly end: bigint
+  /** The offsets that the backup lacks, each with the name of the archive. */
+  readonly gaps: readonly OffsetGap[]
+}
+
+type StoredOffsetRange = Pick<StoredPartition, 'first' | 'gaps'>
+
+/** The offsets after the first record whose records had expired before a backup read them, in order. */
+const listExpiredRanges = ({ first, gaps }: StoredOffsetRange): readonly { readonly from: bigint; readonly to: bigint }[] =>
+  gaps.filter(isExpiredGap).flatMap(({ from, to }) => (BigInt(from) < first ? [] : [{ from: BigInt(from), to: BigInt(to) }]))
+
+/** The number of these offsets before `offset`. */
+const countExpiredBefore = (records: StoredOffsetRange, offset: bigint): bigint =>
+  listExpiredRanges(records).reduce((sum, { from, to }) => (offset <= from ? sum : sum + (offset < to ? offset : to) - from), 0n)
+
+/**
+ * The offset for the first of `records` records; null if kdr cannot preserve the offsets. If records in the middle had expired
+ * before a backup read them, the source no longer had the records before them either. kdr moves those up, so that all records
+ * which the source still had keep their offsets.
+ */
+export const computePreservedBaseOffset = (stored: StoredOffsetRange & Pick<StoredPartition, 'dense' | 'records'>, records: number): bigint | null => {
+  if (!stored.dense) return null
+  let next = stored.first + BigInt(records)
+  // Expired offsets after the last record count only if kdr restores all kept records.
+  for (const { from, to } of listExpiredRanges(stored)) if (from < next || (from === next && records === stored.records)) next += to - from
+  return next - BigInt(records)
+}
+
+/** The number of records before this offset of the source, if kdr can preserve the offsets; negative before the first record. */
+export const countDenseRecordsBefore = (stored: StoredOffsetRange, offset: bigint): bigint => offset - stored.first - countExpiredBefore(stored, offset)
+
+/** A partition in one archive, by its index in the manifest. */
+interface ArchivePartitionRef {
+  readonly archive: RestoreArchive
+  readonly at: number
+}
+
+function* iterateSegments(parts: readonly ArchivePartitionRef[]): Generator<StoredSegment> {
+  for (const { archive, at } of parts) {
+    const partition = archive.manifest.partitions[at]
+    if (partition !== undefined) for (const segment of partition.segments) if (segment.records > 0) yield { archive, partition, segment }
+  }
+}
+
+const NO_GAPS: readonly OffsetGap[] = []
+
+class ChainPartition implements StoredPartition {
+  readonly #parts: readonly ArchivePartitionRef[]
+  readonly topic: string
+  readonly partition: number
+  readonly topicId: string | null
+  readonly largestSegment: number
+  readonly records: number
+  readonly bytes: number
+  readonly largestBatch: number
+  readonly maxTimestamp: number
+  readonly first: bigint
+  readonly dense: boolean
+  readonly end: bigint
+  readonly gaps: readonly OffsetGap[]
+
+  constructor(topic: string, partition: number, parts: readonly ArchivePartitionRef[]) {
+    this.#parts = parts
+    this.topic = topic
+    this.partition = partition
+    let [bytes, largestBatch, topicId, end]: [number, number, string | null, string] = [0, 0, null, '0']
+    const gaps: OffsetGap[] = []
+    for (const { archive, at } of parts) {
+      const row = archive.manifest.partitions[at]
+      if (row === undefined) continue
+      bytes += row.bytes
+      largestBatch = Math.max(largestBatch, row.largestBatch)
+      topicId = row.topicId
+      end = row.end
+      for (const gap of row.gaps) gaps.push({ ...gap, why: `${archive.manifest.name}: ${gap.why}` })
+    }
+    let [records, largestSegment, maxTimestamp] = [0, 0, -1]
+    let [first, last]: [bigint | null, bigint] = [null, -1n]
+    for (const { segment } of iterateSegments(parts)) {
+      first ??= BigInt(segment.baseOffset)
+      last = BigInt(segment.lastOffset)
+      records += segment.records
+      largestSegment = Math.max(largestSegment, segment.bytes)
+      maxTimestamp = Math.max(maxTimestamp, segment.maxTimestamp)
+    }
+    this.topicId = topicId
+    this.largestSegment = largestSegment
+    this.records = records
+    this.bytes = bytes
+    this.largestBatch = largestBatch
+    this.maxTimestamp = maxTimestamp
+    this.end = BigInt(end)
+    this.first = first ?? this.end
+    this.gaps = gaps.length === 0 ? NO_GAPS : gaps
+    this.dense = records === 0 || BigInt(records) === countDenseRecordsBefore(this, last + 1n)
+  }
+
+  get segments(): readonly StoredSegment[] {
+    return [...iterateSegments(this.#parts)]
+  }
+}
+
+/**
+ * The archives of each partition, by topic and partition number. A partition that is missing in the archive before begins again:
+ * its topic was deleted, so earlier records of the same name do not belong to it.
+ */
+const indexArchivePartitions = (
+  archives: readonly RestoreArchive[],
+  requested: ReadonlySet<string>,
+): ReadonlyMap<string, ReadonlyMap<number, readonly ArchivePartitionRef[]>> => {
+  let before = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
+  for (const archive of archives) {
+    const current = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
+    let at = 0
+    for (const { topic, partition } of archive.manifest.partitions) {
+      if (requested.has(topic)) {
+        const rows = current.get(topic) ?? new Map<number, readonly ArchivePartitionRef[]>()
+        if (rows.size === 0) current.set(topic, rows)
+        const earlier = before.get(topic)?.get(partition)
+        // Spreading an empty array would allocate space for 17 items.
+        rows.set(partition, earlier === undefined ? [{ archive, at }] : [...earlier, { archive, at }])
+      }
+      at += 1
+    }
+    before = current
+  }
+  return before
+}
+
+/** All partitions of these topics, as of the last archive, sorted by topic and number. */
+export const listStoredPartitions = (archives: readonly RestoreArchive[], topics: readonly string[]): readonly StoredPartition[] =>
+  Array.from(indexArchivePartitions(archives, new Set(topics)), ([topic, rows]) =>
+    Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)),
+  )
+    .flat()
+    .sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1))
+
+/** The topics that were deleted and recreated within the chain, each with the archive in which the current topic begins. */
+export const findRecreatedInChain = (archives: readonly RestoreArchive[], topics: readonly string[]): ReadonlyMap<string, string> => {
+  // It takes one archive with the first topic, one without, and one with the second.
+  if (archives.length < 3) return new Map()
+  const requested = new Set(topics)
+  const [gone, present, recreated] = [new Set<string>(), new Set<string>(), new Map<string, string>()]
+  for (const { manifest } of archives) {
+    const current = new Set<string>()
+    for (const { topic } of manifest.partitions) if (requested.has(topic)) current.add(topic)
+    for (const topic of current) if (gone.has(topic)) recreated.set(topic, manifest.name)
+    for (const topic of present) if (!current.has(topic)) gone.add(topic)
+    present.clear()
+    for (const topic of current) {
+      gone.delete(topic)
+      present.add(topic)
+    }
+  }
+  return recreated
+}
+
+/** The segment with this record (0 is the first), and the number of the record in that segment. */
+export const locateRecordInSegments = (segments: readonly StoredSegment[], index: number): { readonly at: number; readonly within: number } | null => {
+  let before = 0
+  for (const [at, { segment }] of segments.entries()) {
+    if (index < before + segment.records) return { at, within: index - before }
+    before += segment.records
+  }
+  return null
+}

@@ -1,0 +1,375 @@
+// Saved surveys: parses, stores and prunes them, and finds the last one before a loss. They are in a folder beside the
+// backups, which listings of backups ignore. The name of a survey has its time, its cluster and whether it is partial,
+// so kdr can choose one without reading them. Parsing is strict: damaged data could hide a loss.
+import { createHash } from 'node:crypto'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import * as v from 'valibot'
+import { KdrError } from '../errors.ts'
+import { formatPartition } from '../model/partitions.ts'
+import {
+  isSavedSurveyComplete,
+  iterateSavedPartitions,
+  KAFKA_STATE_TOPICS,
+  SAVED_SURVEY_FORMAT,
+  type SavedGroup,
+  type SavedPartition,
+  type SavedSurvey,
+  type SavedTopic,
+  serializeSavedSurvey,
+} from '../model/saved-survey.ts'
+import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
+import { formatInstant, hours, type Instant, parseInstant, plural } from '../units.ts'
+import { chooseInvalidFileHint, computeMaxJsonBytes, decodeJsonText, parseChecksummedJson, rfc3339TimeSchema } from './format/json.ts'
+import type { ArchiveManifest } from './format/manifest.ts'
+
+const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
+const offsetSchema = v.pipe(v.string(), v.regex(/^\d{1,19}$/, 'must be an offset'))
+const offsetColumnSchema = v.array(v.nullable(offsetSchema))
+
+/** Ignores unknown fields, which a later kdr may have written. */
+const savedSurveySchema = v.object({
+  schema: v.literal(SAVED_SURVEY_FORMAT, `expected ${SAVED_SURVEY_FORMAT}: a later kdr may have written it`),
+  takenAt: rfc3339TimeSchema,
+  cluster: v.string(),
+  clusterId: v.nullable(v.string()),
+  complete: v.boolean(),
+  transactions: v.nullable(v.boolean()),
+  topics: v.array(
+    v.object({ name: v.pipe(v.string(), v.nonEmpty()), id: v.nullable(v.string()), cleanupPolicy: v.nullable(v.string()), partitions: countSchema }),
+  ),
+  partitions: v.object({
+    logStart: offsetColumnSchema,
+    highWatermark: offsetColumnSchema,
+    lastStable: offsetColumnSchema,
+    leaderEpoch: v.array(v.nullable(countSchema)),
+    lastTimestamp: v.array(v.nullable(v.pipe(v.number(), v.safeInteger()))),
+  }),
+  groups: v.nullable(v.array(v.object({ group: v.string(), topics: v.array(v.object({ topic: v.string(), offsets: offsetColumnSchema })) }))),
+  missing: v.array(v.string()),
+})
+
+const invalidSurveyError = (where: string, why: string): KdrError =>
+  new KdrError(`${where} is not a saved survey: ${why}`, {
+    code: 'bad-survey',
+    exit: 'corrupt',
+    hint: chooseInvalidFileHint(why, 'kdr assess --save writes one'),
+  })
+
+const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint | null)[] => column.map((text) => (text === null ? null : BigInt(text)))
+
+const toSavedGroup = ({ group, topics }: { group: string; topics: { topic: string; offsets: (string | null)[] }[] }): SavedGroup => ({
+  group,
+  offsets: topics.flatMap(({ topic, offsets: row }) => row.flatMap((text, partition) => (text === null ? [] : [{ topic, partition, offset: BigInt(text) }]))),
+})
+
+/** `where` names the file in errors. Throws `bad-survey` (exit 21). */
+export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
+  const { partitions, takenAt, groups, schema: _, ...rest } = parseChecksummedJson(savedSurveySchema, text, (why) => invalidSurveyError(where, why))
+  const count = rest.topics.reduce((sum, topic) => sum + topic.partitions, 0)
+  for (const [name, column] of Object.entries(partitions))
+    if (column.length !== count) throw invalidSurveyError(where, `partitions.${name} has ${column.length} values for ${count} partitions`)
+  return {
+    ...rest,
+    takenAt: parseInstant(takenAt),
+    columns: {
+      logStart: parseOffsetColumn(partitions.logStart),
+      highWatermark: parseOffsetColumn(partitions.highWatermark),
+      lastStable: parseOffsetColumn(partitions.lastStable),
+      leaderEpoch: partitions.leaderEpoch,
+      lastTimestamp: partitions.lastTimestamp,
+    },
+    groups: groups === null ? null : groups.map(toSavedGroup),
+  }
+}
+
+const SURVEYS_FOLDER = 'surveys/'
+const SURVEY_NAME_PATTERN = /^survey_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)(\d{3})_([A-Za-z0-9.-]+(?:_[0-9a-f]{16})?)(_partial)?$/
+const SURVEY_FILE_SUFFIX = '.json.gz'
+
+/** kdr keeps every survey for this time, so that the last one before a failure still exists when the operator needs it. */
+const KEEP_ALL_MS = hours(48)
+/** Until this age, kdr keeps the last survey of each day. */
+const KEEP_DAILY_MS = hours(24 * 30)
+
+export interface SavedSurveyFile {
+  readonly name: string
+  readonly takenAt: Instant
+  /** As in the name: see `toClusterSlug`. */
+  readonly cluster: string
+  /** The survey has every partition. */
+  readonly whole: boolean
+}
+
+/** The old form of a cluster's name in a file name, which is the same for `prod_eu` and `prod-eu`. */
+const toOldClusterSlug = (cluster: string): string => cluster.replaceAll(/[^A-Za-z0-9.-]/g, '-').slice(0, 100) || '-'
+
+/** A cluster's name in a file name. If the name has to be changed, a digest keeps it unique. */
+const toClusterSlug = (cluster: string): string => {
+  const slug = toOldClusterSlug(cluster)
+  return slug === cluster ? slug : `${slug}_${createHash('sha256').update(cluster).digest('hex').slice(0, 16)}`
+}
+
+/** Whether a survey may belong to this cluster, by its file name. The field `cluster` in the survey decides. */
+export const canBelongToCluster = (survey: SavedSurveyFile, cluster: string): boolean =>
+  survey.cluster === toClusterSlug(cluster) || survey.cluster === toOldClusterSlug(cluster)
+
+const buildSurveyName = (survey: SavedSurvey): string => {
+  const [date = '', time = ''] = formatInstant(survey.takenAt)
+    .replaceAll(/[-:.Z]/g, '')
+    .split('T')
+  return `survey_${date}_${time}_${toClusterSlug(survey.cluster)}${isSavedSurveyComplete(survey) ? '' : '_partial'}`
+}
+
+/** The parts of a survey's name; null for any other name. */
+export const parseSurveyName = (name: string): SavedSurveyFile | null => {
+  const [, year, month, day, hour, minute, second, millis, cluster = '', partial] = SURVEY_NAME_PATTERN.exec(name) ?? []
+  const takenAt = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}.${millis}Z`)
+  return Number.isNaN(takenAt) ? null : { name, takenAt, cluster, whole: partial === undefined }
+}
+
+/** Oldest first. Throws the store's errors. */
+export const listSavedSurveys = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly SavedSurveyFile[]> => {
+  const found: SavedSurveyFile[] = []
+  for await (const { name } of store.list({ prefix: SURVEYS_FOLDER }, signal)) {
+    const survey = name.endsWith(SURVEY_FILE_SUFFIX) ? parseSurveyName(name.slice(SURVEYS_FOLDER.length, -SURVEY_FILE_SUFFIX.length)) : null
+    if (survey !== null) found.push(survey)
+  }
+  return found.sort((a, b) => a.takenAt - b.takenAt)
+}
+
+async function* yieldOnce(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes
+}
+
+/** Throws the store's errors. */
+export const writeSavedSurvey = async (
+  store: BackupStore,
+  survey: SavedSurvey,
+  signal: AbortSignal,
+): Promise<{ readonly name: string; readonly bytes: number }> => {
+  const name = buildSurveyName(survey)
+  const { bytes } = await store.put(`${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`, yieldOnce(gzipSync(serializeSavedSurvey(survey))), signal)
+  return { name, bytes }
+}
+
+/** The text of a survey that may be compressed. Throws `bad-survey` (exit 21). */
+export const decodeSavedSurvey = (bytes: Buffer, where: string): SavedSurvey => {
+  const isGzip = bytes[0] === 0x1f && bytes[1] === 0x8b
+  let text: string
+  try {
+    text = decodeJsonText(isGzip ? gunzipSync(bytes, { maxOutputLength: computeMaxJsonBytes(bytes.length) }) : bytes)
+  } catch (cause) {
+    throw new KdrError(`${where} is damaged`, { code: 'bad-survey', exit: 'corrupt', hint: 'use an earlier survey: --against NAME', cause })
+  }
+  return parseSavedSurvey(text, where)
+}
+
+/** Throws `no-such-survey` (exit 23), `bad-survey` (exit 21), the store's errors. */
+export const readSavedSurvey = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<SavedSurvey> => {
+  const object = await store.head(`${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`, signal)
+  if (object === null)
+    throw new KdrError(`there is no saved survey ${name} in ${store.location}`, {
+      code: 'no-such-survey',
+      exit: 'noSuchStore',
+      hint: `saved surveys are in the folder ${SURVEYS_FOLDER}`,
+    })
+  return decodeSavedSurvey(await store.read(object.name, { start: 0, end: object.bytes }, signal), `${store.location}/${object.name}`)
+}
+
+/**
+ * The surveys that kdr may delete at `now`. For each cluster, it keeps all of the last 2 days and the last of each day for 30
+ * days.
+ */
+export const findExpiredSurveys = (surveys: readonly SavedSurveyFile[], now: Instant): readonly SavedSurveyFile[] => {
+  const lastOfDay = new Map<string, SavedSurveyFile>()
+  for (const survey of surveys) lastOfDay.set(`${survey.cluster} ${formatInstant(survey.takenAt).slice(0, 10)}`, survey)
+  const daily = new Set(lastOfDay.values())
+  return surveys.filter((survey) => {
+    const age = now - survey.takenAt
+    return age > KEEP_DAILY_MS || (age > KEEP_ALL_MS && !daily.has(survey))
+  })
+}
+
+/**
+ * Deletes outdated surveys of this cluster. Several clusters may share an old name: there, kdr deletes only surveys that are too
+ * old for every cluster. Throws the store's errors.
+ */
+export const pruneSavedSurveys = async (store: BackupStore, cluster: string, now: Instant, signal: AbortSignal): Promise<number> => {
+  const all = await listSavedSurveys(store, signal)
+  const mine = all.filter((survey) => survey.cluster === toClusterSlug(cluster))
+  const shared = all.filter((survey) => survey.cluster === toOldClusterSlug(cluster) && now - survey.takenAt > KEEP_DAILY_MS)
+  const names = [...new Set([...findExpiredSurveys(mine, now), ...shared])].map(({ name }) => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`)
+  if (names.length > 0) await store.remove(names, signal)
+  return names.length
+}
+
+// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey from after
+// the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
+
+export interface LostTopicIdentity {
+  readonly name: string
+  /** Its id before the loss. */
+  readonly id: string
+  /** A time at which it existed, from a backup. */
+  readonly seenAt: Instant
+}
+
+interface LastKnownSurvey {
+  readonly stored: SavedSurveyFile
+  readonly survey: SavedSurvey
+}
+
+interface SavedSurveyHistory {
+  /** Oldest first. Some may belong to another cluster with a similar name. */
+  readonly surveys: readonly SavedSurveyFile[]
+  /** Reads a survey; null if it belongs to another cluster. */
+  read(survey: SavedSurveyFile): Promise<SavedSurvey | null>
+}
+
+type SurveyTopicIds = ReadonlySet<string | null>
+
+/** Reads the topic ids of each survey only once, for all searches. */
+const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): ((at: number) => Promise<SurveyTopicIds | null>) => {
+  const known = new Map<number, SurveyTopicIds | null>()
+  return async (at) => {
+    const before = known.get(at)
+    if (before !== undefined) return before
+    const survey = await read(surveys[at] as SavedSurveyFile)
+    const ids = survey === null ? null : new Set(survey.topics.map(({ id }) => id))
+    known.set(at, ids)
+    return ids
+  }
+}
+
+/**
+ * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the later ones do
+ * not, so a binary search finds it. A topic that was deleted before the next survey may be in the last survey before `seenAt`.
+ */
+const findLastSurveyWithTopic = async (
+  { surveys }: SavedSurveyHistory,
+  { id, seenAt }: LostTopicIdentity,
+  idsAt: ReturnType<typeof createTopicIdCache>,
+): Promise<number> => {
+  /** The nearest survey of this cluster, from `at` back to `from`. */
+  const findOwnSurvey = async (at: number, from: number): Promise<{ readonly at: number; readonly has: boolean } | null> => {
+    for (let index = at; index >= from; index -= 1) {
+      const ids = await idsAt(index)
+      if (ids !== null) return { at: index, has: ids.has(id) }
+    }
+    return null
+  }
+  const since = surveys.filter(({ takenAt }) => takenAt < seenAt).length
+  let [first, last, found] = [since, surveys.length - 1, -1]
+  while (first <= last) {
+    const middle = Math.floor((first + last) / 2)
+    const seen = await findOwnSurvey(middle, first)
+    if (seen?.has === false) last = seen.at - 1
+    else first = middle + 1
+    if (seen?.has === true) found = seen.at
+  }
+  if (found >= 0) return found
+  const before = await findOwnSurvey(since - 1, 0)
+  return before?.has === true ? before.at : -1
+}
+
+const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[]): SavedSurvey => ({
+  ...survey,
+  topics: [...new Set(rows.map(({ topic }) => topic))],
+  columns: {
+    logStart: rows.map(({ logStart }) => logStart),
+    highWatermark: rows.map(({ highWatermark }) => highWatermark),
+    lastStable: rows.map(({ lastStable }) => lastStable),
+    leaderEpoch: rows.map(({ leaderEpoch }) => leaderEpoch),
+    lastTimestamp: rows.map(({ lastTimestamp }) => lastTimestamp),
+  },
+})
+
+/** Replaces the lost topics in a survey by their `rows` from earlier surveys. Reports topics that no survey has as missing. */
+export const fillInLostTopics = (survey: SavedSurvey, lost: readonly LostTopicIdentity[], rows: readonly SavedPartition[] = []): SavedSurvey => {
+  const presentIds = new Set([...survey.topics, ...rows.map(({ topic }) => topic)].map(({ id }) => id))
+  const unseen = lost.filter(({ id }) => !presentIds.has(id))
+  const [first] = unseen
+  if (first === undefined && rows.length === 0) return survey
+  const replaced = new Set([...unseen.map(({ name }) => name), ...rows.map(({ topic }) => topic.name)])
+  const merged = replacePartitions(survey, [...Array.from(iterateSavedPartitions(survey)).filter(({ topic }) => !replaced.has(topic.name)), ...rows])
+  if (first === undefined) return merged
+  return { ...merged, complete: false, missing: [`no data about ${plural(unseen.length, 'restored topic')}, such as ${first.name}`, ...survey.missing] }
+}
+
+/**
+ * The newest survey. If topics were lost, the newest with at least one of them, completed by the last state of the others. null
+ * if there is none.
+ */
+export const findLastSurveyBeforeLoss = async (history: SavedSurveyHistory, lost: readonly LostTopicIdentity[]): Promise<LastKnownSurvey | null> => {
+  const { surveys, read } = history
+  if (lost.length === 0) {
+    for (const stored of [...surveys].reverse()) {
+      const survey = await read(stored)
+      if (survey !== null) return { stored, survey }
+    }
+    return null
+  }
+  const idsAt = createTopicIdCache(history)
+  const idsBySurvey = new Map<number, Set<string>>()
+  for (const topic of lost) {
+    const at = await findLastSurveyWithTopic(history, topic, idsAt)
+    if (at >= 0) idsBySurvey.set(at, (idsBySurvey.get(at) ?? new Set()).add(topic.id))
+  }
+  const [newest, ...earlier] = [...idsBySurvey].sort(([a], [b]) => b - a)
+  const stored = newest === undefined ? undefined : surveys[newest[0]]
+  const survey = stored === undefined ? null : await read(stored)
+  if (stored === undefined || survey === null) return null
+  const rows: SavedPartition[] = []
+  for (const [at, ids] of earlier) {
+    const older = await read(surveys[at] as SavedSurveyFile)
+    if (older !== null) rows.push(...Array.from(iterateSavedPartitions(older)).filter(({ topic: { id } }) => id !== null && ids.has(id)))
+  }
+  return { stored, survey: fillInLostTopics(survey, lost, rows) }
+}
+
+const KDR_TOPIC_PREFIX = '__kdr_'
+
+/** The parts of the cluster that the backup lacks: they may have lost records. */
+const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest): readonly string[] => {
+  const topics = left_out.filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !topic.startsWith(KDR_TOPIC_PREFIX))
+  const [first] = topics
+  return [
+    ...(first === undefined ? [] : [`the backup left out ${plural(topics.length, 'topic')}, ${first.topic} first`]),
+    ...(status === 'complete' || incomplete.length > 0 ? incomplete : ['the backup is incomplete']),
+  ]
+}
+
+/** Lets kdr assess count losses against a backup as against a survey. Cleanup policies stay unknown: topic settings are in entries that may be encrypted. */
+export const manifestToSavedSurvey = (manifest: ArchiveManifest, cluster: string): SavedSurvey => {
+  const rows = [...manifest.partitions].sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1))
+  const topics = new Map<string, SavedTopic>()
+  for (const { topic, topicId, partition } of rows) topics.set(topic, { name: topic, id: topicId, cleanupPolicy: null, partitions: partition + 1 })
+  // A partition that the backup lacks has an empty row.
+  const keys = [...topics.values()].flatMap(({ name, partitions }) => Array.from({ length: partitions }, (_, partition) => `${name}-${partition}`))
+  const byKey = new Map(rows.map((row) => [formatPartition(row), row]))
+  const column = <T>(pick: (row: (typeof rows)[number]) => T | null): readonly (T | null)[] =>
+    keys.map((key) => {
+      const row = byKey.get(key)
+      return row === undefined ? null : pick(row)
+    })
+  const missing = listBackupOmissions(manifest)
+  // The backup has everything before its end. Records of an open transaction were not committed.
+  const end = column(({ end: last }) => BigInt(last))
+  return {
+    takenAt: parseInstant(manifest.backup_date),
+    cluster,
+    clusterId: manifest.cluster_id,
+    complete: missing.length === 0,
+    transactions: null,
+    topics: [...topics.values()],
+    columns: {
+      logStart: column(({ logStart }) => BigInt(logStart)),
+      highWatermark: end,
+      lastStable: end,
+      leaderEpoch: column(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch)),
+      lastTimestamp: column(({ maxTimestamp }) => (maxTimestamp < 0 ? null : maxTimestamp)),
+    },
+    groups: null,
+    missing,
+  }
+}

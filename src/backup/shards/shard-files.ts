@@ -1,0 +1,206 @@
+// The files that coordinate a sharded backup: a plan for each shard, what each shard has written, the overall plan, and
+// the binding of a Job to its backup. Names them, validates them, finds them and discards them.
+// Plans and results are beside the archive, and are deleted when the backup is sealed. A backup is in progress while its
+// plan is in the store and its manifest file is not.
+import * as v from 'valibot'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import { hours, type Instant, type Millis } from '../../units.ts'
+import type { BackupEventListener, CreateBackupPorts } from '../create/options.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { archiveManifestSchema } from '../format/manifest-json.ts'
+import { JOB_MARKER_MAX_AGE_MS, JOB_MARKERS_FOLDER, removeIfPermitted, toObjectSource } from '../write/marker-files.ts'
+import { BACKUP_STORE_LOCK_KEY, STALE_LOCK_TIMEOUT_MS, waitForStoreLock } from '../write/store-lock.ts'
+
+export const SHARDED_PLAN_SUFFIX = '.shards.json'
+
+/** `plan`: what a shard has to read. `rows`: the manifest of what it wrote. `done`: written last. */
+export const toShardFileName = (name: string, shard: number, what: 'plan' | 'rows' | 'done'): string => `${name}.shard-${shard}.${what}.json`
+
+/** All these files of a backup, whatever became of it. */
+export const isShardFile = (file: string, name: string): boolean => file.startsWith(`${name}.shard`) && file.endsWith('.json')
+
+// The files of an older kdr have no checksum, so these schemas check every field that kdr uses.
+
+const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
+const positiveSchema = v.pipe(countSchema, v.minValue(1))
+const stringsSchema = v.array(v.string())
+const offsetSchema = v.pipe(
+  v.bigint(),
+  v.check((value) => BigInt.asIntN(64, value) === value, 'must be an offset'),
+)
+const buildVersionSchema = <const Name extends string>(name: Name) => v.literal(name, `expected ${name}: use the same version of kdr everywhere`)
+
+/** `<name>.shards.json`. `checkNewMetadata` checks the rest of the metadata. */
+export const shardedBackupPlanSchema = {
+  head: v.looseObject({
+    schema: buildVersionSchema('kdr/shards/1'),
+    of: positiveSchema,
+    provisional: archiveManifestSchema,
+    seen: v.looseObject({
+      topics: stringsSchema,
+      leftOut: v.array(v.object({ topic: v.string(), why: v.string() })),
+      metadata: v.looseObject({ topics: v.array(v.looseObject({ name: v.string(), partitions: countSchema })) }),
+      incomplete: stringsSchema,
+      chosen: v.looseObject({ forcedFull: v.nullable(v.string()) }),
+    }),
+    parts: positiveSchema,
+  }),
+  row: v.strictObject({
+    group: v.string(),
+    state: v.string(),
+    protocolType: v.string(),
+    offsets: v.array(
+      v.strictObject({ topic: v.string(), partition: countSchema, offset: offsetSchema, leaderEpoch: v.number(), metadata: v.nullable(v.string()) }),
+    ),
+  }),
+}
+
+/** `<name>.shard-1.plan.json` */
+export const backupShardPlanSchema = {
+  head: v.looseObject({
+    schema: buildVersionSchema('kdr/shard-plan/1'),
+    shard: positiveSchema,
+    provisional: archiveManifestSchema,
+    topics: stringsSchema,
+    schemasTopic: v.string(),
+    parts: v.object({ first: positiveSchema, count: v.pipe(positiveSchema, v.maxValue(1_000_000)) }),
+    rack: v.exactOptional(v.string()),
+  }),
+  row: v.object({
+    plan: v.looseObject({
+      topic: v.string(),
+      partition: countSchema,
+      topicId: v.nullable(v.string()),
+      leaderEpoch: v.number(),
+      logStart: offsetSchema,
+      start: offsetSchema,
+      end: offsetSchema,
+      highWatermark: offsetSchema,
+      since: v.nullable(v.number()),
+      problem: v.nullable(v.string()),
+    }),
+    committed: v.array(offsetSchema),
+  }),
+}
+
+/** `<name>.shard-1.done.json` */
+export const backupShardResultSchema = {
+  head: v.looseObject({
+    schema: buildVersionSchema('kdr/shard/1'),
+    parts: v.array(v.object({ name: v.string(), bytes: countSchema })),
+    incomplete: stringsSchema,
+    partitions: countSchema,
+    records: countSchema,
+    bytes: countSchema,
+    rows: v.exactOptional(v.string()),
+  }),
+  row: v.object({ place: v.string(), indexes: v.array(v.strictTuple([offsetSchema, v.nullable(countSchema)])) }),
+}
+
+/** Every shard begins within this time; an older plan was abandoned. */
+const JOIN_WINDOW_MS: Millis = hours(1)
+
+/** A sharded backup that takes longer was abandoned. */
+const MAX_BACKUP_DURATION_MS: Millis = hours(7 * 24)
+
+export interface PendingShardedBackup {
+  readonly name: string
+  readonly since: Instant
+}
+
+export const isShardedBackupAbandoned = ({ since }: PendingShardedBackup, now: Instant): boolean => since < now - MAX_BACKUP_DURATION_MS
+
+/** The newest first. */
+export const listPendingShardedBackups = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly PendingShardedBackup[]> => {
+  const found: PendingShardedBackup[] = []
+  for await (const { name, modified } of store.list({}, signal))
+    if (name.endsWith(SHARDED_PLAN_SUFFIX)) found.push({ name: name.slice(0, -SHARDED_PLAN_SUFFIX.length), since: modified })
+  const open: PendingShardedBackup[] = []
+  for (const plan of found.reverse()) if ((await store.head(toManifestFileName(plan.name), signal)) === null) open.push(plan)
+  return open
+}
+
+/** The newest backup of `of` shards that waits for this one; null: there is none. */
+export const findBackupAwaitingShard = async (
+  store: BackupStoreReader,
+  shard: number,
+  of: number,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  for (const { name, since } of await listPendingShardedBackups(store, signal)) {
+    if (since < now - JOIN_WINDOW_MS) continue
+    const has = async (number: number, what: 'plan' | 'done'): Promise<boolean> => (await store.head(toShardFileName(name, number, what), signal)) !== null
+    if ((await has(of, 'plan')) && !(await has(of + 1, 'plan')) && !(await has(shard, 'done'))) return name
+  }
+  return null
+}
+
+// A binding ties the workers of one Job to one backup. The token is unique to the Job, so a worker that Kubernetes restarts finds its backup, also after it was
+// sealed. A binding is an empty file, whose name has all the data: jobs/TOKEN.full_backup_20261123_031500. A store lists no folders within a folder.
+
+/** Names of backups have no dot. */
+const buildBindingPrefix = (jobToken: string): string => `${JOB_MARKERS_FOLDER}${jobToken}.`
+
+export const bindJobToBackup = async (store: BackupStore, jobToken: string, name: string, signal: AbortSignal): Promise<void> => {
+  await store.put(`${buildBindingPrefix(jobToken)}${name}`, toObjectSource('\n'), signal)
+}
+
+/** The backup of this Job whose plan is complete, or which is sealed; null: there is none yet. */
+export const findJobBackup = async (store: BackupStoreReader, jobToken: string, signal: AbortSignal): Promise<string | null> => {
+  const prefix = buildBindingPrefix(jobToken)
+  const names: string[] = []
+  for await (const object of store.list({ prefix }, signal)) names.push(object.name.slice(prefix.length))
+  for (const name of names.reverse())
+    if ((await store.head(`${name}${SHARDED_PLAN_SUFFIX}`, signal)) !== null || (await store.head(toManifestFileName(name), signal)) !== null) return name
+  return null
+}
+
+/** Deletes the bindings of old Jobs, and the files of a worker that was killed while it planned for this Job. */
+export const removeStaleJobBindings = async (store: BackupStore, jobToken: string, now: Instant, signal: AbortSignal): Promise<void> => {
+  const stale: string[] = []
+  for await (const { name, modified } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) {
+    const own = name.startsWith(buildBindingPrefix(jobToken))
+    const backup = name.slice(name.lastIndexOf('.') + 1)
+    if (own) for await (const file of store.list({ prefix: `${backup}.` }, signal)) if (isShardFile(file.name, backup)) stale.push(file.name)
+    if (own || modified < now - JOB_MARKER_MAX_AGE_MS) stale.push(name)
+  }
+  if (stale.length > 0) await removeIfPermitted(store, stale, signal)
+}
+
+/** The bindings of this backup, as object names. */
+const listJobBindings = async (store: BackupStoreReader, backup: string, signal: AbortSignal): Promise<readonly string[]> => {
+  const bindings: string[] = []
+  for await (const { name } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) if (name.endsWith(`.${backup}`)) bindings.push(name)
+  return bindings
+}
+
+/** `backup`: it was sealed meanwhile, and stays. `unsealed`: every shard is stored, and `kdr backup seal` needs nothing else; it stays, too. */
+export type ShardDiscardResult = 'deleted' | 'unsealed' | 'backup'
+
+const hasAllShards = (name: string, files: readonly string[]): boolean => {
+  const plans = files.filter((file) => /\.shard-\d+\.plan\.json$/.test(file))
+  return files.includes(`${name}${SHARDED_PLAN_SUFFIX}`) && plans.every((file) => files.includes(file.replace(/plan\.json$/, 'done.json')))
+}
+
+/** Deletes the files of a sharded backup that will not be finished. No worker may still run. Throws the store's errors. */
+export const discardShardedBackup = async (
+  ports: Pick<CreateBackupPorts, 'store' | 'clock'>,
+  name: string,
+  { holder, report }: { readonly holder: string; readonly report: BackupEventListener },
+  signal: AbortSignal,
+): Promise<ShardDiscardResult> => {
+  const { store } = ports
+  const lock = await waitForStoreLock(ports, { key: BACKUP_STORE_LOCK_KEY, holder, timeout: STALE_LOCK_TIMEOUT_MS }, report, signal)
+  try {
+    if ((await store.head(toManifestFileName(name), signal)) !== null) return 'backup'
+    const files: string[] = []
+    // The plan is the last of them: until it is gone, the rest is known as unfinished.
+    for await (const object of store.list({ prefix: `${name}.` }, signal)) files.push(object.name)
+    if (hasAllShards(name, files)) return 'unsealed'
+    await store.remove([...files, ...(await listJobBindings(store, name, signal))], signal)
+    return 'deleted'
+  } finally {
+    await lock.release()
+  }
+}

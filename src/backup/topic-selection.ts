@@ -1,0 +1,136 @@
+// Selects the topics of a backup, and the topics to restore with their new names. Both leave out Kafka's internal
+// topics: a restore of them would bring back groups and producers of the old cluster.
+import { KdrError } from '../errors.ts'
+import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
+import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
+import type { TopicMetadata } from '../ports/kafka-backup.ts'
+import type { ArchiveManifest, TopicBackup } from './format/manifest.ts'
+import type { NotRestoredItem, RestoreOptions } from './restore/options.ts'
+
+const KDR_TOPIC_PREFIX = '__kdr_'
+
+interface ExcludedTopic {
+  readonly topic: string
+  readonly why: string
+}
+
+export interface BackupTopicSelection {
+  readonly kept: readonly TopicMetadata[]
+  readonly leftOut: readonly ExcludedTopic[]
+}
+
+/** Only `*` and `?` are special: dots are common in topic names. */
+export const topicGlobToRegExp = (glob: string): RegExp =>
+  new RegExp(
+    `^${glob
+      .replace(/[.+^${}()|[\]\\]/g, '\\$&')
+      .replaceAll('*', '.*')
+      .replaceAll('?', '.')}$`,
+  )
+
+/** A complete name, without wildcards. */
+export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
+
+/** Returns a function that says why a topic is left out; null if the backup keeps it. */
+const createExclusionCheck = (globs: readonly string[]): ((name: string) => string | null) => {
+  const patterns = globs.map(topicGlobToRegExp)
+  return (name) => {
+    if (KAFKA_STATE_TOPICS.has(name)) return 'bookkeeping of Kafka itself, which must never be replayed'
+    // A drill names its own ledger topic, to restore it.
+    if (name.startsWith(KDR_TOPIC_PREFIX) && !globs.includes(name)) return 'a canary of kdr'
+    return patterns.length === 0 || patterns.some((pattern) => pattern.test(name)) ? null : 'no pattern matches it'
+  }
+}
+
+/** Whether the backup would keep this topic. For topics that the cluster has but does not describe. */
+export const isSelectedForBackup = (topic: string, globs: readonly string[]): boolean => createExclusionCheck(globs)(topic) === null
+
+/**
+ * The topics to keep: `schemasTopic` first, then by name. Throws `no-such-topic` (exit usage) if a pattern matches nothing, so
+ * that a typing error does not cause an empty backup.
+ */
+export const selectTopicsToBackUp = (topics: readonly TopicMetadata[], globs: readonly string[], schemasTopic: string): BackupTopicSelection => {
+  const patterns = globs.map(topicGlobToRegExp)
+  const unmatched = globs.filter((_, at) => !topics.some(({ name }) => patterns[at]?.test(name) === true))
+  if (unmatched.length > 0)
+    throw new KdrError(`no topic matches ${unmatched.join(', ')}`, {
+      code: 'no-such-topic',
+      exit: 'usage',
+      hint: 'kdr sees only topics that its principal may describe; kdr doctor checks the permissions',
+    })
+  const whyNot = createExclusionCheck(globs)
+  const kept: TopicMetadata[] = []
+  const leftOut: ExcludedTopic[] = []
+  for (const topic of topics) {
+    const why = whyNot(topic.name)
+    const { name, id, partitions } = topic
+    if (why === null) kept.push(name === schemasTopic ? { name, id, internal: true, partitions } : topic)
+    else leftOut.push({ topic: topic.name, why })
+  }
+  if (globs.length > 0 && kept.length === 0)
+    throw new KdrError(`only internal topics match ${globs.join(', ')}, and kdr does not back them up`, {
+      code: 'no-such-topic',
+      exit: 'usage',
+      hint: 'name other topics; every backup has the offsets of the consumer groups',
+    })
+  const rank = ({ name }: TopicMetadata): number => (name === schemasTopic ? 0 : 1)
+  const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
+  return { kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)), leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)) }
+}
+
+const hasWildcard = (glob: string): boolean => /[*?]/.test(glob)
+
+/** Whether the operator wants a topic. Thousands of plain names cost no more than one. */
+const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topics'>): ((name: string) => boolean) => {
+  const names = new Set(globs)
+  const patterns = globs.filter(hasWildcard).map(topicGlobToRegExp)
+  return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))
+}
+
+type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix'>
+
+const toTargetName = ({ topicPrefix }: RestoreTopicOptions, name: string): string => `${topicPrefix ?? ''}${name}`
+
+/** Of all topics in a backup, the names that the wanted ones get in the target. */
+export const listRestoreTargetNames = (topics: readonly string[], options: RestoreTopicOptions): readonly string[] =>
+  topics.filter(createTopicMatcher(options)).map((name) => toTargetName(options, name))
+
+export interface TopicToRestore {
+  readonly source: TopicBackup
+  readonly name: string
+}
+
+interface RestoreTopicSelection {
+  readonly topics: readonly TopicToRestore[]
+  readonly notRestored: readonly NotRestoredItem[]
+  /** Globs that match no topic of the backup. The operator must see a typing error, which would restore less than wanted. */
+  readonly unmatchedGlobs: readonly string[]
+}
+
+export const selectTopicsToRestore = (topics: readonly TopicBackup[], options: RestoreTopicOptions): RestoreTopicSelection => {
+  const { topics: globs } = options
+  const isRequested = createTopicMatcher(options)
+  const chosen = topics.filter(({ name }) => isRequested(name))
+  // A drill names its own ledger topic, to restore it.
+  const isInternal = ({ name }: TopicBackup) =>
+    KAFKA_STATE_TOPICS.has(name) || STRIMZI_OPERATOR_TOPICS.has(name) || (name.startsWith('__kdr_') && !globs.includes(name))
+  const existing = new Set(topics.map(({ name }) => name))
+  const isUnmatched = (glob: string): boolean => {
+    const pattern = topicGlobToRegExp(glob)
+    return hasWildcard(glob) ? !topics.some(({ name }) => pattern.test(name)) : !existing.has(glob)
+  }
+  return {
+    topics: chosen.filter((topic) => !isInternal(topic)).map((source) => ({ source, name: toTargetName(options, source.name) })),
+    notRestored: chosen
+      .filter(isInternal)
+      .map(({ name }) => ({ what: `topic ${name}`, why: 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator' })),
+    unmatchedGlobs: globs.filter(isUnmatched),
+  }
+}
+
+/**
+ * The topics that the operator excluded from a backup: no restore of it brings them back. Does not count the internal topics of Kafka, kdr and Kubernetes
+ * operators: no restore brings those back anyway.
+ */
+export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
+  left_out.map(({ topic }) => topic).filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))

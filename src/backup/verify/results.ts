@@ -1,0 +1,162 @@
+// The result of a verification: merges the findings of all shards (pure), and records the outcome in the store.
+import { KdrError } from '../../errors.ts'
+import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import { formatInstant, type Instant, parseInstant } from '../../units.ts'
+import { parseManifestFileName } from '../format/backup-manifest.ts'
+import type { ArchiveProblem } from '../format/errors.ts'
+import { removeIfPermitted, toObjectSource } from '../write/marker-files.ts'
+
+/** One of several workers that verify one backup. `index` counts from 0; worker 0 also does the checks that cannot be split. */
+export interface VerifyShard {
+  readonly index: number
+  readonly of: number
+}
+
+export const SINGLE_VERIFY_SHARD: VerifyShard = { index: 0, of: 1 }
+
+/** The findings for one partition of an archive. `at` is its index in the manifest; -1 stands for the metadata. */
+export interface PartitionFindings {
+  readonly at: number
+  readonly problems: readonly ArchiveProblem[]
+  readonly warnings: readonly ArchiveProblem[]
+}
+
+/** Counts what was checked, so that a gap between the shards shows. */
+export interface VerifyCoverage {
+  readonly bytes: number
+  readonly partitions: number
+}
+
+export interface VerifyFindings {
+  readonly schema: 'kdr/verified-share/1'
+  /** The chain, the full backup first, with the SHA-256 of each manifest; null where that is damaged. */
+  readonly chain: readonly { readonly name: string; readonly sha256: string | null }[]
+  /** Damaged files. With any of them, nothing else counts. */
+  readonly files: readonly ArchiveProblem[]
+  /** Why the archives do not form a chain, if their files are undamaged. */
+  readonly broken: readonly ArchiveProblem[]
+  /** The findings in each archive, then those in the chain. */
+  readonly contents: readonly (readonly PartitionFindings[])[]
+  /** The gaps that the backup itself declares. */
+  readonly lacking: readonly ArchiveProblem[]
+  /** null at file level. */
+  readonly records: number | null
+  readonly seen: VerifyCoverage
+  readonly whole: VerifyCoverage
+}
+
+export interface BackupVerifyResult {
+  readonly name: string
+  readonly level: 'file' | 'record'
+  readonly outcome: GoodNews<'intact'> | 'incomplete' | 'corrupt'
+  readonly links: readonly string[]
+  readonly problems: readonly ArchiveProblem[]
+  readonly warnings: readonly ArchiveProblem[]
+  /** The number of decoded records; null at file level. */
+  readonly records: number | null
+}
+
+const toProblemKey = ({ what, where }: ArchiveProblem): string => JSON.stringify([where, what])
+
+/** Several shards may have found the same problem. One shard may report a problem twice, as a single kdr would. */
+const mergeProblems = (lists: readonly (readonly ArchiveProblem[])[]): readonly ArchiveProblem[] => {
+  const before = new Set<string>()
+  const all: ArchiveProblem[] = []
+  for (const list of lists) {
+    all.push(...list.filter((problem) => !before.has(toProblemKey(problem))))
+    for (const problem of list) before.add(toProblemKey(problem))
+  }
+  return all
+}
+
+/** In the order in which a single kdr would report them. */
+export const flattenFindings = (found: readonly PartitionFindings[]): Omit<PartitionFindings, 'at'> => {
+  const sorted = [...found].sort((one, other) => one.at - other.at)
+  return { problems: sorted.flatMap(({ problems }) => problems), warnings: sorted.flatMap(({ warnings }) => warnings) }
+}
+
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
+
+/** The bytes that the shards have read. Throws `not-verified` unless they belong to one backup and cover all of it. */
+const requireFullCoverage = (shards: readonly VerifyFindings[]): Evidence => {
+  const [first] = shards
+  const same = shards.every(({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]))
+  const seen = { bytes: sum(shards.map((shard) => shard.seen.bytes)), partitions: sum(shards.map((shard) => shard.seen.partitions)) }
+  const evidence = toEvidence(seen.bytes, 'byte')
+  if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions) return evidence
+  throw new KdrError(same ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it', {
+    code: 'not-verified',
+    exit: 'unknown',
+    hint: 'verify it again, with the same version of kdr in every worker',
+  })
+}
+
+/** `shards` must be in order. Throws `not-verified`: then nothing is known of the backup. */
+export const mergeVerifyFindings = (shards: readonly VerifyFindings[], level: BackupVerifyResult['level']): BackupVerifyResult => {
+  const links = shards[0]?.chain.map(({ name }) => name) ?? []
+  const about = { name: links.at(-1) ?? '', level, links }
+  const files = mergeProblems(shards.map((shard) => shard.files))
+  const damage = files.length > 0 ? files : mergeProblems(shards.map(({ broken }) => broken))
+  if (damage.length > 0) return { ...about, outcome: 'corrupt', problems: damage, warnings: [], records: null }
+  const evidence = requireFullCoverage(shards)
+  const contents = [...links, null].map((_, index) => flattenFindings(shards.flatMap((shard) => shard.contents[index] ?? [])))
+  const problems = contents.flatMap((each) => each.problems)
+  const lacking = shards.flatMap((shard) => shard.lacking)
+  const undamaged = lacking.length > 0 ? 'incomplete' : claimGoodNews('intact', evidence)
+  return {
+    ...about,
+    outcome: problems.length > 0 ? 'corrupt' : undamaged,
+    problems: [...problems, ...lacking],
+    warnings: contents.flatMap((each) => each.warnings),
+    records: level === 'file' ? null : sum(shards.map(({ records }) => records ?? 0)),
+  }
+}
+
+// Keeps the result of each verification beside the backups, so that kdr readiness finds it from any machine. The name says when and
+// how it ended, so that nothing has to be read. Listings of backups ignore the folder.
+
+const VERIFIED_FOLDER = 'verified/'
+const RECORD_NAME_PATTERN = /^verified\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(intact|incomplete|corrupt)\.json$/
+
+interface VerificationRecord {
+  readonly backup: string
+  readonly at: Instant
+  readonly outcome: 'intact' | 'incomplete' | 'corrupt'
+}
+
+const parseRecordName = (object: string): VerificationRecord | null => {
+  const [, backup, year, month, day, hour, minute, second, outcome] = RECORD_NAME_PATTERN.exec(object) ?? []
+  const at = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
+  const knownOutcome = (['intact', 'incomplete', 'corrupt'] as const).find((each) => each === outcome)
+  return backup === undefined || knownOutcome === undefined || Number.isNaN(at) ? null : { backup, at, outcome: knownOutcome }
+}
+
+/** Throws the store's errors. */
+export const listVerifications = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly VerificationRecord[]> => {
+  const found: VerificationRecord[] = []
+  for await (const { name } of store.list({ prefix: VERIFIED_FOLDER }, signal)) found.push(...[parseRecordName(name)].filter((record) => record !== null))
+  return found
+}
+
+/** Also removes earlier records of this backup, and those of backups that are gone. Throws the store's errors. */
+export const recordVerification = async (
+  store: BackupStore,
+  { backup, at, outcome }: VerificationRecord,
+  result: unknown,
+  signal: AbortSignal,
+): Promise<void> => {
+  const toFileName = (record: VerificationRecord): string =>
+    `${VERIFIED_FOLDER}${record.backup}.${formatInstant(record.at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${record.outcome}.json`
+  const name = toFileName({ backup, at, outcome })
+  const before = await listVerifications(store, signal)
+  if (before.some((record) => toFileName(record) === name)) return
+  const backups = new Set<string | null>()
+  for await (const object of store.list({}, signal)) backups.add(parseManifestFileName(object.name))
+  await store.put(name, toObjectSource(`${JSON.stringify(result, null, 2)}\n`), signal).catch((error: unknown) => {
+    // Another worker had the same result within the same second.
+    if (!(error instanceof KdrError) || error.code !== 'object-exists') throw error
+  })
+  const old = before.filter((record) => (record.backup === backup ? record.at < at : !backups.has(record.backup)))
+  if (old.length > 0) await removeIfPermitted(store, old.map(toFileName), signal)
+}

@@ -1,0 +1,97 @@
+// The workers of a Job verify one backup together. Each writes its findings to a file in the store; the last one computes the result. A worker that was killed
+// starts again, unless its file exists.
+import * as v from 'valibot'
+import { KdrError } from '../../errors.ts'
+import { withChecksum } from '../../model/checksum.ts'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import type { Instant } from '../../units.ts'
+import { parseChecksummedJson } from '../format/json.ts'
+import { BACKUP_NAME_PATTERN } from '../format/layout.ts'
+import { JOB_MARKERS_FOLDER, removeOldJobMarkers, toObjectSource } from '../write/marker-files.ts'
+import type { VerifyFindings, VerifyShard } from './results.ts'
+
+export interface VerifyWorker extends VerifyShard {
+  /** Unique to the Job. */
+  readonly jobToken: string
+}
+
+const toFindingsFileName = ({ jobToken, of }: VerifyWorker, index: number): string => `${JOB_MARKERS_FOLDER}${jobToken}.verified-${index + 1}-of-${of}.json`
+
+const readTextIfExists = async (store: BackupStoreReader, file: string, signal: AbortSignal): Promise<string | null> => {
+  const found = await store.head(file, signal)
+  return found === null ? null : (await store.read(file, { start: 0, end: found.bytes }, signal)).toString('utf8')
+}
+
+/** Throws `object-exists` if another kdr was first. */
+const writeWorkerFile = async (store: BackupStore, file: string, text: string, signal: AbortSignal): Promise<void> => {
+  try {
+    await store.put(file, toObjectSource(text), signal)
+  } catch (error) {
+    if (!(error instanceof KdrError) || error.code !== 'store-denied') throw error
+    const why = `several workers need to write to ${store.location}: ${error.message}`
+    throw new KdrError(why, { code: error.code, exit: error.exit, hint: 'one worker only reads: leave out --workers', cause: error })
+  }
+}
+
+const problemsSchema = v.array(v.object({ what: v.string(), where: v.string() }))
+const coverageSchema = v.object({ bytes: v.number(), partitions: v.number() })
+const findingsSchema = v.object({
+  schema: v.literal('kdr/verified-share/1'),
+  chain: v.array(v.object({ name: v.string(), sha256: v.nullable(v.string()) })),
+  files: problemsSchema,
+  broken: problemsSchema,
+  contents: v.array(v.array(v.object({ at: v.number(), problems: problemsSchema, warnings: problemsSchema }))),
+  lacking: problemsSchema,
+  records: v.nullable(v.number()),
+  seen: coverageSchema,
+  whole: coverageSchema,
+})
+
+/** Damage to a worker's file says nothing about the backup. */
+const notVerifiedError = ({ location }: BackupStoreReader, file: string, why: string): KdrError =>
+  new KdrError(`${file} in ${location} cannot be read: ${why}`, { code: 'not-verified', exit: 'unknown', hint: 'verify the backup again' })
+
+/** An older kdr wrote only the name. */
+const parseAgreedName = (store: BackupStoreReader, file: string, text: string): string =>
+  BACKUP_NAME_PATTERN.test(text) ? text : parseChecksummedJson(v.object({ name: v.string() }), text, (why) => notVerifiedError(store, file, why)).name
+
+/** The backup that all workers verify: `choose` of the first, because a newer one may come meanwhile. */
+export const agreeOnBackupToVerify = async (
+  store: BackupStore,
+  { jobToken }: VerifyWorker,
+  choose: () => Promise<string>,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<string> => {
+  const file = `${JOB_MARKERS_FOLDER}${jobToken}.verify.txt`
+  const before = await readTextIfExists(store, file, signal)
+  if (before !== null) return parseAgreedName(store, file, before)
+  const name = await choose()
+  await removeOldJobMarkers(store, now, signal)
+  try {
+    await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal)
+  } catch (error) {
+    if (!(error instanceof KdrError) || error.code !== 'object-exists') throw error
+    return parseAgreedName(store, file, (await readTextIfExists(store, file, signal)) ?? name)
+  }
+  return name
+}
+
+/** Whether this worker wrote its findings before it was restarted. */
+export const hasSubmittedFindings = async (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<boolean> =>
+  (await store.head(toFindingsFileName(worker, worker.index), signal)) !== null
+
+export const submitVerifyFindings = (store: BackupStore, worker: VerifyWorker, findings: VerifyFindings, signal: AbortSignal): Promise<void> =>
+  writeWorkerFile(store, toFindingsFileName(worker, worker.index), JSON.stringify(withChecksum(findings)), signal)
+
+/** The findings of all workers, in their order; null: one of them is still at work. */
+export const collectVerifyFindings = async (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<readonly VerifyFindings[] | null> => {
+  const all: VerifyFindings[] = []
+  for (let index = 0; index < worker.of; index += 1) {
+    const file = toFindingsFileName(worker, index)
+    const text = await readTextIfExists(store, file, signal)
+    if (text === null) return null
+    all.push(parseChecksummedJson(findingsSchema, text, (why) => notVerifiedError(store, file, why)))
+  }
+  return all
+}

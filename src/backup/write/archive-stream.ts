@@ -1,0 +1,217 @@
+// Streams the gzip members of an archive into its part files. Members are prepared in parallel and written in the order
+// of the calls. A stream needs memory for three chunks only. When a part file reaches the store's limit, kdr begins the
+// next one.
+import { allocatePageAligned, copyIntoShared } from '../../model/memory.ts'
+import type { BackupStoreWriter, ChunkSource } from '../../ports/backup-store.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { buildStoredMember } from '../format/gzip-member.ts'
+import { buildTarEndBlocks, toPartFileName } from '../format/layout.ts'
+import type { ArchivePartFile } from '../format/manifest.ts'
+
+/** For stores without a preferred chunk size. Members come in small pieces, and a write is slower than a copy. */
+const DEFAULT_CHUNK_BYTES = 1 << 20
+
+interface GzipMemberLocation {
+  readonly offset: number
+  readonly length: number
+}
+
+interface QueuedGzipMember {
+  readonly member: Promise<Iterable<Buffer>>
+  resolve(place: GzipMemberLocation): void
+  reject(reason: unknown): void
+}
+
+interface GzipMemberStream {
+  /** Adds a member. Resolves when its memory may be reused. */
+  push(member: Promise<Iterable<Buffer>>): Promise<GzipMemberLocation>
+  /** Ends the stream after the last member. */
+  close(): void
+  /** Rejects all waiting and later calls with `reason`. */
+  fail(reason: unknown): void
+  readonly written: number
+  /** The chunks of the stream, aligned to memory pages. */
+  chunks(): ChunkSource
+}
+
+/** Chunks that are filled in turn. The store may still be writing all but one of them. */
+const RING_CHUNKS = 3
+
+interface ChunkRing {
+  readonly chunks: readonly Buffer[]
+  /** The number of full chunks so far. */
+  full: number
+  used: number
+}
+
+/**
+ * Copies a piece into the chunks of `ring`, and yields each full chunk. Direct I/O takes only whole pages, and the blocks of a gzip member are not whole pages.
+ */
+function* copyIntoRing(piece: Buffer, ring: ChunkRing): Generator<Buffer> {
+  for (let at = 0; at < piece.length; ) {
+    const chunk = ring.chunks[ring.full % RING_CHUNKS] as Buffer
+    const part = piece.subarray(at, at + chunk.length - ring.used)
+    copyIntoShared(chunk, ring.used, part)
+    at += part.length
+    ring.used += part.length
+    if (ring.used < chunk.length) continue
+    yield chunk
+    ring.full += 1
+    ring.used = 0
+  }
+}
+
+/** `chunkBytes`: the size of the chunks for the store. */
+const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES): GzipMemberStream => {
+  const queue: QueuedGzipMember[] = []
+  let closed = false
+  let failure: { readonly reason: unknown } | null = null
+  let written = 0
+  let wake: () => void = () => {}
+  const fail = (reason: unknown): void => {
+    failure ??= { reason }
+    for (const job of queue.splice(0)) job.reject(failure.reason)
+    wake()
+  }
+  /** The next member to write; null at the end. */
+  const nextJob = async (): Promise<QueuedGzipMember | null> => {
+    for (;;) {
+      if (failure !== null) throw failure.reason
+      const job = queue[0]
+      if (job !== undefined) return job
+      if (closed) return null
+      await new Promise<void>((resolve) => {
+        wake = resolve
+      })
+    }
+  }
+  async function* chunks(): AsyncGenerator<Buffer> {
+    const ring: ChunkRing = { chunks: Array.from({ length: RING_CHUNKS }, () => allocatePageAligned(chunkBytes)), full: 0, used: 0 }
+    for (let job = await nextJob(); job !== null; job = await nextJob()) {
+      const offset = written
+      for (const piece of await job.member) {
+        written += piece.length
+        for (const chunk of copyIntoRing(piece, ring)) {
+          yield chunk
+          if (failure !== null) throw failure.reason
+        }
+      }
+      queue.shift()
+      job.resolve({ offset, length: written - offset })
+    }
+    if (ring.used > 0) yield (ring.chunks[ring.full % RING_CHUNKS] as Buffer).subarray(0, ring.used)
+  }
+  return {
+    push: (member) => {
+      member.catch(fail)
+      if (failure !== null) return Promise.reject(failure.reason)
+      return new Promise((resolve, reject) => {
+        queue.push({ member, resolve, reject })
+        wake()
+      })
+    },
+    close: () => {
+      closed = true
+      wake()
+    },
+    fail,
+    get written() {
+      return written
+    },
+    chunks: () => Object.assign(chunks(), { lasting: RING_CHUNKS - 1 }),
+  }
+}
+
+interface OpenPartFile {
+  readonly name: string
+  readonly stream: GzipMemberStream
+  readonly stored: Promise<{ readonly bytes: number }>
+}
+
+interface PartFileWriter {
+  /** Adds a member. Resolves when its memory may be reused. */
+  push(member: Promise<Iterable<Buffer>>): Promise<GzipMemberLocation & { readonly part: number }>
+  /** Ends the archive. Resolves with all files when the store has their last byte. */
+  close(): Promise<readonly ArchivePartFile[]>
+  /** Rejects all running and later calls with `reason`. */
+  fail(reason: unknown): void
+  /** Deletes all files from the store, also the manifest file. Call it only after `fail` or `close`. */
+  remove(): Promise<void>
+  readonly written: number
+}
+
+/** The parts that belong to this writer, if several write one archive: all of them will exist, and no others. */
+export interface ArchivePartRange {
+  readonly first: number
+  /** null: as many as needed. */
+  readonly count: number | null
+}
+
+/** `begin` returns the first member of every part. */
+export const openPartFileWriter = (
+  store: BackupStoreWriter,
+  name: string,
+  begin: () => Promise<Iterable<Buffer>>,
+  { first, count }: ArchivePartRange,
+  signal: AbortSignal,
+): PartFileWriter => {
+  const { partLimit = Number.POSITIVE_INFINITY, chunkBytes } = store
+  const parts: OpenPartFile[] = []
+  const ended: Promise<ArchivePartFile>[] = []
+  let failed = false
+  const fail = (reason: unknown): void => {
+    failed = true
+    for (const { stream } of parts) stream.fail(reason)
+  }
+  const next = (): OpenPartFile => {
+    const stream = openMemberStream(chunkBytes)
+    const file = toPartFileName(name, first + parts.length)
+    const part = { name: file, stream, stored: store.put(file, stream.chunks(), signal) }
+    // The next `push` or `close` reports this error.
+    part.stored.catch(fail)
+    parts.push(part)
+    // The next `push` reports this error.
+    stream.push(begin()).catch(() => {})
+    return part
+  }
+  let last = next()
+  const end = async ({ name: file, stream, stored }: OpenPartFile): Promise<ArchivePartFile> => {
+    await stream.push(Promise.resolve(buildStoredMember([buildTarEndBlocks()])))
+    stream.close()
+    const { bytes } = await stored
+    if (bytes !== stream.written) throw new Error(`the store took ${bytes} bytes of ${file}, which has ${stream.written}`)
+    return { name: file, bytes }
+  }
+  const endLast = (): void => {
+    const ending = end(last)
+    ending.catch(fail)
+    ended.push(ending)
+  }
+  return {
+    push: async (member) => {
+      if (last.stream.written >= partLimit && !failed && (count === null || parts.length < count)) {
+        endLast()
+        last = next()
+      }
+      const part = first - 1 + parts.length
+      return { ...(await last.stream.push(member)), part }
+    },
+    close: async () => {
+      endLast()
+      while (count !== null && parts.length < count && !failed) {
+        last = next()
+        endLast()
+      }
+      return await Promise.all(ended)
+    },
+    fail,
+    remove: async () => {
+      const stored = await Promise.allSettled(parts.map((part) => part.stored))
+      const storedNames = parts.filter((_, at) => stored[at]?.status === 'fulfilled').map((part) => part.name)
+      if (storedNames.length > 0) await store.remove([toManifestFileName(name), ...storedNames], new AbortController().signal)
+    },
+    get written() {
+      return parts.reduce((sum, { stream }) => sum + stream.written, 0)
+    },
+  }
+}

@@ -1,0 +1,133 @@
+// Writes, reads and removes the small files that kdr keeps beside the archives: markers, and checksummed JSON Lines.
+// The shard protocols of backup, restore and verify each define their own files with these functions.
+import type { GenericSchema } from 'valibot'
+import { decodeJournalValue, encodeJournalValue } from '../../engine/journal-values.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, splitChecksum } from '../../model/checksum.ts'
+import type { BackupStore, BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
+import { hours, type Instant } from '../../units.ts'
+import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
+
+/** The schemas of the first line and of each later one. */
+interface JsonLinesSchema {
+  readonly head: GenericSchema
+  readonly row: GenericSchema
+}
+
+/** A short text as the content of an object in a store. */
+export async function* toObjectSource(text: string): AsyncGenerator<Uint8Array> {
+  yield Buffer.from(text)
+}
+
+// Object Lock may keep obsolete files for a while, and some credentials may only write. That does no harm: a later call deletes them.
+
+const IGNORED_REMOVE_ERRORS: ReadonlySet<string> = new Set(['object-locked', 'store-denied'])
+
+/** Throws the store's other errors. */
+export const removeIfPermitted = async (store: Pick<BackupStoreWriter, 'remove'>, files: readonly string[], signal: AbortSignal): Promise<void> => {
+  await store.remove(files, signal).catch((error: unknown) => {
+    if (!(error instanceof KdrError) || !IGNORED_REMOVE_ERRORS.has(error.code)) throw error
+  })
+}
+
+const LINES_PER_CHUNK = 1000
+
+const formatJsonLine = (json: unknown): string => `${JSON.stringify(json)}\n`
+
+async function* serializeJsonLines(head: object, rows: () => Iterable<unknown>): AsyncGenerator<Buffer> {
+  const first = encodeJournalValue(head) as object
+  const checksum = new JsonChecksum().add(first)
+  for (const row of rows()) checksum.add(encodeJournalValue(row))
+  let text = formatJsonLine({ checksum: checksum.end(), ...first })
+  let count = 0
+  for (const row of rows()) {
+    text += formatJsonLine(encodeJournalValue(row))
+    count += 1
+    if (count % LINES_PER_CHUNK > 0) continue
+    yield Buffer.from(text)
+    text = ''
+  }
+  yield Buffer.from(text)
+}
+
+/**
+ * One line of JSON for `head`, and one for each row; bigints keep their value. The checksum of all lines is in the first one, where no cut can
+ * remove it. So `rows` is called twice.
+ */
+export const writeChecksummedLines = async (
+  store: BackupStore,
+  file: string,
+  head: object,
+  rows: () => Iterable<unknown>,
+  signal: AbortSignal,
+): Promise<void> => {
+  await store.put(file, serializeJsonLines(head, rows), signal)
+}
+
+export const unreadableShardFileError = ({ location }: BackupStoreReader, file: string, why: string, cause?: unknown): KdrError =>
+  new KdrError(`${file} in ${location} cannot be read: ${why}`, {
+    code: 'shard-unreadable',
+    exit: 'corrupt',
+    hint: 'put back an undamaged copy of this file, or begin again without it',
+    cause,
+  })
+
+async function* streamLines(store: BackupStoreReader, file: string, signal: AbortSignal): AsyncGenerator<string> {
+  let left = Buffer.alloc(0)
+  for await (const chunk of store.stream(file, null, signal)) {
+    let text = Buffer.concat([left, chunk])
+    for (let end = text.indexOf(10); end >= 0; end = text.indexOf(10)) {
+      yield text.toString('utf8', 0, end)
+      text = text.subarray(end + 1)
+    }
+    left = Buffer.from(text)
+  }
+  if (left.length > 0) throw unreadableShardFileError(store, file, 'it is cut off')
+}
+
+/**
+ * Calls `row` for every line but the first, and returns that. The rows count only once this has returned. `checksummed` is false for a file of an
+ * older kdr. Throws `shard-unreadable`.
+ */
+export const readChecksummedLines = async <Head, Row>(
+  store: BackupStoreReader,
+  file: string,
+  schemas: JsonLinesSchema,
+  row: (value: Row) => void,
+  signal: AbortSignal,
+): Promise<{ readonly head: Head; readonly checksummed: boolean }> => {
+  const toError = (why: string): KdrError => unreadableShardFileError(store, file, why)
+  const checksum = new JsonChecksum()
+  let first: { readonly head: Head; readonly checksum: unknown } | null = null
+  try {
+    for await (const line of streamLines(store, file, signal)) {
+      const json = parseJsonOrThrow(line, toError)
+      if (first === null) {
+        const stored = splitChecksum(json)
+        checksum.add(stored.content)
+        first = { head: validateStoredJson(schemas.head, decodeJournalValue(stored.content), toError) as Head, checksum: stored.checksum }
+      } else {
+        checksum.add(json)
+        row(validateStoredJson(schemas.row, decodeJournalValue(json), toError) as Row)
+      }
+    }
+  } catch (error) {
+    if (error instanceof KdrError) throw error
+    signal.throwIfAborted()
+    throw unreadableShardFileError(store, file, errorMessage(error), error)
+  }
+  if (first === null) throw toError('it is empty')
+  if (first.checksum !== undefined && first.checksum !== checksum.end()) throw toError(CHECKSUM_MISMATCH_TEXT)
+  return { head: first.head, checksummed: first.checksum !== undefined }
+}
+
+export const JOB_MARKERS_FOLDER = 'jobs/'
+
+/** No Job runs for so long. */
+export const JOB_MARKER_MAX_AGE_MS = hours(7 * 24)
+
+export const removeOldJobMarkers = async (store: BackupStore, now: Instant, signal: AbortSignal): Promise<void> => {
+  const stale: string[] = []
+  for await (const { name, modified } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) if (modified < now - JOB_MARKER_MAX_AGE_MS) stale.push(name)
+  if (stale.length > 0) await removeIfPermitted(store, stale, signal)
+}

@@ -1,0 +1,196 @@
+// kdr backup create --in-cluster: pods beside the brokers read and store the records. This machine only follows them,
+// and shows their progress as one.
+import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
+import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
+import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
+import { shellQuote } from '../../../../model/escaping.ts'
+import { plural, seconds } from '../../../../units.ts'
+import { getListOption, getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
+import type { WorkerMessage } from '../../../jobs/follow-job.ts'
+import { runInClusterJob } from '../../../jobs/run-job.ts'
+import { formatWorkerShares, openTransferLine, type TransferLine, type TransferProgress } from '../../../output/progress.ts'
+import { loadTextStyle } from '../../../output/text.ts'
+import { type ChosenStore, chooseBackupStore, openBackupStore } from '../../../wiring/backup-store.ts'
+import { openLocalState } from '../../../wiring/world.ts'
+import { computeBackupShare, createBackupEventPrinter, formatBackupResult } from './create.ts'
+
+const sumIfAllKnown = (values: readonly (number | null)[]): number | null =>
+  values.reduce((total, value) => (total === null || value === null ? null : total + value), 0)
+
+export class BackupWorkersProgress {
+  readonly #latest = new Map<number, BackupProgress>()
+  #of = 1
+
+  setWorkerCount(of: number): void {
+    this.#of = of
+  }
+
+  /** A worker that Kubernetes has restarted begins at zero. */
+  update(worker: number, progress: BackupProgress): void {
+    this.#latest.set(worker, progress)
+  }
+
+  done(worker: number, { partitions, records, bytes }: Pick<BackupProgress, 'partitions' | 'records' | 'bytes'>): void {
+    this.#latest.set(worker, { partitions, ofPartitions: partitions, records, bytes, rate: 0, estimatedBytes: bytes, remaining: 0 })
+  }
+
+  /** The backup is as slow as its slowest worker. */
+  all(): BackupProgress {
+    const each = [...this.#latest.values()]
+    const total = (of: (progress: BackupProgress) => number): number => each.reduce((so, progress) => so + of(progress), 0)
+    const begun = each.length === this.#of
+    const remaining = begun ? each.map((progress) => progress.remaining) : [null]
+    return {
+      partitions: total(({ partitions }) => partitions),
+      ofPartitions: total(({ ofPartitions }) => ofPartitions),
+      bytes: total(({ bytes }) => bytes),
+      records: total(({ records }) => records),
+      rate: total(({ rate }) => rate),
+      estimatedBytes: begun ? sumIfAllKnown(each.map(({ estimatedBytes }) => estimatedBytes)) : null,
+      remaining: remaining.some((left) => left === null) ? null : Math.max(...remaining.map(Number)),
+    }
+  }
+
+  transfer(): TransferProgress {
+    const all = this.all()
+    const { partitions, ofPartitions, bytes, records, rate, remaining } = all
+    const shares = Array.from({ length: this.#of }, (_, at) => {
+      const progress = this.#latest.get(at + 1)
+      if (progress === undefined) return 0
+      // A worker with nothing to read is done.
+      return progress.remaining === 0 && progress.partitions === progress.ofPartitions ? 1 : computeBackupShare(progress)
+    })
+    const doing = `${partitions} of ${plural(ofPartitions, 'partition')}${formatWorkerShares(shares)}`
+    return { doing, bytes, records, share: computeBackupShare(all), rate, remaining }
+  }
+}
+
+/** The document `kdr/backup/1`. */
+type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: number; readonly store: string }
+
+const buildWorkerArgs = (invocation: Invocation, workers: number): readonly string[] => {
+  const optional = (flag: string, value: string | number | null | undefined): readonly string[] =>
+    value === null || value === undefined ? [] : [flag, String(value)]
+  return [
+    'backup',
+    'create',
+    ...optional('--workers', workers),
+    ...(isFlagSet(invocation, 'incremental') ? ['--incremental'] : []),
+    ...getListOption(invocation, 'topic').flatMap((topic) => ['--topic', topic]),
+    ...optional('--compression', getTextOption(invocation, 'compression')),
+    ...optional('--rate', getNumberOption(invocation, 'rate')),
+    ...optional('--rack', getTextOption(invocation, 'rack')),
+    ...optional('--parallel', getNumberOption(invocation, 'parallel')),
+    ...(invocation.options['schemas'] === false ? ['--no-schemas'] : []),
+    '--output',
+    'ndjson',
+  ]
+}
+
+/** Turns the messages of the workers into progress and notes. */
+class BackupWorkerMonitor {
+  readonly #progress = new BackupWorkersProgress()
+  readonly #said = new Set<string>()
+  readonly #line: TransferLine
+  readonly #tell: (event: BackupEvent) => void
+  /** The name of the backup, once a worker has reported it. */
+  name: string | null = null
+
+  constructor(invocation: Invocation, line: TransferLine) {
+    this.#line = line
+    // The progress line gets the totals with a text of its own. Scripts get them like the progress of any other backup.
+    this.#tell = createBackupEventPrinter(invocation, { ...line, update: () => {} }, () => Date.now())
+  }
+
+  /** Prints each text once: all workers may report the same. */
+  note(text: string): void {
+    if (this.#said.has(text)) return
+    this.#said.add(text)
+    this.#tell({ type: 'note', text })
+  }
+
+  #show(): void {
+    this.#line.update(this.#progress.transfer())
+    this.#tell({ type: 'progress', progress: this.#progress.all() })
+  }
+
+  onMessage(message: WorkerMessage, worker: number): BackupResultJson | null {
+    if (message['schema'] === 'kdr/backup/1') return message as unknown as BackupResultJson
+    if (message['type'] === 'backup.note') this.note(`worker ${worker}: ${message['text']}`)
+    if (message['type'] === 'backup.worker') {
+      this.name = String(message['name'])
+      this.#progress.setWorkerCount(Number(message['of']))
+    }
+    if (message['type'] === 'backup.progress') {
+      const remaining = message['remainingSeconds']
+      this.#progress.update(worker, { ...(message as unknown as BackupProgress), remaining: typeof remaining === 'number' ? seconds(remaining) : null })
+      this.#show()
+    }
+    if (message['schema'] === 'kdr/backup-shard/1') {
+      this.#progress.done(worker, message as unknown as BackupProgress)
+      this.#show()
+    }
+    return null
+  }
+}
+
+/** Deletes what the workers have stored, if this machine reaches the bucket. Returns the outcome as a sentence. */
+const discardUnfinishedBackup = async (invocation: Invocation, chosen: ChosenStore, name: string | null, note: (text: string) => void): Promise<string> => {
+  if (name === null) return 'Nothing was stored.'
+  const left = `The unfinished files of ${name} stay in ${chosen.where}; kdr backup prune deletes them when they are a week old.`
+  // On this machine, the same path is another folder than in the pods.
+  if (!chosen.where.startsWith('s3://')) return left
+  try {
+    const { clock, actor } = await openLocalState(invocation.env)
+    const store = await openBackupStore(chosen, { create: false })
+    try {
+      const holder = `${actor.user}@${actor.host}, process ${actor.pid}`
+      const onEvent = (event: BackupEvent): void => {
+        if (event.type === 'note') note(event.text)
+      }
+      const what: Readonly<Record<ShardDiscardResult, string>> = {
+        deleted: `kdr has deleted the unfinished files of ${name}.`,
+        unsealed: `All parts of ${name} are stored, and stay. To make a backup of them: kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
+        backup: `${name} was complete already, and stays.`,
+      }
+      return what[await discardShardedBackup({ store, clock }, name, { holder, report: onEvent }, AbortSignal.timeout(seconds(300)))]
+    } finally {
+      await store.close()
+    }
+  } catch (error) {
+    note(`kdr could not delete the unfinished files: ${errorMessage(error)}`)
+    return left
+  }
+}
+
+export const createBackupInCluster = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal } = invocation
+  if (invocation.options['shard'] !== undefined)
+    throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', 'kdr backup create --in-cluster --workers 4')
+  const store = chooseBackupStore(invocation)
+  const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
+  const monitor = new BackupWorkerMonitor(invocation, line)
+  const count = getNumberOption(invocation, 'workers') ?? 1
+  const began = performance.now()
+  try {
+    const document = await runInClusterJob<BackupResultJson>(invocation, {
+      words: ['backup', 'create'],
+      args: buildWorkerArgs(invocation, count),
+      workers: count,
+      store,
+      needsCluster: true,
+      onMessage: (message, worker) => monitor.onMessage(message, worker),
+      note: (text) => monitor.note(text),
+      clearProgress: () => line.close(),
+      deleteWarning: 'This also deletes the records that its workers have stored.',
+      cleanUp: () => discardUnfinishedBackup(invocation, store, monitor.name, (text) => monitor.note(text)),
+    })
+    line.close()
+    const took = getTextOption(invocation, 'follow') === undefined ? performance.now() - began : null
+    if (terminal.format === 'text') for (const text of formatBackupResult(document, document.store, took, terminal.columns)) terminal.out(text)
+    else terminal.json(took === null ? document : { ...document, seconds: took / 1000 })
+    return document.status === 'incomplete' ? 'backupIncomplete' : 'ok'
+  } finally {
+    line.close()
+  }
+}

@@ -1,0 +1,216 @@
+// The journals of a prune: it writes its own, and reads those of restores.
+//
+// A prune is recorded as a run: the question, the answer, and every deletion before and after it happens. Journal,
+// gate and answers come from the engine. The engine does not run the deletions itself, because it surveys a cluster,
+// and a store has none.
+import { createHash } from 'node:crypto'
+import type { PrunePlan } from '../../../../backup/prune/plan.ts'
+import { listBackupRemovals, type PruneResult, type RemovalJournal } from '../../../../backup/prune/remove.ts'
+import type { BackupInUse, PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
+import type { RestoreOptions } from '../../../../backup/restore/options.ts'
+import type { Gate, JournalOutcome } from '../../../../engine/events.ts'
+import { Journal } from '../../../../engine/journal.ts'
+import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journal-values.ts'
+import { EXIT_CODES, type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
+import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
+import type { RunStore } from '../../../../ports/run-store.ts'
+import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
+import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
+import type { RecoveryOptions } from '../../../../scenarios/scenario.ts'
+import { formatInstant, type Instant, plural } from '../../../../units.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { formatPruneAgainHint } from '../../../output/run-messages.ts'
+import { canAskOperator } from '../../../run/approval.ts'
+import { isResumable, type RunSummary, readRunSummary } from '../../../run/history.ts'
+import type { LocalState } from '../../../wiring/world.ts'
+
+const PRUNE_GATE_REF = { step: 'prune', key: 'prune' } as const
+
+/** The digest of all deletions of a plan, to tell whether a second plan is the same. */
+export const computePruneDigest = (plan: PrunePlan): string =>
+  createHash('sha256')
+    .update(JSON.stringify(listBackupRemovals(plan)))
+    .digest('hex')
+    .slice(0, 16)
+
+export interface PruneJournal {
+  readonly id: string
+  /** Writes the question to the journal. */
+  asked(gate: Gate): void
+  answered(answer: { readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string }): void
+  readonly record: RemovalJournal
+  finish(exit: ExitName, why: string): void
+  /** Ends the run after an error. Returns the error for the operator, with the deletions made so far. */
+  failed(error: unknown): unknown
+}
+
+const PRUNE_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = {
+  ok: 'ended',
+  declined: 'declined',
+  refused: 'refused',
+  approvalMissing: 'declined',
+  stopped: 'stopped',
+  interrupted: 'stopped',
+  terminated: 'stopped',
+}
+
+/** The result of a prune as text and as the exit of the command. */
+export const summarisePrune = (
+  plan: PrunePlan,
+  { removed, locked, stopped }: PruneResult,
+  interrupted: ExitName,
+): { readonly exit: ExitName; readonly why: string } => {
+  const left = listBackupRemovals(plan).length - removed.length - locked.length
+  const why = `${plural(removed.length, 'deletion')} made${locked.length === 0 ? '' : `, ${locked.length} not possible`}${stopped ? `, then interrupted; ${left} left` : ''}`
+  if (stopped) return { exit: removed.length === 0 ? interrupted : 'stopped', why }
+  if (locked.length === 0) return { exit: 'ok', why }
+  return { exit: removed.length === 0 ? 'refused' : 'failed', why }
+}
+
+/** The deletions so far, for the error message: the operator must not search for deleted backups. */
+interface PruneProgress {
+  readonly of: number
+  gone: number
+  /** The backup whose deletion has begun, with an unknown result. */
+  open: string | null
+}
+
+/** Adds the deletions made so far to an error. An error before the first deletion stays as it is. */
+const addPruneProgress = (error: unknown, { of, gone, open }: PruneProgress, where: string, run: string): unknown => {
+  const planAgainHint = formatPruneAgainHint(where)
+  if (gone === 0 && open === null)
+    return error instanceof KdrError && error.code === 'journal-failed'
+      ? new KdrError(error.message, {
+          code: error.code,
+          exit: error.exit,
+          hint: `free disk space or fix the permissions of the run folder; ${planAgainHint}`,
+          cause: error,
+        })
+      : error
+  const part = open === null ? '' : `; ${open} may be partly deleted`
+  return new KdrError(`kdr could not finish pruning ${where}: ${gone} of ${plural(of, 'deletion')} made, ${of - gone} left${part}: ${errorMessage(error)}`, {
+    code: error instanceof KdrError ? error.code : 'failed',
+    hint: `${error instanceof KdrError && error.code !== 'journal-failed' && error.hint !== undefined ? `${error.hint}; ` : ''}kdr runs show ${run} lists the deleted backups, ${planAgainHint}`,
+    cause: error,
+  })
+}
+
+/** Throws `run-store-unwritable`, `journal-failed`: without a journal, kdr deletes nothing. */
+export const openPruneJournal = (
+  invocation: Invocation,
+  { store, clock, actor }: LocalState,
+  where: string,
+  plan: PrunePlan,
+  policy: PrunePolicy,
+): PruneJournal => {
+  const stamp = formatInstant(clock.now()).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
+  const id = `${stamp}-${PRUNE_RUNBOOK_ID}-${clock.randomHex(3)}`
+  const { redact } = invocation.terminal
+  const journal = new Journal(store.create(id), { clock, redact, events: invocation.interruption.watch, check: () => {} })
+  journal.record({
+    type: 'run.started',
+    schema: 'kdr/events/1',
+    run: id,
+    scenario: PRUNE_RUNBOOK_ID,
+    title: 'Prune backups',
+    cluster: where,
+    platform: 'store',
+    identity: where,
+    options: encodeJournalValue(policy),
+    mode: canAskOperator(invocation) ? 'interactive' : 'scripted',
+    actor,
+    rtoTargetSeconds: 0,
+    rpoTargetRecords: 0,
+    pastRunsSeconds: [],
+    fence: 0,
+    planDigest: computePruneDigest(plan),
+  })
+  const toStepRef = (name: string) => ({ step: 'delete-backup', key: `delete-backup/${name}` })
+  let since = clock.monotonic()
+  const progress: PruneProgress = { of: listBackupRemovals(plan).length, gone: 0, open: null }
+  const finish = (exit: ExitName, why: string): void => {
+    const deleted = exit === 'ok' ? toEvidence(progress.gone, 'deletion') : null
+    const outcome = deleted === null ? (PRUNE_OUTCOMES[exit] ?? 'failed') : claimGoodNews('finished', deleted)
+    const ending = { outcome, examined: deleted, exitCode: EXIT_CODES[exit].code, rtoSeconds: null, rpoRecords: null, why, hint: null }
+    journal.record({ type: 'run.finished', run: id, ...ending })
+    journal.close()
+  }
+  return {
+    id,
+    asked: (gate) => void journal.record({ type: 'gate.asked', ...PRUNE_GATE_REF, gate }),
+    answered: (answer) => void journal.record({ type: 'gate.answered', ...PRUNE_GATE_REF, ...answer }),
+    record: {
+      announce: ({ name, objects }) => {
+        since = clock.monotonic()
+        const preview = { sentence: `Delete ${name} from ${where}`, changes: objects.map((object) => `deletes ${object}`), commands: [] }
+        journal.record({ type: 'step.intent', ...toStepRef(name), effect: 'delete', target: { where, objects }, preview })
+        progress.open = name
+      },
+      gone: ({ name, objects }) => {
+        progress.gone += 1
+        progress.open = null
+        const seconds = (clock.monotonic() - since) / 1000
+        journal.record({ type: 'step.settled', ...toStepRef(name), effect: 'delete', target: { where, objects }, detail: 'deleted', seconds, proves: null })
+      },
+      stays: ({ name }, why) => {
+        progress.open = null
+        journal.record({ type: 'step.failed', ...toStepRef(name), why, hint: null, kind: 'refused' })
+      },
+    },
+    finish,
+    failed: (error) => {
+      const reported = addPruneProgress(error, progress, where, id)
+      try {
+        if (progress.open !== null) journal.record({ type: 'step.failed', ...toStepRef(progress.open), why: errorMessage(error), hint: null, kind: 'failed' })
+        finish(reported instanceof KdrError ? reported.exit : 'failed', errorMessage(reported))
+      } catch {
+        // The journal itself may have failed. The operator still gets the first error.
+      }
+      return reported
+    },
+  }
+}
+
+// kdr must not delete the backups that running restores read. A restore takes hours and has no lock on its store, because it may only read there. kdr can see
+// only the restores of this machine.
+
+/** After 7 days without progress, a restore counts as abandoned. */
+const RESTORE_ABANDONED_AFTER_MS = 7 * 86_400_000
+
+const isRestoreOpen = (summary: RunSummary, now: Instant): boolean =>
+  summary.started !== null &&
+  summary.started.mode !== 'dry-run' &&
+  (summary.state !== 'finished' || isResumable(summary)) &&
+  Date.parse(summary.lines.at(-1)?.at ?? '') > now - RESTORE_ABANDONED_AFTER_MS
+
+/** Throws `journal-corrupt` if the start of a recent journal is damaged: its run may restore from any backup of the store. */
+const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => {
+  const since = formatInstant(now - RESTORE_ABANDONED_AFTER_MS)
+    .replaceAll(/[-:]/g, '')
+    .replace('T', '-')
+  if (summary.started !== null || summary.broken === null || summary.run < since) return summary
+  throw new KdrError(`kdr cannot tell which backup run ${summary.run} restores from: ${summary.broken}`, {
+    code: 'journal-corrupt',
+    exit: 'corrupt',
+    hint: `when that restore has ended, move ${summary.path} to another folder`,
+  })
+}
+
+const RESTORING_SCENARIOS = [RESTORE_RUNBOOK_ID, 'complete-loss']
+
+const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 'store' | 'name'> | null => {
+  const options = decodeJournalValue(started?.options)
+  return started?.scenario === RESTORE_RUNBOOK_ID ? (options as RestoreOptions | null) : ((options as RecoveryOptions | null)?.rebuild?.backup ?? null)
+}
+
+/** The backups that restores from the store `where` still need: running, killed or stopped ones. */
+export const listBackupsInUse = (store: RunStore, where: string, now: Instant): readonly BackupInUse[] =>
+  store
+    .list()
+    .filter((run) => RESTORING_SCENARIOS.some((id) => run.includes(`-${id}-`)))
+    .map((run) => readRunSummary(store, run))
+    .filter((summary) => summary.copyOf === null && isRestoreOpen(requireReadableStart(summary, now), now))
+    .flatMap(({ run, started }) => {
+      const from = getRestoreSource(started)
+      return from?.store === where ? [{ backup: from.name, run }] : []
+    })

@@ -1,0 +1,145 @@
+// kdr backup restore --shard 2/4: loads one shard of a restore that another kdr coordinates. It asks nothing and takes no lock: the coordinator has done both.
+import { isDeepStrictEqual } from 'node:util'
+import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../../backup/restore/options.ts'
+import type { ShardedLoadPlan } from '../../../../backup/restore/shard-markers.ts'
+import { type ExitName, usageError } from '../../../../errors.ts'
+import type { Survey } from '../../../../model/survey.ts'
+import type { Clock } from '../../../../ports/clock.ts'
+import type { ProcessLiveness } from '../../../../ports/workers.ts'
+import type { ProgressUpdate } from '../../../../ports/world.ts'
+import type { LoadWorld } from '../../../../steps/restore/loader.ts'
+import { readClusterId } from '../../../../steps/shards/coordinator.ts'
+import { hasLiveCoordinator } from '../../../../steps/shards/monitors.ts'
+import type { RestoreWorkerResult } from '../../../../steps/shards/worker.ts'
+import { formatDuration, formatInstant, hours, type Millis, plural } from '../../../../units.ts'
+import { getNumberOption, type Invocation } from '../../../invocation.ts'
+import { isJobWorker, openStatusLine, throttleProgress } from '../../../output/progress.ts'
+import { formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
+import { type ChosenStore, createArchiveSource, openBackupStore } from '../../../wiring/backup-store.ts'
+import { preloadAllModules } from '../../../wiring/preload.ts'
+import { loadLocalProcesses, openWorld, type World } from '../../../wiring/world.ts'
+import type { ShardFlag } from '../tree.ts'
+
+/** The coordinator first reads the whole backup. */
+const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
+
+/** The options that change what is loaded, with their flags. */
+const LOAD_OPTION_FLAGS = { topics: '--topic', topicPrefix: '--topic-prefix', toTime: '--to-time', offsets: '--offsets' } as const
+
+/** Why the operator's command does not fit a restore. It may leave out flags, but not name others. */
+export const describeRestoreMismatch = (requested: RestoreOptions, coordinated: RestoreOptions): string | null => {
+  if (requested.name !== 'latest' && requested.name !== coordinated.name) return `it restores ${coordinated.name}`
+  const defaults: Partial<RestoreOptions> = { ...DEFAULT_RESTORE_OPTIONS, topics: [] }
+  for (const [key, flag] of Object.entries(LOAD_OPTION_FLAGS) as [keyof typeof LOAD_OPTION_FLAGS, string][])
+    if (!isDeepStrictEqual(requested[key], defaults[key]) && !isDeepStrictEqual(requested[key], coordinated[key])) return `its ${flag} is not the same`
+  return null
+}
+
+/** Pods of one Job with the same number have the same host name, and never run at the same time. */
+const withPodReplacement = (processes: ProcessLiveness): ProcessLiveness => ({ ...processes, replaces: ({ host }) => host === processes.own.host })
+
+const formatLoadProgress = ({ detail, measure }: ProgressUpdate): string =>
+  measure === undefined || measure.total === 0 ? detail : `${Math.floor((100 * measure.done) / measure.total)} %, ${detail}`
+
+const buildShardLoadWorld = (
+  world: World,
+  topics: readonly string[],
+  { interruption }: Pick<Invocation, 'interruption'>,
+  onProgress: LoadWorld['reportProgress'],
+): LoadWorld => {
+  if (world.write === null) throw new Error('loading needs a world with a write half')
+  let last: Survey | null = null
+  return {
+    clock: world.ports.clock,
+    kafka: world.ports.kafka,
+    backup: world.ports.backup,
+    change: world.write,
+    interruptSignal: interruption.signal,
+    reportProgress: onProgress,
+    survey: async (aspects = ['contents']) => {
+      last = await world.observe(aspects, last, interruption.signal, undefined, topics)
+      return last
+    },
+  }
+}
+
+const formatLoadedShard = ({ run, name, partitions, records }: RestoreWorkerResult, { shard, of }: ShardFlag, took: Millis): readonly string[] => [
+  `Shard ${shard} of ${of} of ${name} is loaded`,
+  `  ${plural(partitions, 'partition')}, ${formatThousands(records)} records in ${formatDuration(took)}`,
+  `Run ${run} finishes the restore`,
+]
+
+/** Prints the progress for scripts. From the first record on, the signal handler knows that Ctrl-C comes after a change. */
+export const createLoadProgressReporter = (
+  { terminal, interruption, env }: Pick<Invocation, 'terminal' | 'interruption' | 'env'>,
+  clock: Pick<Clock, 'now' | 'monotonic'>,
+) => {
+  const print = ({ detail, measure }: ProgressUpdate): void => terminal.json({ at: formatInstant(clock.now()), type: 'restore.progress', detail, ...measure })
+  // Kubernetes keeps only the newest lines of a pod's log, and there is progress with every answer of a broker.
+  const json = isJobWorker(env) ? throttleProgress({ env }, () => clock.monotonic(), print) : print
+  return (now: ProgressUpdate): void => {
+    if ((now.measure?.done ?? 0) > 0) interruption.setBackgroundWork('the restore, which another kdr leads')
+    if (terminal.format === 'ndjson') json(now)
+  }
+}
+
+/** `run`: the only run to work for, in a pod that the coordinator has started; null: any run. */
+export const runRestoreShard = async (
+  invocation: Invocation,
+  chosen: ChosenStore,
+  requested: RestoreOptions,
+  shard: ShardFlag,
+  run: string | null = null,
+): Promise<ExitName> => {
+  const { terminal, interruption, options } = invocation
+  if (requested.what === 'metadata' || options['dryRun'] === true)
+    throw usageError(`shard ${shard.shard} only loads records`, `use the first shard for that: --shard 1/${shard.of}`)
+  const store = await openBackupStore(chosen, { create: false })
+  const world = await openWorld(invocation, 'write')
+  const { clock } = world.ports
+  let latest: ProgressUpdate | null = null
+  const line = openStatusLine(terminal, await loadTextStyle(terminal), () => (latest === null ? null : formatLoadProgress(latest)))
+  const reportProgress = createLoadProgressReporter(invocation, clock)
+  const onProgress = (now: ProgressUpdate): void => {
+    latest = now
+    line.changed()
+    reportProgress(now)
+  }
+  interruption.onFirstSignal(() => line.note('Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.'))
+  try {
+    const source = await createArchiveSource(chosen, store, { whole: false })
+    const { runRestoreWorker } = await import('../../../../steps/shards/worker.ts')
+    await preloadAllModules()
+    const began = clock.monotonic()
+    const processes = await loadLocalProcesses()
+    if (run !== null && terminal.format === 'ndjson')
+      terminal.json({ at: formatInstant(clock.now()), type: 'restore.worker', worker: shard.shard, of: shard.of })
+    const loaded = await runRestoreWorker(
+      {
+        ports: {
+          markers: { store, processes: run === null ? processes : withPodReplacement(processes) },
+          clock,
+          cluster: (signal) => readClusterId(world.ports, signal),
+        },
+        ...shard,
+        run,
+        ...(run === null ? {} : { hasCoordinator: async () => hasLiveCoordinator(world.lock, await world.ports.platform.identity(interruption.signal), run) }),
+        bytesPerSecond: requested.bytesPerSecond,
+        waitTimeout: getNumberOption(invocation, 'shardTimeout') ?? COORDINATOR_WAIT_TIMEOUT_MS,
+        explainDifference: ({ options: coordinated }: ShardedLoadPlan) => describeRestoreMismatch(requested, coordinated),
+        createWorld: (topics) => buildShardLoadWorld(world, topics, invocation, onProgress),
+        open: (name, signal) => source.open(name, () => {}, signal),
+        report: (words) => line.note(words),
+      },
+      interruption.signal,
+    )
+    line.close()
+    const took = clock.monotonic() - began
+    if (terminal.format === 'text') for (const text of formatLoadedShard(loaded, shard, took)) terminal.out(...wrapText(text, terminal.columns, '', '  '))
+    else terminal.json({ schema: 'kdr/restore-shard/1', ...loaded, shard: shard.shard, of: shard.of, store: store.location, seconds: took / 1000 })
+    return 'ok'
+  } finally {
+    line.close()
+    await Promise.allSettled([store.close(), world.close()])
+  }
+}

@@ -1,0 +1,210 @@
+// Finds the chain of a backup in the store, with the archives that are missing or unreadable. Reads the chain, or the
+// share of one of several workers, and notes every problem.
+import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
+import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
+import type { BackupManifest } from '../../../../backup/format/manifest.ts'
+import { type BackupArchive, loadBackupManifests } from '../../../../backup/read/read-archive.ts'
+import type { BackupVerifyResult, PartitionFindings, VerifyCoverage, VerifyFindings, VerifyShard } from '../../../../backup/verify/results.ts'
+import { KdrError } from '../../../../errors.ts'
+import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
+import type { TransferLine } from '../../../output/progress.ts'
+import { formatBackupGap, listBackupGaps } from '../output.ts'
+
+interface ChainLinkStatus {
+  readonly name: string
+  /** null if kdr cannot read it; `problem` says why. */
+  readonly sidecar: BackupManifest | null
+  readonly problem: ArchiveProblem | null
+}
+
+const readChainLink = async (store: BackupStoreReader, name: string, isRequested: boolean, signal: AbortSignal): Promise<ChainLinkStatus> => {
+  try {
+    return { name, sidecar: (await loadBackupManifests(store, name, signal)).backupManifest, problem: null }
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    if (error.exit === 'corrupt')
+      return { name, sidecar: null, problem: error instanceof CorruptArchiveError ? error.problem : { what: error.message, where: name } }
+    if (error.code !== 'no-such-backup' || isRequested) throw error
+    return { name, sidecar: null, problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name } }
+  }
+}
+
+/**
+ * The chain, with the full backup first and `name` last. If a backup is unreadable, the chain begins with it. Throws
+ * `no-such-backup` for `name` itself.
+ */
+export const readChainLinks = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly ChainLinkStatus[]> => {
+  const links: ChainLinkStatus[] = []
+  for (let next: string | undefined = name; next !== undefined && !links.some((link) => link.name === next); ) {
+    const link: ChainLinkStatus = await readChainLink(store, next, next === name, signal)
+    links.unshift(link)
+    next = link.sidecar?.chain.parent?.name
+  }
+  return links
+}
+
+interface ChainCheckTask {
+  readonly store: BackupStoreReader
+  readonly opener: ArchiveKeyring | null
+  readonly level: BackupVerifyResult['level']
+  readonly share: VerifyShard
+  readonly line: Pick<TransferLine, 'update'>
+  readonly signal: AbortSignal
+}
+
+const isCorruptionError = (error: unknown): error is KdrError => error instanceof KdrError && error.exit === 'corrupt'
+
+/** Turns errors about damage into findings. A wrong key or an unreachable store ends the verification. */
+const catchCorruption = async (work: () => Promise<readonly ArchiveProblem[]>, where: string): Promise<readonly ArchiveProblem[]> => {
+  try {
+    return await work()
+  } catch (error) {
+    if (!isCorruptionError(error)) throw error
+    return [error instanceof CorruptArchiveError ? error.problem : { what: error.message, where }]
+  }
+}
+
+interface ChainCheckTally<T> {
+  readonly found: T
+  readonly seen: number
+  readonly whole: number
+}
+
+/** Checks the files of the chain, the oldest first. Every share has the same number of bytes. */
+const checkFiles = async (
+  { store, opener, level, share, line, signal }: ChainCheckTask,
+  links: readonly ChainLinkStatus[],
+): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
+  const { countVerifiableBytes, verifyArchiveFiles } = await import('../../../../backup/verify/verify-file.ts')
+  const found = links.flatMap(({ problem }) => problem ?? [])
+  const whole = links.reduce((sum, { sidecar }) => sum + (sidecar === null ? 0 : countVerifiableBytes(sidecar)), 0)
+  const [from, to] = [Math.floor((whole * share.index) / share.of), Math.floor((whole * (share.index + 1)) / share.of)]
+  // The records are decoded in a second round.
+  const rounds = level === 'file' ? 1 : 2
+  let [first, before] = [0, 0]
+  for (const { name, sidecar } of links) {
+    if (sidecar === null) continue
+    const last = first + countVerifiableBytes(sidecar)
+    if (from < last && to > first) {
+      let now = 0
+      const onProgress = (bytes: number): void => {
+        now = bytes
+        line.update({ doing: `reading ${name}`, bytes: before + bytes, records: null, share: Math.min(1, (before + bytes) / (to - from)) / rounds })
+      }
+      found.push(...(await catchCorruption(() => verifyArchiveFiles(store, name, opener, onProgress, signal, { from: from - first, to: to - first }), name)))
+      before += now
+    }
+    first = last
+  }
+  // Archive members are not split, so a share has a little more or less than its part.
+  line.update({ doing: `reading ${links.at(-1)?.name}`, bytes: before, records: null, share: 1 / rounds })
+  return { found, seen: before, whole }
+}
+
+/** The missing parts of an incomplete backup. */
+export const listMissingContent = ({ manifest }: BackupArchive): readonly ArchiveProblem[] =>
+  manifest.status === 'complete'
+    ? []
+    : [
+        ...manifest.incomplete.map((what) => ({ what, where: manifest.name })),
+        ...listBackupGaps(manifest.partitions).map((gap) => ({ what: `gap: ${formatBackupGap(gap)}`, where: manifest.name })),
+      ]
+
+const NO_KEY_WARNING = 'this backup is encrypted and kdr has no key: the digest of every entry is right, but kdr could not check the contents'
+
+/** The lists of topics at file level. */
+const checkTopicLists = async (archive: BackupArchive, { opener, signal }: ChainCheckTask): Promise<readonly PartitionFindings[]> => {
+  const { name, encryption } = archive.manifest
+  if (encryption !== null && opener === null) return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
+  const { findMetadataProblems } = await import('../../../../backup/verify/check-manifest.ts')
+  return [{ at: -1, problems: await catchCorruption(async () => findMetadataProblems(archive.manifest, await archive.metadata(signal)), name), warnings: [] }]
+}
+
+/** Decodes every batch. A partition belongs to one share. */
+const checkRecords = async (
+  archives: readonly BackupArchive[],
+  task: ChainCheckTask,
+  already: number,
+): Promise<ChainCheckTally<readonly (readonly PartitionFindings[])[]> & { records: number }> => {
+  const { share, line, signal } = task
+  const [{ verifyArchiveRecords }, { assignShardsBySize }] = await Promise.all([
+    import('../../../../backup/verify/verify-records.ts'),
+    import('../../../../backup/shards/balance.ts'),
+  ])
+  const sizes = archives.flatMap(({ manifest }) => Array.from(manifest.partitions, ({ bytes }) => ({ bytes })))
+  const shareOf = assignShardsBySize(sizes, share.of)
+  const own = sizes.reduce((sum, { bytes }, at) => sum + (shareOf[at] === share.index ? bytes : 0), 0)
+  const found: (readonly PartitionFindings[])[] = []
+  let [first, seen, records, decoded] = [0, 0, 0, 0]
+  for (const archive of archives) {
+    const before = first
+    const part = { lists: share.index === 0, has: (at: number): boolean => shareOf[before + at] === share.index }
+    let now = 0
+    const onProgress = (bytes: number): void => {
+      now = bytes
+      const done = own === 0 ? 1 : Math.min(1, (decoded + bytes) / own)
+      line.update({ doing: `decoding ${archive.manifest.name}`, bytes: already + decoded + bytes, records, share: (1 + done) / 2 })
+    }
+    const result = await verifyArchiveRecords(archive, onProgress, signal, part)
+    found.push(result.found)
+    records += result.records
+    seen += result.partitions
+    decoded += now
+    first += archive.manifest.partitions.length
+  }
+  line.update({ doing: `decoding ${archives.at(-1)?.manifest.name}`, bytes: already + decoded, records, share: 1 })
+  return { found, records, seen, whole: sizes.length }
+}
+
+/** Throws errors of the store and the key. */
+export const checkBackupChain = async (task: ChainCheckTask, links: readonly ChainLinkStatus[]): Promise<VerifyFindings> => {
+  const { store, opener, level, share, signal } = task
+  const files = await checkFiles(task, links)
+  const extent = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
+  const findings: VerifyFindings = {
+    schema: 'kdr/verified-share/1',
+    chain: links.map(({ name, sidecar }) => ({ name, sha256: sidecar?.manifest.sha256 ?? null })),
+    files: files.found,
+    broken: [],
+    contents: [],
+    lacking: [],
+    records: null,
+    seen: extent(0, 'seen'),
+    whole: extent(0, 'whole'),
+  }
+  const isFirstShare = share.index === 0
+  if (files.found.length > 0 || (!isFirstShare && level === 'file')) return findings
+  const last = links.at(-1)?.name ?? ''
+  if (isFirstShare) {
+    const { openBackupChain } = await import('../../../../backup/read/chain.ts')
+    const broken = await catchCorruption(async () => {
+      await openBackupChain(store, last, opener, signal)
+      return []
+    }, last)
+    if (broken.length > 0) return { ...findings, broken }
+  }
+  const { openArchive } = await import('../../../../backup/read/read-archive.ts')
+  const archives: BackupArchive[] = []
+  const contents: (readonly PartitionFindings[])[] = []
+  let read: VerifyFindings = findings
+  // Every share reads all manifests and lists. Their damage may be in the bytes of another one.
+  const damaged = await catchCorruption(async () => {
+    for (const { name } of links) archives.push(await openArchive(store, name, opener, signal))
+    if (level === 'file') for (const archive of archives) contents.push(await checkTopicLists(archive, task))
+    else {
+      const { found, records, seen, whole } = await checkRecords(archives, task, files.seen)
+      contents.push(...found)
+      read = { ...findings, contents, records, seen: extent(seen, 'seen'), whole: extent(whole, 'whole') }
+    }
+    return []
+  }, last)
+  if (damaged.length > 0) return { ...findings, files: damaged }
+  if (!isFirstShare) return read
+  const { findRecreatedInChain } = await import('../../../../backup/restore/stored-partitions.ts')
+  const recreated = [...findRecreatedInChain(archives, archives.at(-1)?.manifest.topics ?? [])].map(([topic, where]) => ({
+    what: `${topic} was deleted and recreated within the chain: a restore brings back the topic that begins here`,
+    where,
+  }))
+  const empty = archives.at(-1)?.manifest.topics.length === 0 ? [{ what: 'it has no topic, so a restore brings back no record', where: last }] : []
+  return { ...read, contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]], lacking: archives.flatMap(listMissingContent) }
+}

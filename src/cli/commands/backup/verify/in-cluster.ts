@@ -1,0 +1,75 @@
+// kdr backup verify --in-cluster: pods read the backup beside its store; this machine only follows them.
+import { type ExitName, usageError } from '../../../../errors.ts'
+import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
+import { runInClusterJob } from '../../../jobs/run-job.ts'
+import { formatWorkerShares, openTransferLine, type TransferProgress } from '../../../output/progress.ts'
+import { loadTextStyle } from '../../../output/text.ts'
+import { chooseBackupStore, toBackupName } from '../../../wiring/backup-store.ts'
+import { type BackupVerificationJson, printBackupVerification } from './verify.ts'
+
+/** All workers as one: their shares have the same size. */
+export class VerifyWorkersProgress {
+  readonly #latest = new Map<number, TransferProgress>()
+  #of = 1
+
+  update(worker: number, progress: TransferProgress, of: number): TransferProgress {
+    this.#of = Math.max(this.#of, of, worker)
+    this.#latest.set(worker, progress)
+    const each = [...this.#latest.values()]
+    const shares = Array.from({ length: this.#of }, (_, at) => this.#latest.get(at + 1)?.share ?? 0)
+    const records = each.flatMap((one) => one.records ?? [])
+    return {
+      doing: `${progress.doing}${formatWorkerShares(shares)}`,
+      bytes: each.reduce((sum, { bytes }) => sum + bytes, 0),
+      records: records.length === 0 ? null : records.reduce((sum, count) => sum + count, 0),
+      share: shares.reduce((sum, share) => sum + share, 0) / this.#of,
+    }
+  }
+}
+
+const buildWorkerArgs = (invocation: Invocation, given: string, workers: number): readonly string[] => [
+  'backup',
+  'verify',
+  toBackupName(given),
+  '--level',
+  getTextOption(invocation, 'level') ?? 'file',
+  ...(isFlagSet(invocation, 'relist') ? ['--relist'] : []),
+  ...(workers > 1 ? ['--workers', String(workers)] : []),
+  '--output',
+  'ndjson',
+]
+
+export const verifyBackupInCluster = async (invocation: Invocation): Promise<ExitName> => {
+  const { args, terminal } = invocation
+  const [given = ''] = args
+  const workers = getNumberOption(invocation, 'workers') ?? 1
+  if (workers > 1 && isFlagSet(invocation, 'relist')) throw usageError('--relist reads the whole archive in one pod', 'leave out --workers')
+  const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
+  const store = chooseBackupStore(invocation, given)
+  const progress = new VerifyWorkersProgress()
+  try {
+    const document = await runInClusterJob<BackupVerificationJson>(invocation, {
+      words: ['backup', 'verify', given],
+      args: buildWorkerArgs(invocation, given, workers),
+      workers,
+      needsCluster: false,
+      store,
+      onMessage: (message, worker) => {
+        if (message['schema'] === 'kdr/backup-verification/1') return message as unknown as BackupVerificationJson
+        if (message['type'] !== 'verify.progress') return null
+        const all = progress.update(worker, message as unknown as TransferProgress, Number(message['of'] ?? 1))
+        line.update(all)
+        if (terminal.format === 'ndjson') terminal.json({ at: message['at'], type: 'verify.progress', ...all })
+        return null
+      },
+      note: (text) => line.note(text),
+      clearProgress: () => line.close(),
+      deleteWarning: 'A verification changes nothing.',
+      cleanUp: async () => '',
+    })
+    line.close()
+    return printBackupVerification(invocation, document, store.where)
+  } finally {
+    line.close()
+  }
+}

@@ -1,0 +1,281 @@
+// kdr completion bash|zsh|fish prints a script for that shell. The script calls `kdr completion words` whenever Tab is
+// pressed. kdr computes the suggestions from the command tree, and looks up names of clusters, backups, runs and
+// faults. The shells only show them, so that all shells complete alike.
+import type { Argument, Command, Option } from 'commander'
+import { loadConfig } from '../../config/load.ts'
+import { EFFECTS } from '../../engine/step.ts'
+import { type ExitName, usageError } from '../../errors.ts'
+import { GUARDS } from '../../model/guards.ts'
+import { ALL_FAULTS } from '../../ports/faults.ts'
+import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseBackupStore, openBackupStore } from '../wiring/backup-store.ts'
+import { buildConfigRequest } from '../wiring/cluster-names.ts'
+import { openLabLookup, openLocalState } from '../wiring/world.ts'
+
+/** The operator has pressed Tab and waits: after this time, kdr offers no names. */
+const LOOKUP_TIMEOUT_MS: Millis = seconds(2)
+const MANIFEST_SUFFIX = '.manifest.json'
+const MAX_RUNS = 50
+
+const toCompletionWords = (words: Iterable<string>): readonly CompletionWord[] => Array.from(words, (word) => ({ word }))
+
+/** The value of the last `--store X` or `--store=X` in the words. */
+const findFlagValue = (words: readonly string[], flag: string): string | undefined =>
+  words.findLast((word, at) => words[at - 1] === flag || word.startsWith(`${flag}=`))?.replace(`${flag}=`, '')
+
+/** The invocation with the configuration, cluster and store that the typed words name. */
+const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invocation => {
+  const [cluster, config, store] = ['--cluster', '--config', '--store'].map((flag) => findFlagValue(words, flag))
+  const globals = { ...invocation.globals, ...(cluster === undefined ? {} : { cluster }), ...(config === undefined ? {} : { config }) }
+  return { ...invocation, globals, options: store === undefined ? {} : { store: store.replace(/^~(?=\/|$)/, invocation.env['HOME'] ?? '~') } }
+}
+
+const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => {
+  const config = loadConfig(buildConfigRequest(invocation))
+  return [...Object.keys(config.settings.clusters ?? {}), ...(await openLabLookup(invocation.env)).list()]
+}
+
+/** The names of backups, newest first, from one listing of the store that the line or the configuration names. */
+const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> => {
+  const opened = await openBackupStore(chooseBackupStore(applyTypedFlags(invocation, words)), { create: false })
+  try {
+    const names: string[] = []
+    for await (const { name } of opened.list({}, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)))
+      if (name.endsWith(MANIFEST_SUFFIX)) names.push(name.slice(0, -MANIFEST_SUFFIX.length))
+    // Sorted by time, which is the end of each name.
+    return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))
+  } finally {
+    await opened.close()
+  }
+}
+
+/** The faults of the scenario that the line names, else all. */
+const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
+  const scenario = SCENARIOS_BY_RTO.find(({ id }) => words.includes(id))
+  return toCompletionWords(scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults))
+}
+
+/** A lookup that fails offers nothing: the line stays as it is. */
+const createNameSource = (invocation: Invocation): CompletionNameSource => {
+  const lookups: Readonly<Record<CompletionLookup, (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]>> = {
+    clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
+    backups: async (words) =>
+      toCompletionWords([...(words.includes('--backup') ? [] : ['latest']), ...(await listBackupNames(invocation, words).catch(() => []))]),
+    runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_RUNS)),
+    faults: listFaultWords,
+    guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
+    effects: () => toCompletionWords(EFFECTS.slice(3)),
+    scenarios: () => SCENARIOS_BY_RTO.map(({ id, title }) => ({ word: id, description: title })),
+  }
+  return async (lookup, words) => {
+    try {
+      return await lookups[lookup](words)
+    } catch {
+      return []
+    }
+  }
+}
+
+/** Names that are looked up when Tab is pressed. */
+type CompletionLookup = 'clusters' | 'backups' | 'runs' | 'faults' | 'guards' | 'effects' | 'scenarios'
+
+interface CompletionWord {
+  readonly word: string
+  readonly description?: string
+}
+
+interface CompletionOffer {
+  readonly words: readonly CompletionWord[]
+  /** The shell completes names of files. */
+  readonly files: boolean
+}
+
+export type CompletionNameSource = (lookup: CompletionLookup, line: readonly string[]) => Promise<readonly CompletionWord[]>
+
+const NO_OFFER: CompletionOffer = { words: [], files: false }
+const FILE_OFFER: CompletionOffer = { words: [], files: true }
+
+const takesValue = (option: Option): boolean => option.required || option.optional
+const getPlaceholder = ({ flags }: Option): string => /[<[]([^\]>]+)[\]>]/.exec(flags)?.[1] ?? ''
+
+const FILE_PLACEHOLDERS = new Set(['file', 'path', 'paths', 'where', 'store', 'baseline'])
+const LOOKUP_BY_PLACEHOLDER: Readonly<Record<string, CompletionLookup>> = {
+  cluster: 'clusters',
+  run: 'runs',
+  guard: 'guards',
+  effects: 'effects',
+  effect: 'effects',
+}
+const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = { '--cluster': 'clusters', '--name': 'clusters', '--backup': 'backups', '--fault': 'faults' }
+const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = { scenario: 'scenarios', fault: 'faults', backup: 'backups', run: 'runs' }
+const SHELLS: readonly CompletionWord[] = ['bash', 'zsh', 'fish'].map((word) => ({ word }))
+
+const completeOptionValue = async (option: Option, names: CompletionNameSource, line: readonly string[]): Promise<CompletionOffer> => {
+  const lookup = LOOKUP_BY_FLAG[option.long ?? ''] ?? LOOKUP_BY_PLACEHOLDER[getPlaceholder(option)]
+  if (lookup !== undefined) return { words: await names(lookup, line), files: false }
+  if (option.argChoices !== undefined) return { words: toCompletionWords(option.argChoices), files: false }
+  return FILE_PLACEHOLDERS.has(getPlaceholder(option)) ? FILE_OFFER : NO_OFFER
+}
+
+const completeArgument = async (argument: Argument, names: CompletionNameSource, line: readonly string[], program: Command): Promise<CompletionOffer> => {
+  const name = argument.name()
+  const lookup = LOOKUP_BY_ARGUMENT[name]
+  if (lookup !== undefined) return { words: await names(lookup, line), files: false }
+  if (argument.argChoices !== undefined) return { words: toCompletionWords(argument.argChoices), files: false }
+  if (name === 'shell') return { words: SHELLS, files: false }
+  if (name === 'topic') return { words: [...toCompletionWords(['exit-codes', 'guards', 'words']), ...listSubcommands(program)], files: false }
+  return FILE_PLACEHOLDERS.has(name) ? FILE_OFFER : NO_OFFER
+}
+
+const listSubcommands = (command: Command): readonly CompletionWord[] =>
+  command.commands.map((child) => ({ word: child.name(), description: child.description() }))
+
+interface CursorPosition {
+  readonly command: Command
+  /** Arguments that the line already has. */
+  readonly given: number
+  /** The option whose value comes next. */
+  readonly open: Option | null
+}
+
+const findOption = (command: Command, program: Command, flag: string): Option | undefined =>
+  [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
+
+const locateCursor = (program: Command, words: readonly string[]): CursorPosition => {
+  let command = program
+  let given = 0
+  let open: Option | null = null
+  for (const word of words) {
+    if (open !== null && (open.required || !word.startsWith('-'))) {
+      open = null
+      continue
+    }
+    open = null
+    if (word.startsWith('-')) {
+      const option = word.includes('=') ? undefined : findOption(command, program, word)
+      if (option !== undefined && takesValue(option)) open = option
+      continue
+    }
+    const child = given === 0 ? command.commands.find((each) => each.name() === word) : undefined
+    if (child === undefined) given += 1
+    else command = child
+  }
+  return { command, given, open }
+}
+
+const listUnusedFlags = (command: Command, program: Command, words: readonly string[]): readonly CompletionWord[] =>
+  [...command.options, ...(command === program ? [] : program.options)].flatMap(({ long, short, description, hidden }) =>
+    long === undefined || hidden || words.includes(long) || (short !== undefined && words.includes(short)) ? [] : [{ word: long, description }],
+  )
+
+/** A list with commas: only its last part is completed. */
+const completeListItem = ({ words, files }: CompletionOffer, current: string): CompletionOffer => {
+  const before = current.slice(0, current.lastIndexOf(',') + 1)
+  const had = before.split(',')
+  return { files, words: before === '' ? words : words.filter(({ word }) => !had.includes(word)).map((each) => ({ ...each, word: `${before}${each.word}` })) }
+}
+
+/** `line`: the words after `kdr`, the last of which is incomplete and may be empty. */
+export const completeCommandLine = async (program: Command, line: readonly string[], names: CompletionNameSource): Promise<CompletionOffer> => {
+  const words = line.slice(0, -1)
+  const current = line.at(-1) ?? ''
+  const { command, given, open } = locateCursor(program, words)
+  const fitting = ({ words: all, files }: CompletionOffer): CompletionOffer => ({ files, words: all.filter(({ word }) => word.startsWith(current)) })
+  const [flag = '', joined] = current.startsWith('--') ? current.split(/=(.*)/s) : []
+  if (joined !== undefined) {
+    const option = findOption(command, program, flag)
+    const offer = option === undefined ? NO_OFFER : completeListItem(await completeOptionValue(option, names, words), joined)
+    return fitting({ files: false, words: offer.words.map((each) => ({ ...each, word: `${flag}=${each.word}` })) })
+  }
+  if (open !== null) {
+    const offer = fitting(completeListItem(await completeOptionValue(open, names, words), current))
+    if (open.required || offer.words.length > 0 || offer.files) return offer
+  }
+  if (current.startsWith('-')) return fitting({ words: listUnusedFlags(command, program, words), files: false })
+  const argument = command.registeredArguments[given] ?? (command.registeredArguments.at(-1)?.variadic ? command.registeredArguments.at(-1) : undefined)
+  const offer = argument === undefined ? NO_OFFER : await completeArgument(argument, names, words, program)
+  const all = fitting({ files: offer.files, words: [...(given === 0 ? listSubcommands(command) : []), ...offer.words] })
+  return all.words.length > 0 || all.files || current !== '' ? all : { words: listUnusedFlags(command, program, words), files: false }
+}
+
+// The scripts that bash, zsh and fish load. Each asks kdr what fits: one line a word, with a blank before its description, and `:files`
+// where the shell completes names of files.
+
+const BASH_SCRIPT = `# kdr completion for bash: source <(kdr completion bash)
+_kdr() {
+  local IFS=$'\\n' word current="\${COMP_WORDS[COMP_CWORD]}"
+  local line=("\${COMP_WORDS[@]:1:COMP_CWORD}") offered
+  # bash takes --flag=value apart.
+  [[ $current == = ]] && current=
+  offered=($(kdr completion words -- "\${line[@]}" 2> /dev/null))
+  COMPREPLY=()
+  for word in "\${offered[@]}"; do
+    if [[ $word == :files ]]; then
+      compopt -o filenames 2> /dev/null
+      COMPREPLY=($(compgen -f -- "$current"))
+    else
+      COMPREPLY+=("\${word%% *}")
+    fi
+  done
+}
+complete -F _kdr kdr
+`
+
+const ZSH_SCRIPT = `#compdef kdr
+# kdr completion for zsh: source <(kdr completion zsh)
+_kdr() {
+  local -a offered shown names
+  local each
+  offered=("\${(@f)$(kdr completion words -- "\${(@)words[2,CURRENT]}" 2> /dev/null)}")
+  for each in "\${offered[@]}"; do
+    [[ -n $each ]] || continue
+    if [[ $each == :files ]]; then _files; return; fi
+    names+=("\${each%% *}")
+    shown+=("\${each/ /  -- }")
+  done
+  (( \${#names} )) && compadd -l -d shown -a names
+}
+if [[ $funcstack[1] == _kdr ]]; then _kdr "$@"; else compdef _kdr kdr; fi
+`
+
+const FISH_SCRIPT = `# kdr completion for fish: kdr completion fish > ~/.config/fish/completions/kdr.fish
+function __kdr_offer
+  set -l line (commandline -opc) (commandline -ct)
+  set -l offered (kdr completion words -- $line[2..-1] 2> /dev/null)
+  if contains -- :files $offered
+    __fish_complete_path (commandline -ct)
+  else
+    string replace ' ' \\t -- $offered
+  end
+end
+complete -c kdr -f -a '(__kdr_offer)'
+`
+
+const SCRIPT_BY_SHELL: Readonly<Record<string, string>> = { bash: BASH_SCRIPT, zsh: ZSH_SCRIPT, fish: FISH_SCRIPT }
+
+/** null for another shell. */
+const getCompletionScript = (shell: string): string | null => (Object.hasOwn(SCRIPT_BY_SHELL, shell) ? (SCRIPT_BY_SHELL[shell] ?? null) : null)
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { args, program, terminal } = invocation
+  const shell = args[0] ?? ''
+  // As they were typed: an empty last word counts.
+  const words = program.commands.find((command) => command.name() === 'completion')?.args.slice(1) ?? []
+  if (shell === 'words') {
+    const offer = await completeCommandLine(program, words.length === 0 ? [''] : words, createNameSource(invocation))
+    for (const { word, description } of offer.words) terminal.out(description === undefined ? word : `${word} ${description}`)
+    if (offer.files) terminal.out(':files')
+    return 'ok'
+  }
+  // Scripts that an older kdr printed ask these two.
+  if (shell === 'clusters' || shell === 'backups') {
+    for (const name of shell === 'clusters' ? await listClusterNames(invocation) : await listBackupNames(invocation, words)) terminal.out(name)
+    return 'ok'
+  }
+  const script = getCompletionScript(shell)
+  if (script === null) throw usageError(`there is no completion for ${shell}`, 'name bash, zsh or fish')
+  terminal.out(...script.trimEnd().split('\n'))
+  return 'ok'
+}

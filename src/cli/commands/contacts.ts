@@ -1,0 +1,46 @@
+// kdr contacts: prints the escalation levels of the configuration.
+import { loadConfig } from '../../config/load.ts'
+import { type ExitName, usageError } from '../../errors.ts'
+import type { Notifier } from '../../ports/services.ts'
+import { formatDuration } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { loadTextStyle, wrapText } from '../output/text.ts'
+import { buildConfigRequest } from '../wiring/cluster-names.ts'
+import { loadNotifier, readEscalationSettings } from '../wiring/world.ts'
+
+/** The cluster that the flags, the environment or the configuration name; null: only the general escalation applies. */
+const findEscalationCluster = (invocation: Invocation): string | null => {
+  const { settings } = loadConfig(buildConfigRequest(invocation))
+  const clusters = Object.keys(settings.clusters ?? {})
+  return invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || settings.default || (clusters.length === 1 ? clusters[0] : undefined)) ?? null
+}
+
+/** Throws `no-contacts` (exit 2). */
+export const requireNotifier = async (invocation: Invocation): Promise<{ readonly cluster: string | null; readonly notifier: Notifier }> => {
+  const cluster = findEscalationCluster(invocation)
+  const escalation = readEscalationSettings(invocation, cluster)
+  if (escalation === null || escalation.levels.length === 0)
+    throw usageError('the configuration names nobody to call', 'add escalation: { levels: [...] }; kdr config init --example shows all keys', 'no-contacts')
+  return { cluster, notifier: await loadNotifier(invocation, escalation) }
+}
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal } = invocation
+  const { cluster, notifier } = await requireNotifier(invocation)
+  const { levels, answerTimeout } = notifier
+  if (terminal.format === 'json') {
+    terminal.json({ schema: 'kdr/contacts/1', cluster, patienceSeconds: answerTimeout / 1000, levels })
+    return 'ok'
+  }
+  const style = await loadTextStyle(terminal)
+  for (const [index, { role, contacts, at, channels }] of levels.entries()) {
+    terminal.out(...(index === 0 ? [] : ['']), style.bold(`${index + 1}. ${role}`))
+    for (const contact of contacts) terminal.out(...wrapText(contact, terminal.columns, '   ', '     '))
+    const calls =
+      channels.length === 0 ? 'kdr does not call them: no notify in the configuration' : `kdr calls at ${at} % of the time target: ${channels.join('; ')}`
+    terminal.out(...wrapText(calls, terminal.columns, '   ', '     '))
+  }
+  const also = `kdr also calls when a question waits for ${formatDuration(answerTimeout)}, and when the outcome of a run is unknown. kdr escalate calls now.`
+  terminal.out('', ...wrapText(also, terminal.columns, '', ''))
+  return 'ok'
+}

@@ -1,0 +1,181 @@
+// kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
+// as JSON (docs/json.md). Repeats with --watch.
+import type { ExitName } from '../../errors.ts'
+import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/diagnose.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { formatInstant, type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { loadTextStyle, type TextStyle, wrapText } from '../output/text.ts'
+import { getWatchInterval, watchUntilQuit } from '../output/watch.ts'
+import { substituteClusterFlags } from '../wiring/cluster-names.ts'
+import { openWorld, type World } from '../wiring/world.ts'
+
+interface DiagnosisView {
+  readonly cluster: string
+  /** The value of --config, if the operator gave one: kdr adds it to every command that it prints. */
+  readonly config: string | undefined
+  /** The flags that name a cluster without a configuration: kdr prints them instead of `--cluster`. */
+  readonly flags?: readonly string[] | undefined
+  readonly survey: Survey
+  readonly diagnosis: Diagnosis
+  readonly impact: ClientImpact
+}
+
+/** The command with everything that names the cluster on this machine. */
+const addClusterArgs = (next: readonly string[], { config, flags }: Pick<DiagnosisView, 'config' | 'flags'>): readonly string[] => {
+  if (next.length === 0) return next
+  const named = substituteClusterFlags(flags, next)
+  return config === undefined ? named : [...named, '--config', config]
+}
+
+const formatNextCommand = (next: readonly string[], view: DiagnosisView): string => `kdr ${addClusterArgs(next, view).map(shellQuote).join(' ')}`
+
+const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string =>
+  `${cluster} (${target.platform}${clusterId.known ? `, cluster id ${clusterId.value}` : `, cluster id unknown: ${clusterId.why}`})`
+
+const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>): string =>
+  `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
+
+const formatEvidenceList = ({ diagnosis }: DiagnosisView, side: 'for' | 'against', columns: number): readonly string[] => {
+  const items = diagnosis.evidence.flatMap((item) => (side in item ? [{ word: Object.values(item)[0] as string, what: item.what, source: item.source }] : []))
+  if (items.length === 0) return []
+  const head = side === 'for' ? 'For:' : 'Against:'
+  return [
+    head,
+    ...items.flatMap(({ word, what, source }) => wrapText(`${word === diagnosis.verdict ? '' : `${word}: `}${what} [${source}]`, columns, '  - ', '    ')),
+  ]
+}
+
+/** Several incidents, ordered by what depends on what: a repair in another order would not last. */
+const formatIncidents = (view: DiagnosisView, columns: number): readonly string[] => {
+  const { incidents } = view.diagnosis
+  if (incidents.length < 2) return []
+  return [
+    'Several things are broken. Repair them in this order:',
+    ...incidents.flatMap((incident, at) => [
+      ...wrapText(`${at + 1}. ${formatVerdict(incident)}: ${incident.because}`, columns, '  ', '     '),
+      // Commands are never wrapped, so that they can be copied.
+      ...(incident.next.length === 0 ? [] : [`     ${formatNextCommand(incident.next, view)}`]),
+      ...(incident.instead === null ? [] : wrapText(incident.instead, columns, '     ')),
+    ]),
+  ]
+}
+
+const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) =>
+  verdict === 'healthy' ? style.green : verdict === 'unknown' ? style.yellow : style.red
+
+const formatHeader = (view: DiagnosisView, style: TextStyle, columns: number): readonly string[] => {
+  const { diagnosis } = view
+  const rows = [`Cluster: ${formatClusterLabel(view)}`, `Verdict: ${getVerdictColour(diagnosis.verdict, style)(formatVerdict(diagnosis))}`]
+  return [
+    ...rows.flatMap((line) => wrapText(line, columns, '', '         ')),
+    ...wrapText(diagnosis.because, columns, '         '),
+    ...(diagnosis.verdict === 'healthy' ? [] : wrapText(`Impact:  ${view.impact.text}`, columns, '', '         ')),
+    ...formatIncidents(view, columns),
+  ]
+}
+
+const formatBulletList = (head: string, items: readonly string[], columns: number): readonly string[] =>
+  items.length === 0 ? [] : [head, ...items.flatMap((text) => wrapText(text, columns, '  - ', '    '))]
+
+const formatNextStep = (view: DiagnosisView, style: TextStyle, columns: number): readonly string[] => {
+  const { next, instead } = view.diagnosis
+  if (next.length > 0) return [`Next:    ${style.bold(formatNextCommand(next, view))}`]
+  return instead === null ? [] : wrapText(`Next:    ${instead}`, columns, '', '         ')
+}
+
+/**
+ * The next command comes first: a terminal may be too short for all the evidence. `verbose` adds the evidence against every other
+ * verdict.
+ */
+const formatDiagnosis = (view: DiagnosisView, style: TextStyle, columns: number, verbose: boolean): readonly string[] => {
+  const { verdict, notSeen, doNot } = view.diagnosis
+  const warnings = doNot.map((text) => text.replace(/^do not /, ''))
+  return [
+    ...formatHeader(view, style, columns),
+    ...formatNextStep(view, style, columns),
+    ...formatBulletList('Do not:', warnings, columns),
+    ...formatEvidenceList(view, 'for', columns),
+    ...formatBulletList('Unknown:', verdict === 'unknown' ? [] : notSeen, columns),
+    ...(verbose ? formatEvidenceList(view, 'against', columns) : []),
+  ]
+}
+
+/** A text that changes only with the verdict, so that --watch prints only changes. */
+const computeDiagnosisKey = ({ diagnosis: { verdict, brokers, incidents } }: DiagnosisView): string =>
+  JSON.stringify([verdict, brokers, incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers])])
+
+const formatDiagnosisLogLine = (view: DiagnosisView): string => {
+  const { diagnosis, survey } = view
+  const next = diagnosis.next.length === 0 ? '' : `; next: ${formatNextCommand(diagnosis.next, view)}`
+  return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis)}: ${diagnosis.because}${next}`
+}
+
+const toDiagnosisJson = (view: DiagnosisView): unknown => {
+  const { cluster, survey, diagnosis, impact } = view
+  const { verdict, brokers, because, evidence, compound, incidents, notSeen, doNot, next, instead } = diagnosis
+  return {
+    schema: 'kdr/diagnosis/1',
+    takenAt: formatInstant(survey.takenAt),
+    cluster,
+    clusterId: survey.clusterId.known ? survey.clusterId.value : null,
+    platform: survey.target.platform,
+    verdict,
+    brokers,
+    because,
+    impact,
+    evidence,
+    compound,
+    incidents: incidents.map((incident) => ({ ...incident, next: addClusterArgs(incident.next, view) })),
+    notSeen,
+    doNot,
+    next: addClusterArgs(next, view),
+    instead,
+  }
+}
+
+/**
+ * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is slow on a
+ * busy machine.
+ */
+const RESPONSE_BUDGET_MS: Millis = seconds(9)
+const MAX_SURVEY_TIMEOUT_MS: Millis = seconds(8)
+const MIN_SURVEY_TIMEOUT_MS: Millis = seconds(5)
+const computeSurveyTimeout = (): Millis => Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
+const WATCH_INTERVAL_MS: Millis = seconds(5)
+
+const diagnoseOnce = async (world: World, { globals }: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
+  const survey = await world.observe([...STANDARD_ASPECTS, 'transactions'], null, signal)
+  const general = diagnoseCluster(survey)
+  const diagnosis = world.settings.platform.kind === 'none' ? (await import('../wiring/no-platform.ts')).withManualRecovery(general, world.flags) : general
+  return { cluster: world.name, config: globals.config, flags: world.flags, survey, diagnosis, impact: computeClientImpact(survey, diagnosis) }
+}
+
+const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName => (verdict === 'unknown' ? 'unknown' : 'ok')
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal, interruption } = invocation
+  const interval = getWatchInterval(invocation, WATCH_INTERVAL_MS)
+  const world = await openWorld(invocation, 'read', computeSurveyTimeout)
+  try {
+    if (interval !== null)
+      return await watchUntilQuit(invocation, world.ports.clock, interval, {
+        poll: (signal) => diagnoseOnce(world, invocation, signal),
+        at: ({ survey }) => survey.takenAt,
+        screen: (view, style) => formatDiagnosis(view, style, terminal.columns, terminal.verbose),
+        line: formatDiagnosisLogLine,
+        json: toDiagnosisJson,
+        key: computeDiagnosisKey,
+        exit: getDiagnosisExit,
+      })
+    const view = await diagnoseOnce(world, invocation, interruption.signal)
+    if (terminal.format === 'text')
+      for (const line of formatDiagnosis(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
+    else terminal.json(toDiagnosisJson(view))
+    return getDiagnosisExit(view)
+  } finally {
+    await world.close()
+  }
+}

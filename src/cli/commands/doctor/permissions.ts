@@ -1,0 +1,312 @@
+// Checks kdr's permissions: the Kafka ACLs for a recovery and for a backup, and the roles on the platform for a
+// recovery and for Jobs of kdr.
+import { errorMessage, KdrError } from '../../../errors.ts'
+import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
+import { OFFSETS_TOPIC } from '../../../model/contents.ts'
+import { toEvidence } from '../../../model/evidence.ts'
+import { isKnownFalse, type Known } from '../../../model/known.ts'
+import type { Survey } from '../../../model/survey.ts'
+import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
+import type { AclOperations, AuthorizedOperations } from '../../../ports/kafka-backup.ts'
+import type { PlatformCommands } from '../../../ports/platform.ts'
+import type { RegistrySurveySettings } from '../../../survey/requests.ts'
+import type { Invocation } from '../../invocation.ts'
+import { BACKUP_SERVICE_ACCOUNT, KDR_POD_RESOURCES } from '../../jobs/job-spec.ts'
+import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../run/permissions.ts'
+import { withCommandConfig } from '../../wiring/compose-world.ts'
+import { openClusterJobRunner, type World } from '../../wiring/world.ts'
+import { buildFinding, type DoctorFinding, passIfExamined } from './machine.ts'
+
+/**
+ * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and `group`: the
+ * Schema Registry's topic and consumer group.
+ */
+type AclScope = 'cluster' | 'topics' | 'own' | 'schemas' | 'group'
+type RequiredAcl = readonly [operation: string, on: AclScope]
+type KafkaPortMethod = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'metadataOffset' | 'close'>
+
+/**
+ * The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports that is missing here is a compile error.
+ */
+const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> = {
+  metadata: [['DESCRIBE', 'topics']],
+  partialMetadata: [['DESCRIBE', 'topics']],
+  logDirs: [['DESCRIBE', 'cluster']],
+  quorum: [['DESCRIBE', 'cluster']],
+  // Reads the controllers' metadata log, as brokers do.
+  controllerMetadata: [['CLUSTER_ACTION', 'cluster']],
+  offsets: [['DESCRIBE', 'topics']],
+  endOfEpoch: [['DESCRIBE', 'topics']],
+  reassigning: [['DESCRIBE', 'cluster']],
+  configs: [
+    ['DESCRIBE_CONFIGS', 'topics'],
+    ['DESCRIBE_CONFIGS', 'cluster'],
+  ],
+  // Optional: steps report a missing permission for these two and go on.
+  producers: [],
+  transactions: [],
+  groups: [['DESCRIBE', 'cluster']],
+  // A broker answers this before authentication.
+  servers: [],
+  describeGroup: [['DESCRIBE', 'group']],
+  fetch: [
+    ['READ', 'own'],
+    ['READ', 'schemas'],
+  ],
+  append: [['WRITE', 'schemas']],
+  electLeaders: [['ALTER', 'cluster']],
+  alterConfigs: [
+    ['ALTER_CONFIGS', 'topics'],
+    ['ALTER_CONFIGS', 'cluster'],
+  ],
+  reassign: [['ALTER', 'cluster']],
+  removeVoter: [['ALTER', 'cluster']],
+  addVoter: [['ALTER', 'cluster']],
+  createTopic: [['CREATE', 'own']],
+  deleteTopic: [['DELETE', 'own']],
+  produce: [['WRITE', 'own']],
+}
+
+/** A sample name for kdr's own topics: the ACLs for it apply to every canary topic. */
+const CANARY_TOPIC_PREFIX = '__kdr_canary_'
+const SAMPLE_CANARY_TOPIC = `${CANARY_TOPIC_PREFIX}000000000000`
+
+const isZooKeeperMode = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'zookeeper'
+
+type RegistryAclTargets = Pick<RegistrySurveySettings, 'topic' | 'group'>
+
+const listTopicNames = ({ partitions }: Survey): readonly string[] => (partitions.known ? partitions.value.topics.map(({ name }) => name) : [])
+
+/**
+ * Each permission once. Leaves out those for KRaft controllers in ZooKeeper mode, and those for a Schema Registry if there is
+ * none. Brokers answer for groups only once the offsets topic exists.
+ */
+const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly RequiredAcl[] => {
+  const all = Object.values(ACLS_BY_METHOD).flat()
+  const applies = { schemas: hasRegistry, group: hasRegistry && listTopicNames(survey).includes(OFFSETS_TOPIC), cluster: true, topics: true, own: true }
+  const fits = ([operation, on]: RequiredAcl): boolean => applies[on] && (operation !== 'CLUSTER_ACTION' || !isZooKeeperMode(survey))
+  return all.filter((acl, at) => fits(acl) && all.findIndex(([operation, on]) => operation === acl[0] && on === acl[1]) === at)
+}
+
+/** Whether the permission exists everywhere it is needed; null if the brokers gave no answer. */
+const hasAcl = (permits: AuthorizedOperations, [operation, on]: RequiredAcl, { topic, group }: RegistryAclTargets): boolean | null => {
+  const has = (answer: { readonly known: boolean; readonly value?: AclOperations } | undefined) =>
+    answer?.known === true ? answer.value?.has(operation) === true : null
+  if (on === 'cluster') return has(permits.cluster)
+  if (on === 'group') return has(permits.groups.get(group))
+  const names = on === 'own' ? [SAMPLE_CANARY_TOPIC] : on === 'schemas' ? [topic] : [...permits.topics.keys()]
+  const answers = names.map((name) => has(permits.topics.get(name)))
+  if (operation === 'CREATE' && has(permits.cluster) === true) return true
+  return answers.includes(false) ? false : answers.includes(null) ? null : true
+}
+
+const groupByScope = (acls: readonly RequiredAcl[]): readonly (readonly [AclScope, readonly string[]])[] => {
+  const scopes = [...new Set(acls.map(([, on]) => on))]
+  return scopes.map((scope) => [scope, acls.filter(([, on]) => on === scope).map(([operation]) => operation)])
+}
+
+const formatAcls = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets): string => {
+  const names = { cluster: 'the cluster', topics: 'all topics', own: `topics ${CANARY_TOPIC_PREFIX}*`, schemas: `topic ${topic}`, group: `group ${group}` }
+  return groupByScope(acls)
+    .map(([scope, operations]) => `${operations.join(', ')} on ${names[scope]}`)
+    .join('; ')
+}
+
+/** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
+const toAclOperationArg = (operation: string): string => operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
+
+const formatGrantCommands = (
+  acls: readonly RequiredAcl[],
+  { topic, group }: RegistryAclTargets,
+  principal: string,
+  commands: PlatformCommands,
+): readonly string[] => {
+  const scopes = {
+    cluster: ['--cluster'],
+    topics: ['--topic', '*'],
+    own: ['--topic', CANARY_TOPIC_PREFIX, '--resource-pattern-type', 'prefixed'],
+    schemas: ['--topic', topic],
+    group: ['--group', group],
+  }
+  return groupByScope(acls).map(([scope, operations]) =>
+    commands.kafka('kafka-acls', [
+      '--add',
+      '--allow-principal',
+      principal,
+      ...operations.flatMap((operation) => ['--operation', toAclOperationArg(operation)]),
+      ...scopes[scope],
+    ]),
+  )
+}
+
+/**
+ * Why the cluster's policy (create.topic.policy.class.name) refuses a canary topic, although the ACLs allow it. null if the topic
+ * would be created, or if the brokers gave no answer.
+ */
+const findCanaryPolicyRefusal = async ({ ports }: World, survey: Survey, signal: AbortSignal): Promise<string | null> => {
+  const brokers = survey.brokers.known ? survey.brokers.value.filter(({ registered }) => registered.known && registered.value).length : 1
+  const canary = { name: SAMPLE_CANARY_TOPIC, partitions: 1, replicationFactor: Math.max(1, Math.min(3, brokers)), configs: { 'min.insync.replicas': '1' } }
+  try {
+    return (await ports.backup.validateTopics([canary], signal)).get(SAMPLE_CANARY_TOPIC) ?? null
+  } catch (error) {
+    signal.throwIfAborted()
+    if (error instanceof KdrError) return null
+    throw error
+  }
+}
+
+/** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
+export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
+  const [id, title] = ['kafka-permission', 'Permissions on Kafka']
+  const view = survey.registry.known ? survey.registry.value : null
+  const registry = view ?? world.settings.schemaRegistry
+  const hasRegistry = view === null ? world.settings.schemaRegistry.urls.length > 0 : view.standalone !== true
+  let permits: AuthorizedOperations
+  try {
+    const names = new Set([SAMPLE_CANARY_TOPIC, ...(hasRegistry ? [registry.topic] : []), ...listTopicNames(survey)])
+    permits = await world.ports.backup.authorizedOperations([...names], hasRegistry ? [registry.group] : [], signal)
+  } catch (error) {
+    signal.throwIfAborted()
+    if (!(error instanceof KdrError)) throw error
+    return buildFinding(id, title, true, 'UNKNOWN', `could not ask: ${error.message}`, 'check that a broker answers, then run kdr doctor again')
+  }
+  const acls = listRequiredAcls(survey, hasRegistry)
+  const missing = acls.filter((acl) => hasAcl(permits, acl, registry) === false)
+  const unanswered = acls.filter((acl) => hasAcl(permits, acl, registry) === null)
+  if (missing.length > 0) {
+    const secured = world.settings.tls !== null || world.settings.sasl !== null
+    const commands = formatGrantCommands(missing, registry, permits.principal ?? 'User:<kdr>', withCommandConfig(world.ports.platform.commands, world.settings))
+    return buildFinding(
+      id,
+      title,
+      true,
+      'FAIL',
+      `missing: ${formatAcls(missing, registry)}`,
+      `ask an administrator to run this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`,
+    )
+  }
+  if (unanswered.length > 0)
+    return buildFinding(
+      id,
+      title,
+      true,
+      'UNKNOWN',
+      `the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`,
+      'ask the administrator of the ACLs',
+    )
+  const refused = await findCanaryPolicyRefusal(world, survey, signal)
+  if (refused !== null)
+    return buildFinding(
+      id,
+      title,
+      true,
+      'FAIL',
+      `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`,
+      'change the cluster policy for new topics (create.topic.policy.class.name) to accept them',
+    )
+  return buildFinding(id, title, true, passIfExamined(toEvidence(acls.length, 'permission')), `kdr has all ${acls.length} permissions that recoveries need`)
+}
+
+const { requests, limits } = KDR_POD_RESOURCES
+const POD_NEEDS_TEXT = `each pod runs as service account ${BACKUP_SERVICE_ACCOUNT}, and asks for ${requests.cpu} CPU and ${requests.memory} of memory, at most ${limits.memory}`
+const INSTALL_WORKERS_HINT = 'kdr readiness install workers prints the account, its Role and a network policy'
+
+/** Whether kdr may run Jobs on Kubernetes, and what its pods need. Empty if the cluster does not run there. */
+export const checkJobPermissions = async ({ env, interruption }: Invocation, { settings, ports, surveyTimeout }: World): Promise<readonly DoctorFinding[]> => {
+  const jobs = await openClusterJobRunner(settings, env)
+  if (jobs === null) return []
+  const [id, title] = ['in-cluster', 'Backups and restores in the cluster (--in-cluster)']
+  try {
+    const all = await jobs.permissions(ports.clock.deadline(surveyTimeout, interruption.signal))
+    const missing = listMissingPermissions(all)
+    const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
+    if (canRunJobsWithout(missing))
+      return [
+        buildFinding(
+          id,
+          title,
+          false,
+          passIfExamined(toEvidence(all.length - missing.length, 'permission')),
+          `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`,
+        ),
+      ]
+    const fix = `for --in-cluster, ask an administrator to apply this Role and to bind it; ${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
+    return [buildFinding(id, title, false, 'FAIL', `${formatMissingPermissions(missing)}; ${POD_NEEDS_TEXT}`, fix)]
+  } catch (error) {
+    interruption.signal.throwIfAborted()
+    if (!(error instanceof KdrError)) throw error
+    return [buildFinding(id, title, false, 'UNKNOWN', `could not ask: ${error.message}`, error.hint ?? 'run kdr doctor again')]
+  } finally {
+    jobs.close()
+  }
+}
+
+/** Empty if the platform needs no permissions. */
+export const checkPlatformPermissions = async ({ ports }: World, signal: AbortSignal): Promise<readonly DoctorFinding[]> => {
+  const all = await ports.platform.permissions('everything', signal)
+  if (all.length === 0) return []
+  const title = 'Permissions on the platform'
+  const [first] = all
+  if (first?.allowed.known === false && all.every(({ allowed }) => !allowed.known))
+    return [
+      buildFinding(
+        'platform-permission',
+        title,
+        true,
+        'UNKNOWN',
+        `could not ask: ${first.allowed.why}`,
+        'check that the API server answers, then run kdr doctor again',
+      ),
+    ]
+  const missing = listMissingPermissions(all)
+  const required = filterNamespaced(missing)
+  if (missing.length === 0)
+    return [
+      buildFinding(
+        'platform-permission',
+        title,
+        true,
+        passIfExamined(toEvidence(all.length, 'permission')),
+        `kdr has all ${all.length} permissions that a recovery needs`,
+      ),
+    ]
+  const result = required.some(({ allowed }) => isKnownFalse(allowed)) ? 'FAIL' : 'UNKNOWN'
+  const fix = `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${renderMissingRoles(missing)}`
+  return [buildFinding('platform-permission', title, required.length > 0, result, formatMissingPermissions(missing), fix)]
+}
+
+const BACKUP_ACLS_TITLE = 'Permissions for a backup'
+
+/** Sends the same requests as a backup: a refused request would make the backup incomplete. */
+export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt: AbortSignal): Promise<readonly DoctorFinding[]> => {
+  const { backup, clock } = ports
+  const signal = clock.deadline(surveyTimeout, interrupt)
+  const tryRead = async <T>(what: string, ask: () => Promise<Known<T>>): Promise<string | null> => {
+    try {
+      const answer = await ask()
+      return answer.known ? null : `${what}: ${answer.why}`
+    } catch (error) {
+      interrupt.throwIfAborted()
+      return `${what}: ${errorMessage(error)}`
+    }
+  }
+  const missing = await Promise.all([
+    tryRead('every topic', async () => (await backup.topics(null, signal)).complete),
+    tryRead('ACLs', () => backup.acls(signal)),
+    tryRead('quotas', () => backup.quotas(signal)),
+    tryRead('SCRAM users', () => backup.scramUsers(signal)),
+  ])
+  const lacking = missing.filter((why) => why !== null)
+  const fix = 'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, DESCRIBE and DESCRIBE_CONFIGS on the cluster'
+  return lacking.length === 0
+    ? [
+        buildFinding(
+          'backup-rights',
+          BACKUP_ACLS_TITLE,
+          false,
+          passIfExamined(toEvidence(missing.length, 'list')),
+          'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records',
+        ),
+      ]
+    : [buildFinding('backup-rights', BACKUP_ACLS_TITLE, false, 'FAIL', `kdr cannot see ${lacking.join('; ')}`, fix)]
+}

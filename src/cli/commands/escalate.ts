@@ -1,0 +1,172 @@
+// kdr escalate: calls people now. It works without a cluster, because the cluster may be what is broken. Each call is journalled before it is sent.
+import { Journal } from '../../engine/journal.ts'
+import { RetryingPageSender } from '../../engine/paging.ts'
+import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
+import { formatAlertKey, type PageMessage } from '../../model/escalation.ts'
+import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import type { Notifier } from '../../ports/services.ts'
+import { ESCALATE_RUNBOOK_ID } from '../../report/journal-summary.ts'
+import { formatInstant, plural, seconds } from '../../units.ts'
+import { getTextOption, type Invocation, isFlagSet } from '../invocation.ts'
+import { loadTextStyle, type TextStyle, wrapText } from '../output/text.ts'
+import { type LocalState, openLocalState } from '../wiring/world.ts'
+import { requireNotifier } from './contacts.ts'
+
+/** For all attempts of a message. The operator waits, and can use the telephone instead. */
+const DELIVERY_TIMEOUT_MS = seconds(30)
+/** A pager notifies no one of an alert that is resolved at once, and Opsgenie cannot close an alert before it has processed it. */
+const TEST_ALERT_LIFETIME_MS = seconds(5)
+
+interface EscalationCall {
+  readonly level: number
+  readonly channel: number
+  readonly role: string
+  readonly by: string
+}
+
+/** Throws `usageError` for a role that is not in the configuration, or one without a channel. */
+const listCalls = ({ levels }: Notifier, role: string | undefined): readonly EscalationCall[] => {
+  const callable = levels.filter(({ channels }) => channels.length > 0)
+  const [first] = callable
+  if (first === undefined)
+    throw usageError('kdr cannot call anybody: no level has notify', 'add notify: [{ slack: { env: SLACK_URL } }] to a level; kdr contacts shows addresses')
+  const selected = role === undefined ? [first] : role === 'all' ? callable : levels.filter((level) => level.role.toLowerCase() === role.toLowerCase())
+  if (selected.length === 0) throw usageError(`there is no role ${role}`, `roles: ${levels.map((level) => level.role).join(', ')}`)
+  if (selected.every(({ channels }) => channels.length === 0))
+    throw usageError(`${role} has no notify in the configuration`, 'kdr contacts shows their addresses')
+  return selected.flatMap((level) => level.channels.map((by, channel) => ({ level: levels.indexOf(level), channel, role: level.role, by })))
+}
+
+const openEscalationJournal = (invocation: Invocation, { store, clock, actor }: LocalState, id: string, { cluster, cause }: PageMessage): Journal => {
+  const journal = new Journal(store.create(id), { clock, redact: invocation.terminal.redact, events: () => {}, check: () => {} })
+  const none = { options: null, rtoTargetSeconds: 0, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 0, planDigest: '' }
+  const title = cause === 'test' ? 'Test the calls to people' : 'Call people'
+  const about = { scenario: ESCALATE_RUNBOOK_ID, title, cluster, platform: 'store', identity: cluster } as const
+  journal.record({ type: 'run.started', schema: 'kdr/events/1', run: id, ...about, mode: 'interactive', actor, ...none })
+  return journal
+}
+
+interface EscalationSender {
+  readonly invocation: Invocation
+  readonly clock: LocalState['clock']
+  readonly notifier: Notifier
+  readonly journal: Journal
+}
+
+/** null: the service has accepted the message; otherwise why it was not delivered. */
+const sendPage = async (
+  { invocation, clock, notifier, journal }: EscalationSender,
+  call: EscalationCall,
+  page: PageMessage,
+  interrupt?: AbortSignal,
+): Promise<string | null> => {
+  const { terminal } = invocation
+  const { role, by } = call
+  const { cause, alert, resolves, text } = page
+  const about = { role, by, cause, ...(alert === null ? { resolves } : { alert }) }
+  journal.record({ type: 'page.begun', ...about, text })
+  const deliveries = new RetryingPageSender(clock)
+  deliveries.endWithin(DELIVERY_TIMEOUT_MS, interrupt)
+  const why = await deliveries.deliver(
+    (signal) => notifier.send(call.level, call.channel, page, signal),
+    (error) => terminal.err(...wrapText(`${role}, ${by}: kdr tries again: ${error}`, terminal.columns, '', '  ')),
+  )
+  deliveries.stop()
+  journal.record({ type: 'page.ended', ...about, delivered: why === null, why })
+  return why
+}
+
+interface EscalationCallResult extends Pick<EscalationCall, 'role' | 'by'> {
+  readonly alert: string
+  readonly delivered: boolean
+  /** Whether the alert of a test was resolved again; null: there was none to resolve. */
+  readonly resolved: boolean | null
+  readonly why: string | null
+}
+
+/** A test leaves no alert open, also after Ctrl-C. */
+const placeCall = async (sender: EscalationSender, call: EscalationCall, page: PageMessage, alert: string): Promise<EscalationCallResult> => {
+  const { signal } = sender.invocation.interruption
+  const why = await sendPage(sender, call, { ...page, alert }, signal)
+  const result = { role: call.role, by: call.by, alert, delivered: why === null, resolved: null, why }
+  if (why !== null || page.cause !== 'test' || !sender.notifier.keepsAlerts(call.level, call.channel)) return result
+  await sender.clock.sleep(TEST_ALERT_LIFETIME_MS, signal).catch(() => {})
+  const unresolved = await sendPage(sender, call, { ...page, text: 'The test is over', alert: null, resolves: [alert] })
+  return { ...result, resolved: unresolved === null, why: unresolved }
+}
+
+/** Writes the end of the run. */
+const closeEscalationJournal = (journal: Journal, id: string, results: readonly EscalationCallResult[]): ExitName => {
+  const delivered = results.filter((result) => result.delivered).length
+  const open = results.filter(({ resolved }) => resolved === false).length
+  const accepted = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
+  const exit = accepted === null ? 'failed' : 'ok'
+  const why = `${delivered} of ${plural(results.length, 'message')} delivered${open === 0 ? '' : `; ${plural(open, 'test alert')} not resolved`}`
+  const outcome = accepted === null ? 'failed' : claimGoodNews('delivered', accepted)
+  const figures = { rtoSeconds: null, rpoRecords: null }
+  journal.record({ type: 'run.finished', run: id, outcome, examined: accepted, exitCode: EXIT_CODES[exit].code, ...figures, why, hint: null })
+  journal.close()
+  return exit
+}
+
+const formatCallResult = ({ alert, delivered, resolved, why }: EscalationCallResult, style: TextStyle): string => {
+  if (!delivered) return style.red(`NOT delivered: ${why}`)
+  if (resolved === false) return style.red(`delivered, but its alert ${alert} is NOT resolved: ${why}`)
+  return style.green(resolved === true ? 'delivered, and its alert is resolved' : 'delivered')
+}
+
+const buildPage = (invocation: Invocation, { actor, clock }: LocalState, cluster: string, alert: string): PageMessage => {
+  const isTest = isFlagSet(invocation, 'test')
+  return {
+    schema: 'kdr/page/1',
+    cause: isTest ? 'test' : 'asked',
+    text: invocation.args[0]?.trim() || (isTest ? `kdr can reach you about ${cluster}` : `${actor.user} asks for help with ${cluster}`),
+    cluster,
+    run: null,
+    title: null,
+    percent: null,
+    outcome: null,
+    alert,
+    resolves: [],
+    by: `${actor.user}@${actor.host}`,
+    at: formatInstant(clock.now()),
+  }
+}
+
+/** A level without a channel must not look as if it had been called. */
+const reportUncalledRoles = ({ terminal }: Invocation, { levels }: Notifier): void => {
+  for (const { role } of levels.filter(({ channels }) => channels.length === 0))
+    terminal.err(...wrapText(`${role}: not called, the configuration has no notify for this role`, terminal.columns, '', '  '))
+}
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal } = invocation
+  const { cluster, notifier } = await requireNotifier(invocation)
+  const roleFlag = getTextOption(invocation, 'role')
+  const calls = listCalls(notifier, roleFlag)
+  const localState = await openLocalState(invocation.env)
+  const { clock } = localState
+  const id = `${formatInstant(clock.now()).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}-${ESCALATE_RUNBOOK_ID}-${clock.randomHex(3)}`
+  const levels = [...new Set(calls.map(({ level }) => level))]
+  const page = buildPage(invocation, localState, cluster ?? 'Kafka', formatAlertKey(id, 1))
+  const style = await loadTextStyle(terminal)
+  const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, words: string) =>
+    terminal.out(...wrapText(`${role}, ${by}: ${words}`, terminal.columns, '', '  '))
+  if (roleFlag === 'all') reportUncalledRoles(invocation, notifier)
+  if (isFlagSet(invocation, 'dryRun')) {
+    const unsent = { alert: null, delivered: null, resolved: null, why: null }
+    if (terminal.format === 'json')
+      terminal.json({ schema: 'kdr/escalation/1', run: null, page, calls: calls.map(({ role, by }) => ({ role, by, ...unsent })) })
+    else for (const call of calls) show(call, `would get "${page.text}"`)
+    return 'ok'
+  }
+  const journal = openEscalationJournal(invocation, localState, id, page)
+  const sender = { invocation, clock, notifier, journal }
+  const results = await Promise.all(calls.map((call) => placeCall(sender, call, page, formatAlertKey(id, levels.indexOf(call.level) + 1))))
+  const exit = closeEscalationJournal(journal, id, results)
+  if (terminal.format === 'json') terminal.json({ schema: 'kdr/escalation/1', run: id, page, calls: results })
+  else for (const result of results) show(result, formatCallResult(result, style))
+  if (results.some(({ delivered }) => !delivered)) terminal.err('kdr contacts shows their addresses and numbers.')
+  else if (page.cause === 'test') terminal.err('The services accepted the test. Ask the people whether it reached them.')
+  return exit
+}

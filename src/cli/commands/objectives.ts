@@ -1,0 +1,86 @@
+// kdr objectives: prints the targets of every scenario, and the results of runs and drills on this machine.
+import { toRpoTargets } from '../../engine/step.ts'
+import type { ExitName } from '../../errors.ts'
+import { type AchievedObjectives, computeAchievedObjectives, type RunStatistic } from '../../judgement/run-statistics.ts'
+import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
+import { plural } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { formatDurationSeconds } from '../output/run-messages.ts'
+import { formatTable, formatThousands } from '../output/text.ts'
+import { listRunSummaries, toPastRuns } from '../run/history.ts'
+import { openLocalState } from '../wiring/world.ts'
+
+interface ObjectiveRow {
+  readonly scenario: string
+  readonly title: string
+  readonly rtoTargetSeconds: number
+  /** Either this target or the next is null. */
+  readonly rpoTargetRecords: number | null
+  readonly rpoTargetSeconds: number | null
+  readonly runs: AchievedObjectives
+  readonly drills: AchievedObjectives
+}
+
+const formatRunCount = ({ runs, recovered }: AchievedObjectives, one: string): string =>
+  runs === recovered ? plural(runs, one) : `${recovered} of ${plural(runs, one)}`
+
+const formatFigures = (found: RunStatistic | null, format: (value: number) => string): readonly string[] =>
+  found === null ? ['-', '-', '-'] : [format(found.last), format(found.median), format(found.worst)]
+
+interface ObjectiveColumns {
+  readonly target: string
+  readonly figures: (achieved: AchievedObjectives) => readonly string[]
+}
+
+const formatObjectiveTable = (rows: readonly ObjectiveRow[], show: (row: ObjectiveRow) => ObjectiveColumns): readonly string[] =>
+  formatTable([
+    ['SCENARIO', 'TARGET', 'IN', 'LAST', 'MEDIAN', 'WORST'],
+    ...rows.flatMap((row) => {
+      const shown = show(row)
+      const lines = [
+        ...(row.runs.runs === 0 ? [] : [[formatRunCount(row.runs, 'run'), ...shown.figures(row.runs)]]),
+        ...(row.drills.runs === 0 ? [] : [[formatRunCount(row.drills, 'drill'), ...shown.figures(row.drills)]]),
+      ]
+      return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) => (at === 0 ? [row.scenario, shown.target, ...line] : ['', '', ...line]))
+    }),
+  ])
+
+const getRtoColumns = ({ rtoTargetSeconds }: ObjectiveRow): ObjectiveColumns => ({
+  target: formatDurationSeconds(rtoTargetSeconds),
+  figures: ({ rtoSeconds }) => formatFigures(rtoSeconds, formatDurationSeconds),
+})
+
+/** The target for losses: a number of records, or the records of a length of time. */
+const getRpoColumns = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): ObjectiveColumns =>
+  rpoTargetSeconds === null
+    ? { target: formatThousands(rpoTargetRecords ?? 0), figures: ({ rpoRecords }) => formatFigures(rpoRecords, formatThousands) }
+    : { target: formatDurationSeconds(rpoTargetSeconds), figures: ({ rpoSeconds }) => formatFigures(rpoSeconds, formatDurationSeconds) }
+
+const UNVERIFIED_RUNS_NOTE = ['', 'Only verified recoveries have figures. The other runs may have taken longer or', 'lost more: kdr runs list shows them.']
+
+export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string[] => [
+  'Recovery time (RTO)',
+  ...formatObjectiveTable(rows, getRtoColumns),
+  '',
+  'Records lost (RPO), as a number or as the time in which they were written',
+  ...formatObjectiveTable(rows, getRpoColumns),
+  ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs) ? UNVERIFIED_RUNS_NOTE : []),
+]
+
+export const run = async ({ env, globals, terminal }: Invocation): Promise<ExitName> => {
+  const all = listRunSummaries((await openLocalState(env)).store)
+  const past = all.filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster).flatMap(toPastRuns)
+  const rows = SCENARIOS_BY_RTO.map(
+    ({ id, title, objectives }): ObjectiveRow => ({
+      scenario: id,
+      title,
+      rtoTargetSeconds: objectives.rto / 1000,
+      ...toRpoTargets(objectives),
+      runs: computeAchievedObjectives(past, id, false),
+      drills: computeAchievedObjectives(past, id, true),
+    }),
+  )
+  if (terminal.format === 'json') terminal.json({ schema: 'kdr/objectives/1', scenarios: rows })
+  else for (const line of formatObjectives(rows)) terminal.out(line)
+  return 'ok'
+}

@@ -1,0 +1,237 @@
+// The scheduled jobs as Kubernetes CronJobs, with all that they need: configuration, permissions, and a volume for
+// backups in a folder. Drills are only scheduled for a cluster that may be lost: a lab of kdr, or a namespace that is
+// marked disposable.
+import type { ClusterSettings } from '../../../../config/load.ts'
+import { KdrError, usageError } from '../../../../errors.ts'
+import { shellQuote } from '../../../../model/escaping.ts'
+import type { Invocation } from '../../../invocation.ts'
+import {
+  BACKUP_SERVICE_ACCOUNT,
+  buildIndexedJobSpec,
+  buildKdrPodSettings,
+  buildKdrPodSpec,
+  DRILL_SERVICE_ACCOUNT,
+  formatCreateSecretCommand,
+  type KdrPodSettings,
+  type KubernetesManifest,
+} from '../../../jobs/job-spec.ts'
+import { chooseBackupStore } from '../../../wiring/backup-store.ts'
+import { type ChosenCluster, chooseNamedCluster, withClusterName } from '../../../wiring/cluster-names.ts'
+import { openDisposableFaults } from '../../../wiring/labs.ts'
+import { openLabLookup } from '../../../wiring/world.ts'
+import type { ScheduledJob } from './schedule.ts'
+
+export const INSTALL_LABELS = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr-readiness' }
+
+/** What backups and restores read there: where the brokers are, and the Schema Registry. In the cluster, kdr needs no port-forward. */
+export const BACKUP_ROLE_RULES = [
+  { apiGroups: [''], resources: ['namespaces', 'services', 'pods/log'], verbs: ['get'] },
+  { apiGroups: [''], resources: ['pods'], verbs: ['get', 'list'] },
+  { apiGroups: [''], resources: ['events', 'persistentvolumeclaims'], verbs: ['list'] },
+  { apiGroups: ['apps'], resources: ['statefulsets', 'deployments'], verbs: ['list'] },
+  { apiGroups: ['policy'], resources: ['poddisruptionbudgets'], verbs: ['list'] },
+  // The lock of a cluster: pods that restore a backup end when their run has no coordinator.
+  { apiGroups: ['coordination.k8s.io'], resources: ['leases'], verbs: ['get'] },
+]
+
+const buildCronJobSpec = (job: ScheduledJob, setting: KdrPodSettings): KubernetesManifest => {
+  const template = { metadata: { labels: INSTALL_LABELS }, spec: buildKdrPodSpec(job, setting, { configMap: { name: setting.account } }) }
+  return job.workers === null ? { backoffLimit: 1, template } : buildIndexedJobSpec(job.workers, template)
+}
+
+const buildCronJob = (job: ScheduledJob, setting: KdrPodSettings): KubernetesManifest => ({
+  apiVersion: 'batch/v1',
+  kind: 'CronJob',
+  metadata: { name: `kdr-${job.name}`, namespace: setting.namespace, labels: INSTALL_LABELS },
+  spec: {
+    schedule: job.at.join(' '),
+    concurrencyPolicy: 'Forbid',
+    startingDeadlineSeconds: 600,
+    successfulJobsHistoryLimit: 1,
+    failedJobsHistoryLimit: 3,
+    jobTemplate: { spec: buildCronJobSpec(job, setting) },
+  },
+})
+
+export const buildInstallConfigMap = (
+  name: string,
+  namespace: string,
+  data: Readonly<Record<string, string>>,
+  labels: Readonly<Record<string, string>> = {},
+): KubernetesManifest => ({
+  apiVersion: 'v1',
+  kind: 'ConfigMap',
+  metadata: { name, namespace, labels: { ...INSTALL_LABELS, ...labels } },
+  data,
+})
+
+/** `rbac`: the service account and its roles. */
+export const buildCronJobManifests = (
+  jobs: readonly ScheduledJob[],
+  setting: KdrPodSettings,
+  rbac: readonly KubernetesManifest[],
+): readonly KubernetesManifest[] => {
+  const { namespace, account, folder, configText } = setting
+  const claim = {
+    apiVersion: 'v1',
+    kind: 'PersistentVolumeClaim',
+    metadata: { name: folder?.claim, namespace, labels: INSTALL_LABELS },
+    spec: { accessModes: [jobs.some(({ workers }) => workers !== null) ? 'ReadWriteMany' : 'ReadWriteOnce'], resources: { requests: { storage: '100Gi' } } },
+  }
+  return [
+    ...rbac,
+    buildInstallConfigMap(account, namespace, { 'config.yaml': configText }),
+    ...(folder?.create === true ? [claim] : []),
+    ...jobs.map((job) => buildCronJob(job, setting)),
+  ]
+}
+
+export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] => {
+  const group = 'rbac.authorization.k8s.io'
+  const metadata = { name: account, namespace, labels: INSTALL_LABELS }
+  const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
+  return [
+    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
+    { apiVersion: `${group}/v1`, kind: 'Role', metadata, rules: BACKUP_ROLE_RULES },
+    { apiVersion: `${group}/v1`, kind: 'RoleBinding', metadata, roleRef: { apiGroup: group, kind: 'Role', name: account }, subjects },
+  ]
+}
+
+/** What `--in-cluster` needs there. The network policy only allows traffic, in case other policies forbid it. */
+export const buildWorkerManifests = (account: string, namespace: string): readonly KubernetesManifest[] => [
+  ...buildBackupRbac(account, namespace),
+  {
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { name: account, namespace, labels: INSTALL_LABELS },
+    // To the brokers, the Schema Registry, the API server, DNS and the store.
+    spec: { podSelector: { matchLabels: { 'app.kubernetes.io/name': 'kdr' } }, policyTypes: ['Egress'], egress: [{}] },
+  },
+]
+
+interface ScheduledDrillLab {
+  readonly name: string
+  readonly settings: ClusterSettings
+  /** Arguments of `kdr drill <scenario>`. */
+  readonly words: readonly string[]
+}
+
+/** Throws `not-disposable`, `usageError`, and what choosing a cluster throws. */
+export const resolveDisposableLab = async (invocation: Invocation, name: string): Promise<ScheduledDrillLab> => {
+  const { env, interruption } = invocation
+  const labs = await openLabLookup(env)
+  const { kind, settings } = chooseNamedCluster(withClusterName(invocation, name), labs)
+  if (kind === 'lab') return { name, settings, words: ['--cluster', name] }
+  if (settings.platform.kind !== 'kubernetes')
+    throw new KdrError(`${name} is not a lab: kdr drills only clusters that may be lost`, {
+      code: 'not-disposable',
+      exit: 'refused',
+      hint: `kdr lab up --name ${shellQuote(`${name}-lab`)} makes one`,
+    })
+  await openDisposableFaults({ ...settings.platform, cluster: name, env }, interruption.signal)
+  return { name, settings, words: ['--platform', 'kubernetes', '--cluster', name] }
+}
+
+/** A drill deletes and creates what it recovers. It may not read Secrets. */
+const DRILL_ROLE_RULES = [
+  {
+    apiGroups: ['', 'apps', 'policy', 'autoscaling', 'coordination.k8s.io'],
+    resources: [
+      ...[
+        'namespaces',
+        'pods',
+        'pods/log',
+        'pods/exec',
+        'pods/portforward',
+        'services',
+        'configmaps',
+        'events',
+        'persistentvolumeclaims',
+        'persistentvolumeclaims/status',
+      ],
+      ...['statefulsets', 'statefulsets/scale', 'deployments', 'deployments/scale', 'poddisruptionbudgets', 'horizontalpodautoscalers', 'leases'],
+    ],
+    verbs: ['get', 'list', 'create', 'update', 'patch', 'delete'],
+  },
+]
+const DRILL_CLUSTER_ROLE_RULES = [
+  { apiGroups: [''], resources: ['nodes'], verbs: ['get', 'list'] },
+  { apiGroups: [''], resources: ['persistentvolumes'], verbs: ['list', 'patch', 'delete'] },
+]
+
+/** The permissions of drills, in the namespace of the lab only; Kubernetes nodes and volumes belong to no namespace. */
+export const buildDrillRbac = (account: string, namespace: string, labels: Readonly<Record<string, string>>): readonly Readonly<Record<string, unknown>>[] => {
+  const group = 'rbac.authorization.k8s.io'
+  const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
+  const metadata = { name: account, namespace, labels }
+  const wide = { name: `${account}-${namespace}`, labels }
+  return [
+    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
+    { apiVersion: `${group}/v1`, kind: 'Role', metadata, rules: DRILL_ROLE_RULES },
+    { apiVersion: `${group}/v1`, kind: 'RoleBinding', metadata, roleRef: { apiGroup: group, kind: 'Role', name: account }, subjects },
+    { apiVersion: `${group}/v1`, kind: 'ClusterRole', metadata: wide, rules: DRILL_CLUSTER_ROLE_RULES },
+    { apiVersion: `${group}/v1`, kind: 'ClusterRoleBinding', metadata: wide, roleRef: { apiGroup: group, kind: 'ClusterRole', name: wide.name }, subjects },
+  ]
+}
+
+const labNotOnKubernetesError = (name: string): KdrError =>
+  usageError(`${name} does not run on Kubernetes, so that no CronJob can drill it`, 'name a Kubernetes cluster that is marked disposable, or add --for cron')
+
+// Where no node exporter runs, a pod serves kdr's own metrics. Prometheus finds it by the usual annotations, or as a PodMonitor.
+
+const METRICS_PORT = 9464
+const METRICS_POD_LABELS = { ...INSTALL_LABELS, 'app.kubernetes.io/component': 'metrics' }
+
+/** Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes node. */
+export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: boolean): readonly Readonly<Record<string, unknown>>[] => {
+  const metadata = { name: 'kdr-metrics', namespace: setting.namespace, labels: INSTALL_LABELS }
+  const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
+  const { containers, ...pod } = buildKdrPodSpec(
+    { args, needsCluster: true, workers: null },
+    { ...setting, folder: null },
+    { configMap: { name: setting.account } },
+  )
+  const [container] = containers
+  const serving = {
+    ...container,
+    ports: [{ name: 'metrics', containerPort: METRICS_PORT }],
+    readinessProbe: { httpGet: { path: '/metrics', port: METRICS_PORT }, periodSeconds: 10 },
+  }
+  const annotations = { 'prometheus.io/scrape': 'true', 'prometheus.io/port': String(METRICS_PORT) }
+  const template = { metadata: { labels: METRICS_POD_LABELS, annotations }, spec: { ...pod, restartPolicy: 'Always', containers: [serving] } }
+  const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec: { replicas: 1, selector: { matchLabels: METRICS_POD_LABELS }, template } }
+  const monitor = {
+    apiVersion: 'monitoring.coreos.com/v1',
+    kind: 'PodMonitor',
+    metadata,
+    spec: { selector: { matchLabels: METRICS_POD_LABELS }, podMetricsEndpoints: [{ port: 'metrics' }] },
+  }
+  return hasOperator ? [deployment, monitor] : [deployment]
+}
+
+const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
+  const command = formatCreateSecretCommand(setting)
+  return command === null ? [] : ['# First create the Secret with the credentials:', `#   ${command}`]
+}
+
+/** `notes`: what to do first. */
+export const buildKubernetesSchedule = (
+  invocation: Invocation,
+  chosen: ChosenCluster,
+  jobs: readonly ScheduledJob[],
+  lab: ScheduledDrillLab | null,
+): { readonly notes: readonly string[]; readonly documents: readonly unknown[]; readonly setting: KdrPodSettings } => {
+  const store = chooseBackupStore(invocation)
+  const own = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT)
+  const [drills, others] = [jobs.filter(({ name }) => name.startsWith('drill-')), jobs.filter(({ name }) => !name.startsWith('drill-'))]
+  const documents = [...buildCronJobManifests(others, own, buildBackupRbac(own.account, own.namespace))]
+  if (lab === null) return { notes: formatSecretNote(own), documents, setting: own }
+  if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)
+  const drilled = buildKdrPodSettings(invocation, { name: lab.name, kind: 'config', settings: lab.settings }, store, DRILL_SERVICE_ACCOUNT)
+  const setting = { ...drilled, folder: null }
+  return {
+    notes: [...new Set([...formatSecretNote(own), ...formatSecretNote(drilled)])],
+    documents: [...documents, ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace, INSTALL_LABELS))],
+    setting: own,
+  }
+}

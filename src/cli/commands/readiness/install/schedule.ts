@@ -1,0 +1,212 @@
+// What runs when: the same jobs for Kubernetes, systemd and cron. Prints them as lines of a crontab, or as a script
+// that writes systemd timers. Cron and systemd start a job with none of the operator's environment variables, so kdr
+// lists those that the jobs need.
+import { loadConfig } from '../../../../config/load.ts'
+import { usageError } from '../../../../errors.ts'
+import { shellQuote } from '../../../../model/escaping.ts'
+import { SCENARIOS_BY_RTO } from '../../../../scenarios/index.ts'
+import type { Invocation } from '../../../invocation.ts'
+import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
+import { buildConfigRequest } from '../../../wiring/cluster-names.ts'
+
+export interface ScheduledJob extends KdrPodCommand {
+  /** `backup`, `drill-single-broker`. */
+  readonly name: string
+  /** Minute, hour, day of the month, month, day of the week. */
+  readonly at: readonly [minute: string, hour: string, day: string, month: string, weekday: string]
+}
+
+/** What `kdr backup prune` keeps where the configuration has no rule. */
+const DEFAULT_RETENTION_ARGS = ['--keep-days', '30', '--keep-full', '4']
+
+interface ScheduleRequest {
+  /** The store as `kdr backup list` prints it: pruning unattended needs its name. */
+  readonly store: string
+  readonly keepsByConfiguration: boolean
+  /** `--store`, if the configuration of the jobs does not have the store. */
+  readonly storeFlags: readonly string[]
+  /** How many pods share a backup; null: one makes it. */
+  readonly workers: number | null
+  /** The arguments that make a drill use a disposable cluster; null: no drills. */
+  readonly lab: readonly string[] | null
+}
+
+const buildWorkersArgs = (workers: number | null): readonly string[] => (workers === null ? [] : ['--workers', String(workers)])
+
+/**
+ * A backup every half hour keeps each one younger than the RPO of an hour. A full one a week begins a new chain, so that old chains can go.
+ * While one command works on the store, others end with exit 8.
+ */
+export const listScheduledJobs = ({ store, keepsByConfiguration, storeFlags, workers, lab }: ScheduleRequest): readonly ScheduledJob[] => [
+  {
+    name: 'backup',
+    at: ['5,35', '*', '*', '*', '*'],
+    args: ['backup', 'create', '--incremental', ...buildWorkersArgs(workers), ...storeFlags],
+    needsCluster: true,
+    workers,
+  },
+  { name: 'backup-full', at: ['15', '1', '*', '*', '0'], args: ['backup', 'create', ...buildWorkersArgs(workers), ...storeFlags], needsCluster: true, workers },
+  {
+    name: 'verify',
+    at: ['15', '4', '*', '*', '1'],
+    args: ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags],
+    needsCluster: false,
+    workers: null,
+  },
+  {
+    name: 'prune',
+    at: ['50', '5', '*', '*', '*'],
+    args: [
+      'backup',
+      'prune',
+      ...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS),
+      '--non-interactive',
+      '--allow',
+      'delete',
+      '--confirm',
+      store,
+      ...storeFlags,
+    ],
+    needsCluster: false,
+    workers: null,
+  },
+  ...(lab === null
+    ? []
+    : SCENARIOS_BY_RTO.map(
+        ({ id }, at): ScheduledJob => ({
+          name: `drill-${id}`,
+          at: ['20', '6', String(at + 2), '*', '*'],
+          args: ['drill', id, ...lab],
+          needsCluster: true,
+          workers: null,
+        }),
+      )),
+]
+
+/** The names in every `{ env: NAME }`. */
+const findEnvReferences = (value: unknown): readonly string[] => {
+  if (typeof value !== 'object' || value === null) return []
+  return 'env' in value && typeof value.env === 'string' ? [value.env] : Object.values(value).flatMap(findEnvReferences)
+}
+
+/** Variables that the SDKs read by themselves. They count only if the operator has them set. */
+const AWS_VARIABLE_PATTERN =
+  /^AWS_(?:ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|PROFILE|(?:DEFAULT_)?REGION|ENDPOINT_URL(?:_S3)?|ROLE_ARN|WEB_IDENTITY_TOKEN_FILE)$/
+const VARIABLES_BY_PLATFORM: Readonly<Record<string, readonly string[]>> = {
+  kubernetes: ['KUBECONFIG'],
+  docker: ['DOCKER_HOST', 'DOCKER_CONTEXT'],
+  hosts: ['SSH_AUTH_SOCK'],
+}
+
+interface ScheduleEnvNeeds {
+  /** Names of the clusters that the jobs open. */
+  readonly clusters: readonly string[]
+  readonly platform: string
+  readonly usesAws: boolean
+}
+
+export const listScheduleVariables = (invocation: Invocation, { clusters, platform, usesAws }: ScheduleEnvNeeds): readonly string[] => {
+  const { settings } = loadConfig(buildConfigRequest(invocation))
+  // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
+  const own = clusters.map((name) => ({ ...settings.clusters?.[name], scramUsers: null, escalation: null }))
+  const inherited = Object.keys(invocation.env).filter(
+    (name) => (usesAws && AWS_VARIABLE_PATTERN.test(name)) || VARIABLES_BY_PLATFORM[platform]?.includes(name) === true,
+  )
+  return [...new Set([...findEnvReferences([settings.backup, own]), ...inherited.filter((name) => Boolean(invocation.env[name]))])]
+}
+
+/** Both formats end a command at the line end, whatever the quotes say. */
+const requireSingleLine = (words: readonly string[]): readonly string[] => {
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern looks for them
+  const invalid = words.find((word) => /[\u0000-\u001f\u007f]/.test(word))
+  if (invalid !== undefined) throw usageError(`${JSON.stringify(invalid)} cannot be in a schedule: it has a control character`, 'rename it')
+  return words
+}
+
+export interface HostSchedule {
+  readonly jobs: readonly ScheduledJob[]
+  /** The command line up to the arguments. */
+  readonly kdr: readonly string[]
+  /** The arguments of `kdr` that name the configuration and the cluster. */
+  readonly selector: readonly string[]
+  readonly cluster: string
+  /** Environment variables that the jobs need. kdr never prints their values. */
+  readonly variables: readonly string[]
+}
+
+const toSafeFileName = (cluster: string): string => cluster.replaceAll(/[^\w.-]/g, '_')
+
+const getEnvironmentFile = ({ cluster }: HostSchedule): string => `/etc/kdr/${toSafeFileName(cluster)}.env`
+
+/** What to do before the first job can work; null: nothing. */
+export const formatEnvironmentNote = (schedule: HostSchedule): string | null =>
+  schedule.variables.length === 0
+    ? null
+    : `the jobs fail without ${requireSingleLine(schedule.variables).join(', ')}. Put each into ${getEnvironmentFile(schedule)} as NAME='value', readable only for the user of the jobs`
+
+const formatNoteComment = (schedule: HostSchedule): readonly string[] => {
+  const note = formatEnvironmentNote(schedule)
+  return note === null ? [] : [`# kdr: ${note}`]
+}
+
+/** For `crontab -`, which takes a percent sign for a line end. */
+export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
+  const { jobs, kdr, variables } = schedule
+  const load = variables.length === 0 ? '' : `set -a; . ${getEnvironmentFile(schedule)}; `
+  const command = (args: readonly string[]) =>
+    requireSingleLine([...kdr, ...args])
+      .map(shellQuote)
+      .join(' ')
+  return [...formatNoteComment(schedule), ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}`)]
+}
+
+/** In a unit file, `%` begins a specifier and `$` a variable. */
+const quoteUnitArgument = (word: string): string => `"${word.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('%', '%%').replaceAll('$', '$$$$')}"`
+
+const WEEKDAYS = ['Sun', 'Mon', 'Tue', 'Wed', 'Thu', 'Fri', 'Sat']
+
+/** `15 4 * * 1` → `Mon *-*-* 4:15:00`. */
+const toOnCalendar = ([minute, hour, day, month, weekday]: ScheduledJob['at']): string =>
+  `${weekday === '*' ? '' : `${WEEKDAYS[Number(weekday)]} `}*-${month}-${day} ${hour}:${minute}:00`
+
+const SYSTEMD_UNIT_FOLDER = '/etc/systemd/system'
+
+const formatUnitHeredoc = (file: string, lines: readonly string[]): readonly string[] => [
+  `cat > ${SYSTEMD_UNIT_FOLDER}/${file} << 'KDR-UNIT'`,
+  ...lines,
+  'KDR-UNIT',
+]
+
+/** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
+const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule): readonly string[] => {
+  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-backup.service`]
+  const isOwn = `grep -qF -- ${shellQuote(`${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`)} ${first}`
+  return ['unit=kdr', `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-backup.service ] || { [ -e ${first} ] && ! ${isOwn}; }; then unit=${own}; fi`]
+}
+
+const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJob, user: string): readonly string[] => {
+  const head = ['[Unit]', `Description=kdr ${args.slice(0, 2).join(' ')} (${toSafeFileName(schedule.cluster)})`, '']
+  const command = requireSingleLine([...schedule.kdr, ...args]).map(quoteUnitArgument)
+  const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
+  return [
+    ...formatUnitHeredoc(`$unit-${name}.service`, [...head, '[Service]', 'Type=oneshot', `User=${user}`, ...environment, `ExecStart=${command.join(' ')}`]),
+    ...formatUnitHeredoc(`$unit-${name}.timer`, [
+      ...head,
+      '[Timer]',
+      `OnCalendar=${toOnCalendar(at)}`,
+      'Persistent=true',
+      '',
+      '[Install]',
+      'WantedBy=timers.target',
+    ]),
+  ]
+}
+
+/** A script for sh as root. */
+export const formatSystemdScript = (schedule: HostSchedule, user: string): readonly string[] => [
+  ...formatNoteComment(schedule),
+  ...formatUnitPrefixScript(schedule),
+  ...schedule.jobs.flatMap((job) => formatUnitFiles(schedule, job, user)),
+  'systemctl daemon-reload',
+  `systemctl enable --now ${schedule.jobs.map(({ name }) => `$unit-${name}.timer`).join(' ')}`,
+]

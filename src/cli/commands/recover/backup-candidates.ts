@@ -1,0 +1,278 @@
+// Lists the backups that could restore a lost cluster, and the defect of each unusable one. The listing of the store
+// shows most defects. For a backup without one, kdr also reads the manifests and tries the key. A store may have
+// backups of other clusters, too: cluster ids and broker addresses tell them apart.
+import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
+import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../../../backup/format/manifest.ts'
+import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
+import { KdrError, usageError } from '../../../errors.ts'
+import { joinTruncated } from '../../../judgement/findings.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import { type Instant, type Millis, parseInstant, plural, seconds } from '../../../units.ts'
+import { classifyLooseArchives } from '../../wiring/legacy-archives.ts'
+import type { World } from '../../wiring/world.ts'
+
+export interface BackupDefect {
+  /** `findLeftOutTopics`: the backup has only some topics. */
+  readonly kind: 'incomplete' | 'damaged' | 'wrong-key' | 'old-script' | 'partial'
+  readonly why: string
+  /** The backup of the chain that has the defect; if undefined, `why` may name it. */
+  readonly link?: string
+}
+
+export interface BackupCandidate {
+  readonly name: string
+  /** When the backup began: it has every record that was committed before. NaN if unknown. */
+  readonly at: Instant
+  /** null if the backup does not have it. */
+  readonly clusterId: string | null
+  /** The names of all backups that a restore reads, this one first. */
+  readonly links: readonly string[]
+  /** null if the whole chain is complete. */
+  readonly defect: BackupDefect | null
+}
+
+/** The time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
+const parseBackupNameTime = (name: string): Instant => {
+  const [, year, month, day, hour, minute, second] = /_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)/.exec(name) ?? []
+  return year === undefined ? Number.NaN : parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
+}
+
+const damagedDefect = (why: string): BackupDefect => ({ kind: 'damaged', why })
+
+/** The backups of its chain that exist, itself first. */
+const listChainManifests = (manifest: BackupManifest, byName: ReadonlyMap<string, BackupManifest>): readonly BackupManifest[] => {
+  const links = new Set<BackupManifest>()
+  for (let link: BackupManifest | undefined = manifest; link !== undefined && !links.has(link); link = byName.get(link.chain.parent?.name ?? ''))
+    links.add(link)
+  return [...links]
+}
+
+/** The first defect in the chain, by the backup manifests. */
+const findChainDefect = (links: readonly BackupManifest[], broken: ReadonlyMap<string, string>, missing: string | null): BackupDefect | null => {
+  if (missing !== null) return damagedDefect(missing)
+  for (const [at, link] of links.entries()) {
+    const own = at === 0
+    const why = broken.get(link.name)
+    if (why !== undefined) return damagedDefect(own ? why : `it continues ${link.name}, which is damaged: ${why}`)
+    const status = getBackupStatus(link)
+    if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
+    if (status === 'incomplete')
+      return {
+        kind: 'incomplete',
+        why: `${own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`}: kdr backup show ${shellQuote(link.name)}`,
+      }
+  }
+  return null
+}
+
+/** Newest first, without unfinished archives. Throws the store's errors. */
+export const listRebuildCandidates = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupCandidate[]> => {
+  const [{ scanBackupStore }, { findBrokenChainLink }] = await Promise.all([
+    import('../../../backup/read/catalog.ts'),
+    import('../../../backup/read/catalog.ts'),
+  ])
+  const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
+  const { legacy, own } = loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
+  const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
+  const reasons = new Map(broken.map(({ name, why }) => [name, why]))
+  const withoutManifest = (name: string, defect: BackupDefect): BackupCandidate => ({
+    name,
+    at: parseBackupNameTime(name),
+    clusterId: null,
+    links: [name],
+    defect,
+  })
+  const found: BackupCandidate[] = [
+    ...backups.map((manifest) => {
+      const links = listChainManifests(manifest, byName)
+      const defect = findChainDefect(links, reasons, findBrokenChainLink(manifest, backups))
+      return { name: manifest.name, at: parseInstant(manifest.date), clusterId: manifest.cluster_id, links: links.map(({ name }) => name), defect }
+    }),
+    ...broken.filter(({ name }) => !byName.has(name)).map(({ name, why }) => withoutManifest(name, damagedDefect(why))),
+    ...own
+      .filter(({ kind }) => kind === 'whole')
+      .map(({ name }) => withoutManifest(name, damagedDefect(`its manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again`))),
+    ...legacy.map(({ name }) =>
+      withoutManifest(name, { kind: 'old-script', why: 'an archive of the old script: text only, without headers and binary values' }),
+    ),
+  ]
+  const instant = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)
+  return found.sort((one, other) => instant(other) - instant(one) || (one.name < other.name ? 1 : -1))
+}
+
+/** The defective backup of the chain. Messages about a damaged archive begin with its name. */
+export const findDefectiveLink = ({ name, links, defect }: BackupCandidate): string =>
+  defect?.link ?? links.find((link) => defect?.why.startsWith(`${link}.`)) ?? name
+
+const DEFECT_BY_ERROR_CODE: Readonly<Record<string, BackupDefect['kind']>> = {
+  'wrong-key': 'wrong-key',
+  'archive-corrupt': 'damaged',
+  'chain-broken': 'damaged',
+  'format-unknown': 'damaged',
+}
+
+const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect | null => {
+  const topics = manifest === undefined ? [] : listTopicsLeftOutOfBackup(manifest)
+  return topics.length === 0 ? null : { kind: 'partial', why: `it leaves out ${plural(topics.length, 'topic')}: ${joinTruncated(topics)}` }
+}
+
+/**
+ * Reads only the backup's own manifest, which is quick: a store may have a small backup for every few minutes. null if the backup
+ * has every topic or cannot be read.
+ */
+export const checkForPartialBackup = async (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<BackupDefect | null> => {
+  const { loadBackupManifests } = await import('../../../backup/read/read-archive.ts')
+  try {
+    return findLeftOutTopics((await loadBackupManifests(store, name, signal)).manifest)
+  } catch (error) {
+    if (error instanceof KdrError && DEFECT_BY_ERROR_CODE[error.code] !== undefined) return null
+    throw error
+  }
+}
+
+/**
+ * Reads the manifests of the chain and one encrypted entry of each backup, because the key may have changed between two of them.
+ * Throws the store's errors.
+ */
+export const inspectCandidate = async (
+  store: BackupStoreReader,
+  candidate: BackupCandidate,
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<BackupCandidate> => {
+  const { openBackupChain } = await import('../../../backup/read/chain.ts')
+  let link: string | null = null
+  try {
+    const chain = await openBackupChain(store, candidate.name, opener, signal)
+    for (const archive of chain) {
+      link = archive.manifest.name
+      const sealed = archive.manifest.entries.filter(({ encrypted }) => encrypted).sort((one, other) => one.bytes - other.bytes)
+      const [smallest] = sealed
+      if (smallest !== undefined) await archive.entry(smallest.path, signal)
+    }
+    return { ...candidate, defect: candidate.defect ?? findLeftOutTopics(chain.at(-1)?.manifest) }
+  } catch (error) {
+    const kind = error instanceof KdrError ? DEFECT_BY_ERROR_CODE[error.code] : undefined
+    if (kind === undefined || !(error instanceof KdrError)) throw error
+    return { ...candidate, defect: { kind, why: error.message, ...(link === null ? {} : { link }) } }
+  }
+}
+
+/**
+ * The advertised addresses of the cluster's brokers at the time of the backup; null if the manifest cannot be read or does not
+ * have them.
+ */
+const readBackupBrokers = async (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<readonly string[] | null> => {
+  const { loadBackupManifests } = await import('../../../backup/read/read-archive.ts')
+  try {
+    const { kafka_brokers: brokers } = (await loadBackupManifests(store, name, signal)).manifest
+    return brokers === '' ? null : brokers.split(',')
+  } catch (error) {
+    if (error instanceof KdrError && DEFECT_BY_ERROR_CODE[error.code] !== undefined) return null
+    throw error
+  }
+}
+
+export interface BackupCriteria {
+  /** An exact name; null for the newest. */
+  readonly name: string | null
+  readonly toTime: Instant | null
+  /** The advertised addresses of this cluster's brokers. */
+  readonly endpoints: readonly string[]
+  /**
+   * The cluster that answers now, if there is one, and when its first node started. If that cluster was built after the loss, its
+   * backups have no more records than it has itself.
+   */
+  readonly answering: { readonly id: string; readonly since: Instant } | null
+  readonly now: Instant
+  /** The command that restores a named backup. */
+  readonly command: (name: string) => string
+}
+
+interface BackedUpCluster {
+  readonly id: string
+  /** Newest first, with the damaged ones: if all backups of this cluster are damaged, kdr must not take those of another. */
+  readonly backups: readonly BackupCandidate[]
+}
+
+const groupByCluster = (listed: readonly BackupCandidate[]): readonly BackedUpCluster[] => {
+  const ids = new Set(listed.flatMap(({ clusterId }) => (clusterId === null ? [] : [clusterId])))
+  return [...ids].map((id) => ({ id, backups: listed.filter(({ clusterId }) => clusterId === id) }))
+}
+
+/** The most manifests that kdr tries before a cluster's addresses count as unknown. */
+const MAX_MANIFEST_ATTEMPTS = 5
+
+/** null if kdr can read none of these manifests. */
+const readClusterAddresses = async (store: BackupStoreReader, { backups }: BackedUpCluster, signal: AbortSignal): Promise<readonly string[] | null> => {
+  const damaged = (candidate: BackupCandidate): boolean => candidate.defect?.kind === 'damaged'
+  const inOrder = [...backups.filter((each) => !damaged(each)), ...backups.filter(damaged)]
+  for (const candidate of inOrder.slice(0, MAX_MANIFEST_ATTEMPTS)) {
+    const addresses = await readBackupBrokers(store, candidate, signal)
+    if (addresses !== null) return addresses
+  }
+  return null
+}
+
+/** Whether two clusters made backups at the same time. Then they ran side by side, and neither replaced the other. */
+const haveOverlappingBackups = (clusters: readonly BackedUpCluster[]): boolean => {
+  const spans = clusters.map(({ backups }) => backups.map(({ at }) => at))
+  return spans.some((one, at) => spans.some((other, index) => index > at && Math.min(...one) <= Math.max(...other) && Math.min(...other) <= Math.max(...one)))
+}
+
+/**
+ * The lost cluster, with its earlier ids if it was rebuilt before. The cluster that answers now is the lost one only if it made
+ * backups before its nodes were started. null if kdr cannot tell.
+ */
+const findLostClusters = (ours: readonly BackedUpCluster[], { answering }: BackupCriteria): readonly BackedUpCluster[] | null => {
+  const built = ours.find(({ id }) => id === answering?.id)
+  const others = ours.filter((each) => each !== built)
+  if (built === undefined || answering === null) return others.length === 0 || haveOverlappingBackups(others) ? null : others
+  const isOlder = built.backups.some(({ at }) => at < answering.since)
+  if (isOlder) return others.length === 0 ? [built] : null
+  return others.length === 0 || haveOverlappingBackups(others) ? null : others
+}
+
+const severalClustersError = (clusters: readonly BackedUpCluster[], where: string, { command, endpoints }: BackupCriteria): KdrError => {
+  const newest = clusters.flatMap(({ backups }) => backups.slice(0, 1)).slice(0, 3)
+  const what =
+    clusters.length === 1
+      ? `the backups in ${where} come from a cluster with other broker addresses than ${joinTruncated([...new Set(endpoints)])}`
+      : `${where} has backups of ${clusters.length} clusters, and kdr cannot tell by the broker addresses which of them is this one`
+  return usageError(
+    what,
+    `kdr backup show NAME prints the brokers of a backup; then name a backup: ${newest.map(({ name }) => command(name)).join(', or ')}`,
+    'several-clusters',
+  )
+}
+
+/** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
+export const filterOwnBackups = async (
+  store: BackupStoreReader,
+  listed: readonly BackupCandidate[],
+  criteria: BackupCriteria,
+  signal: AbortSignal,
+): Promise<readonly BackupCandidate[]> => {
+  const clusters = groupByCluster(listed)
+  // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
+  if (clusters.every(({ id }) => id === criteria.answering?.id)) return listed
+  const ours: BackedUpCluster[] = []
+  for (const cluster of clusters) {
+    const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
+    // Backups without addresses may be of this cluster, so kdr must not silently leave them out.
+    if (addresses === null || addresses.some((address) => criteria.endpoints.includes(address))) ours.push(cluster)
+  }
+  const lost = findLostClusters(ours, criteria)
+  if (lost === null) throw severalClustersError(clusters, store.location, criteria)
+  return listed.filter(({ clusterId }) => clusterId === null || lost.some(({ id }) => id === clusterId))
+}
+
+const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
+
+/** The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run. */
+export const listOwnBrokerAddresses = async ({ ports, settings, endpoints }: World, signal: AbortSignal): Promise<readonly string[]> => {
+  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
+  signal.throwIfAborted()
+  return [...settings.bootstrap, ...endpoints, ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : []))]
+}

@@ -1,0 +1,299 @@
+// Chooses the backup to restore a lost cluster from, before the run begins. If the newest backup cannot be used, kdr
+// does not silently take an older one. It lists the others with the loss of each, and prints the command for the next
+// best. It does the same if a backup proves unreadable during the restore.
+import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
+import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
+import { type ExitName, KdrError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import { formatDuration, type Millis, seconds } from '../../../units.ts'
+import { getNumberOption, type Invocation } from '../../invocation.ts'
+import { type ChosenStore, chooseBackupStore, chooseStoreAt, loadDecryptionKeys, openBackupStore } from '../../wiring/backup-store.ts'
+import type { World } from '../../wiring/world.ts'
+import {
+  type BackupCandidate,
+  type BackupCriteria,
+  type BackupDefect,
+  checkForPartialBackup,
+  filterOwnBackups,
+  findDefectiveLink,
+  inspectCandidate,
+  listOwnBrokerAddresses,
+  listRebuildCandidates,
+} from './backup-candidates.ts'
+
+/** A lost cluster gives no answer. */
+const CLUSTER_ID_TIMEOUT_MS: Millis = seconds(5)
+
+/** `by` turns a backup's name into the value of `--backup`, which includes the store if it is not the configured one. */
+const createRecoverCommandFormatter =
+  (world: Pick<World, 'name'>, by: (name: string) => string) =>
+  (name: string): string =>
+    `kdr recover complete-loss --cluster ${shellQuote(world.name)} --backup ${shellQuote(by(name))}`
+
+/** null if there is no store and the operator asked for no backup. Throws `no-store`. */
+export const findRebuildStore = (invocation: Invocation, given: string | undefined): ChosenStore | null => {
+  try {
+    return chooseBackupStore(invocation, given)
+  } catch (error) {
+    if (given === undefined && error instanceof KdrError && error.code === 'no-store') return null
+    throw error
+  }
+}
+
+const findAnsweringCluster = async ({ kafka, platform, clock }: World['ports'], signal: AbortSignal): Promise<BackupCriteria['answering']> => {
+  const metadata = await kafka.metadata(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => null)
+  signal.throwIfAborted()
+  if (metadata === null || metadata.clusterId === null) return null
+  const nodes = await platform.members(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => [])
+  signal.throwIfAborted()
+  const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+  const starts = brokers.flatMap(({ startedAt }) => (startedAt.known && startedAt.value !== null ? [startedAt.value] : []))
+  return { id: metadata.clusterId, since: Math.min(clock.now(), ...starts) }
+}
+
+export const buildBackupCriteria = async (
+  invocation: Invocation,
+  world: World,
+  chosen: ChosenStore,
+  name: string | null,
+  lost: boolean,
+): Promise<BackupCriteria> => {
+  const { ports, name: cluster } = world
+  const { signal } = invocation.interruption
+  // A cluster that is not lost, as in a rehearsal, needs no comparison: the newest backup is its own.
+  const answering = lost ? await findAnsweringCluster(ports, signal) : null
+  const isConfigured = findRebuildStore({ ...invocation, options: {} }, undefined)?.where === chosen.where
+  return {
+    name,
+    toTime: getNumberOption(invocation, 'toTime'),
+    endpoints: await listOwnBrokerAddresses(world, signal),
+    answering,
+    now: ports.clock.now(),
+    command: createRecoverCommandFormatter({ name: cluster }, (backup) => (isConfigured ? backup : `${chosen.where}/${backup}`)),
+  }
+}
+
+interface BackupChoice {
+  /** null if there is none. */
+  readonly taken: BackupCandidate | null
+  /** Newest first, with the chosen one. */
+  readonly all: readonly BackupCandidate[]
+}
+
+/** The search ends after this many unusable chains: a wrong key would fit none of thousands. */
+const MAX_UNUSABLE_CHAINS = 12
+
+/** The search ends after this many backups of some topics only: kdr must read the manifest of each. */
+const MAX_PARTIAL_BACKUPS = 500
+
+interface BackupSearchResult extends BackupChoice {
+  /** The first unchecked backup if the search ended early, else null. */
+  readonly next: BackupCandidate | null
+}
+
+/** The defect that a backup inherits from an earlier backup of its chain. */
+const findInheritedDefect = ({ name, links }: BackupCandidate, bad: ReadonlyMap<string, BackupDefect>): BackupDefect | null => {
+  const link = links.find((each) => bad.has(each))
+  const fault = link === undefined ? undefined : bad.get(link)
+  if (link === undefined || fault === undefined) return null
+  return { kind: fault.kind, why: link === name ? fault.why : `it continues ${link}: ${fault.why}`, link }
+}
+
+/**
+ * The newest backup that is good and has every topic. The newer ones come back with their defects. Counts chains, not single backups, so that one long broken
+ * chain does not end the search.
+ */
+const findNewestUsableBackup = async (
+  store: BackupStoreReader,
+  all: readonly BackupCandidate[],
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<BackupSearchResult> => {
+  const seen: BackupCandidate[] = []
+  const bad = new Map<string, BackupDefect>()
+  const chains = new Set<string | undefined>()
+  let partials = 0
+  for (const candidate of all) {
+    const knownDefect = candidate.defect ?? findInheritedDefect(candidate, bad)
+    const chain = candidate.links.at(-1)
+    if (knownDefect === null && (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain))))
+      return { taken: null, all: [...seen, ...all.slice(seen.length)], next: candidate }
+    const defect = knownDefect ?? (await checkForPartialBackup(store, candidate, signal))
+    const inspected = defect === null ? await inspectCandidate(store, candidate, opener, signal) : { ...candidate, defect }
+    seen.push(inspected)
+    if (inspected.defect === null) return { taken: inspected, all: [...seen, ...all.slice(seen.length)], next: null }
+    if (knownDefect !== null) continue
+    if (inspected.defect.kind === 'partial') partials += 1
+    else {
+      bad.set(findDefectiveLink(inspected), inspected.defect)
+      chains.add(chain)
+    }
+  }
+  return { taken: null, all: seen, next: null }
+}
+
+const EXIT_BY_DEFECT: Readonly<Record<BackupDefect['kind'], ExitName>> = {
+  incomplete: 'backupIncomplete',
+  partial: 'backupIncomplete',
+  damaged: 'corrupt',
+  'wrong-key': 'wrongKey',
+  'old-script': 'refused',
+}
+
+/** kdr can restore a part of a backup with one of these defects, if the operator names the backup. */
+const RESTORABLE_DEFECTS: readonly BackupDefect['kind'][] = ['incomplete', 'partial', 'old-script']
+
+/** The records of at most this time would be lost: those written since the backup began, or since the time to restore to. */
+export const computeBackupLossWindow = ({ at }: Pick<BackupCandidate, 'at'>, { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>): Millis =>
+  Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at))
+
+const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string =>
+  unchecked === null
+    ? 'there is no complete backup'
+    : `none of the newest ${all.indexOf(unchecked)} can be used; kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
+
+/**
+ * Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr prints with
+ * it.
+ */
+export class UnusableBackupError extends KdrError {
+  readonly all: readonly BackupCandidate[]
+
+  constructor(named: BackupCandidate & { readonly defect: BackupDefect }, { taken: best, all, next: unchecked }: BackupSearchResult, criteria: BackupCriteria) {
+    const what = criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
+    const next =
+      best === null
+        ? describeNoUsableBackup(all, unchecked)
+        : `the next best is ${best.name}; it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
+    const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)
+    const commands = [
+      ...(best === null ? [] : [criteria.command(best.name)]),
+      ...(unchecked === null ? [] : [`to check ${unchecked.name}: ${criteria.command(unchecked.name)}`]),
+      ...(isRestorable ? [`to use ${named.name} despite that: ${criteria.command(named.name)}`] : []),
+    ]
+    super(`${what}: ${named.defect.why}; ${next}`, {
+      code: 'backup-not-usable',
+      exit: EXIT_BY_DEFECT[named.defect.kind],
+      hint: commands.length === 0 ? 'repair the backup, or set backup.store in the configuration to another store' : commands.join('; '),
+    })
+    this.all = all
+  }
+}
+
+const hasDefect = (candidate: BackupCandidate): candidate is BackupCandidate & { readonly defect: BackupDefect } => candidate.defect !== null
+
+/** Throws `backup-not-usable` (the defect decides the exit), `several-clusters` (exit 2), `no-such-backup` (exit 23), and the store's errors. */
+export const chooseRebuildBackup = async (
+  store: BackupStoreReader,
+  criteria: BackupCriteria,
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<BackupChoice> => {
+  const listed = await listRebuildCandidates(store, signal)
+  if (criteria.name !== null) return chooseNamedBackup(store, listed, criteria.name, criteria, opener, signal)
+  const found = await findNewestUsableBackup(store, await filterOwnBackups(store, listed, criteria, signal), opener, signal)
+  const { taken, all } = found
+  const newer = taken === null ? all : all.slice(0, all.indexOf(taken))
+  // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups of some topics only are skipped unless
+  // there is nothing else; the table shows them.
+  const defective = newer.filter(hasDefect)
+  const whole = defective.filter(({ defect }) => defect.kind !== 'partial')
+  const better =
+    taken === null
+      ? (whole[0] ?? defective[0])
+      : whole.find((candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(taken, criteria)))
+  if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
+  return { taken, all }
+}
+
+/** The backup that the operator names, even if it is incomplete. Throws if it is damaged or the key does not fit. */
+const chooseNamedBackup = async (
+  store: BackupStoreReader,
+  listed: readonly BackupCandidate[],
+  name: string,
+  criteria: BackupCriteria,
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<BackupChoice> => {
+  const found = listed.find((candidate) => candidate.name === name)
+  if (found === undefined)
+    throw new KdrError(`there is no backup ${name} in ${store.location}`, {
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+      hint: `kdr backup list --store ${shellQuote(store.location)}`,
+    })
+  const isReadable = found.defect === null || found.defect.kind === 'incomplete'
+  const inspected = isReadable ? await inspectCandidate(store, found, opener, signal) : found
+  if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
+    throw await buildUnusableBackupError(store, listed, inspected, criteria, opener, signal)
+  return { taken: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
+}
+
+/**
+ * For a damaged backup without a cluster id: finds the cluster's backups by its broker addresses, or none if they do not decide.
+ */
+const tryFilterOwnBackups = async (
+  store: BackupStoreReader,
+  listed: readonly BackupCandidate[],
+  criteria: BackupCriteria,
+  signal: AbortSignal,
+): Promise<readonly BackupCandidate[]> => {
+  try {
+    return await filterOwnBackups(store, listed, criteria, signal)
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'several-clusters') return []
+    throw error
+  }
+}
+
+/** The error for a bad backup, with the next best one: of the same cluster, and without the damaged link in its chain. */
+const buildUnusableBackupError = async (
+  store: BackupStoreReader,
+  listed: readonly BackupCandidate[],
+  bad: BackupCandidate & { readonly defect: BackupDefect },
+  criteria: BackupCriteria,
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<UnusableBackupError> => {
+  const culprit = findDefectiveLink(bad)
+  const same =
+    bad.clusterId === null ? await tryFilterOwnBackups(store, listed, criteria, signal) : listed.filter(({ clusterId }) => clusterId === bad.clusterId)
+  const others = same.filter(({ links }) => !links.includes(culprit))
+  const found = await findNewestUsableBackup(store, others, opener, signal)
+  return new UnusableBackupError(bad, { ...found, all: [bad, ...found.all] }, criteria)
+}
+
+/** The error for a backup that a run could not read to the end, with the next best backup. */
+const explainReadFailure = async (
+  store: BackupStoreReader,
+  error: KdrError,
+  criteria: BackupCriteria,
+  opener: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<KdrError> => {
+  const listed = await listRebuildCandidates(store, signal)
+  const found = listed.find(({ name }) => name === criteria.name)
+  if (found === undefined) return error
+  const kind = error.exit === 'wrongKey' ? 'wrong-key' : 'damaged'
+  return buildUnusableBackupError(store, listed, { ...found, defect: { kind, why: error.message } }, criteria, opener, signal)
+}
+
+/** Opens archives. The error for a damaged backup or a wrong key names the next best backup. */
+export const withNextBestBackupHint = (source: ArchiveSource, invocation: Invocation, world: World, backup: RestoreOptions): ArchiveSource => ({
+  open: async (name, progress, signal) => {
+    try {
+      return await source.open(name, progress, signal)
+    } catch (error) {
+      if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
+      const chosen = chooseStoreAt(invocation, backup.store)
+      const store = await openBackupStore(chosen, { create: false })
+      try {
+        const criteria = { ...(await buildBackupCriteria(invocation, world, chosen, name, true)), toTime: backup.toTime }
+        throw await explainReadFailure(store, error, criteria, await loadDecryptionKeys(chosen), signal)
+      } finally {
+        await store.close()
+      }
+    }
+  },
+})

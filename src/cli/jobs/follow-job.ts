@@ -1,0 +1,245 @@
+// Follows a Job to the result of its workers, and removes it. A worker's log has lines of text for people, and lines
+// of JSON, as kdr prints them with --output ndjson. After Ctrl-C, the operator decides whether the Job continues
+// without kdr.
+import process from 'node:process'
+import type { Gate } from '../../engine/events.ts'
+import { EXIT_CODES, type ExitName, errorMessage, KdrError } from '../../errors.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
+import type { JobRunner, WorkerEvent } from '../../ports/workers.ts'
+import { type Millis, minutes } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { loadTextStyle, wrapText } from '../output/text.ts'
+import { createPrompter } from '../run/approval.ts'
+import type { ChosenStore } from '../wiring/backup-store.ts'
+
+export interface JobTask<T> {
+  /** The command without kdr and its flags, as `backup`, `create`. */
+  readonly words: readonly string[]
+  /** The arguments of each worker. They need `--output ndjson`: kdr follows the workers by those lines. */
+  readonly args: readonly string[]
+  readonly workers: number
+  readonly store: ChosenStore
+  /** Whether the workers connect to the cluster, not only to the store. */
+  readonly needsCluster: boolean
+  /** Takes each JSON line of a worker, and returns the result of the whole once a line has it. */
+  onMessage(message: WorkerMessage, worker: number): T | null
+  /** Shows a line that stays. */
+  note(text: string): void
+  /** Erases the progress line, before a question. */
+  clearProgress(): void
+  /** What becomes of the work if the Job is deleted half-way, as a sentence. */
+  readonly deleteWarning: string
+  /** Called when the Job is gone and has no result. Returns what it has cleaned up, as a sentence, or ''. */
+  cleanUp(): Promise<string>
+}
+
+export type WorkerMessage = Readonly<Record<string, unknown>>
+
+/** null: the line is text for people. */
+const parseWorkerMessage = (line: string): WorkerMessage | null => {
+  if (!line.startsWith('{')) return null
+  try {
+    const value: unknown = JSON.parse(line)
+    return typeof value === 'object' && value !== null ? (value as WorkerMessage) : null
+  } catch {
+    return null
+  }
+}
+
+const toExitName = (code: unknown): ExitName => (Object.keys(EXIT_CODES) as ExitName[]).find((exit) => EXIT_CODES[exit].code === code) ?? 'failed'
+
+/** The error with which a worker ended, as if this process had thrown it; null: the message is no error. */
+const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessage): KdrError | null =>
+  schema === 'kdr/error/1'
+    ? new KdrError(String(message), { code: String(code), exit: toExitName(exitCode), ...(typeof hint === 'string' ? { hint } : {}) })
+    : null
+
+/** The last lines of the workers' logs, for an error that nothing else explains. */
+const LOG_TAIL_LINES = 5
+/** The Job is gone, or its state is unknown: then kdr removes nothing. */
+export const KEEP_JOB_ERROR_CODES: ReadonlySet<string> = new Set(['outcome-unknown', 'job-gone'])
+
+/** For any error that does not give the state of the Job: its workers may have run for hours. */
+const jobStateUnknownError = (job: string, followCommand: string, error: unknown): KdrError =>
+  new KdrError(`kdr can no longer follow Job ${job}: ${errorMessage(error)}; the Job goes on without kdr`, {
+    code: 'outcome-unknown',
+    exit: 'unknown',
+    hint: followCommand,
+    cause: error,
+  })
+
+/**
+ * Resolves with the result; else throws the error of a worker, or what Kubernetes says of the Job. Throws `outcome-unknown` if kdr cannot see the Job any
+ * longer.
+ */
+export const followJobToResult = async <T>(
+  jobs: Pick<JobRunner, 'follow'>,
+  job: string,
+  task: Pick<JobTask<T>, 'onMessage' | 'note'>,
+  followCommand: string,
+  signal: AbortSignal,
+): Promise<T> => {
+  const hasResult = new AbortController()
+  const logLines: string[] = []
+  let result: T | null = null
+  let workerError: { readonly worker: number; readonly thrown: KdrError } | null = null
+  const onNews = (news: WorkerEvent): void => {
+    if (news.type === 'note') {
+      // The Job continues, so the earlier error was not final.
+      if (workerError !== null) task.note(`worker ${workerError.worker}: ${workerError.thrown.message}`)
+      workerError = null
+      task.note(news.text)
+      return
+    }
+    const message = parseWorkerMessage(news.text)
+    if (message === null) logLines.push(news.text)
+    const failure = message === null ? null : parseWorkerError(message)
+    if (failure !== null) workerError = { worker: news.worker, thrown: failure }
+    else if (message !== null) result ??= task.onMessage(message, news.worker)
+    if (result !== null) hasResult.abort()
+  }
+  const end = await jobs.follow(job, onNews, AbortSignal.any([signal, hasResult.signal])).catch((failure: unknown) => {
+    if (result !== null) return null
+    // `refused`: the Job cannot begin.
+    if (signal.aborted || (failure instanceof KdrError && (failure.exit === 'refused' || KEEP_JOB_ERROR_CODES.has(failure.code)))) throw failure
+    throw jobStateUnknownError(job, followCommand, failure)
+  })
+  if (result !== null) return result
+  const last = workerError as { readonly thrown: KdrError } | null
+  if (last !== null) throw last.thrown
+  throw new KdrError(`Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`, {
+    code: 'no-result',
+    exit: end?.complete === true ? 'unknown' : 'failed',
+    lines: [`Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`, ...logLines.slice(-LOG_TAIL_LINES)],
+  })
+}
+
+// With --take-over, another kdr may continue a run and its Jobs. The lock of the cluster says which kdr is the coordinator, and every kdr sees it. Only the
+// coordinator starts and removes the Jobs.
+
+const RUN_TAKEN_CODE = 'run-taken'
+
+export const isRunTakenOver = (error: unknown): boolean => error instanceof KdrError && error.code === RUN_TAKEN_CODE
+
+interface AcquiredRunLock {
+  readonly target: TargetIdentity
+  readonly holder: LockHolder
+}
+
+/** The lock of the run. It can tell whether this kdr is still the coordinator, also after the run has released it. */
+export class CoordinatorLock implements RunLock {
+  readonly #lock: RunLock
+  #held: AcquiredRunLock | null = null
+  /** The lock holder at the end of the run, or the error of reading it; null: the run has not ended. */
+  #atEnd: Promise<LockHolder | null> | null = null
+
+  constructor(lock: RunLock) {
+    this.#lock = lock
+  }
+
+  get covers(): string {
+    return this.#lock.covers
+  }
+
+  inspect(target: TargetIdentity): ReturnType<RunLock['inspect']> {
+    return this.#lock.inspect(target)
+  }
+
+  async acquire(target: TargetIdentity, run: string, takeOver: string | null): Promise<HeldLock> {
+    const lock = await this.#lock.acquire(target, run, takeOver)
+    const held = { target, holder: lock.holder }
+    this.#held = held
+    this.#atEnd = null
+    const release = async (): Promise<void> => {
+      this.#atEnd = this.#now(held)
+      // `assertCoordinator` throws this error later.
+      await this.#atEnd.catch(() => {})
+      await lock.release()
+    }
+    return { holder: lock.holder, check: () => lock.check(), release }
+  }
+
+  async #now({ target }: AcquiredRunLock): Promise<LockHolder | null> {
+    return (await this.#lock.inspect(target))?.holder ?? null
+  }
+
+  /** Throws `run-taken` if this kdr is no longer the coordinator, and the errors of reading the lock. */
+  async assertCoordinator(): Promise<void> {
+    if (this.#held === null) return
+    const { fence, run } = this.#held.holder
+    const now = await this.#now(this.#held)
+    const isNext = now !== null && now.run === run && now.fence !== fence
+    const last = this.#atEnd === null ? now : await this.#atEnd
+    if (last?.fence === fence && !isNext) return
+    throw new KdrError(isNext ? `${now.user}@${now.host} leads run ${run} now` : `this kdr no longer leads run ${run}`, {
+      code: RUN_TAKEN_CODE,
+      exit: 'locked',
+    })
+  }
+
+  /** Wraps `jobs`, so that this kdr starts and removes Jobs only while it is the coordinator. */
+  guard(jobs: JobRunner): JobRunner {
+    return {
+      ...jobs,
+      start: async (manifest, signal) => {
+        await this.assertCoordinator()
+        await jobs.start(manifest, signal)
+      },
+      remove: async (job, signal) => {
+        await this.assertCoordinator()
+        await jobs.remove(job, signal)
+      },
+    }
+  }
+}
+
+const JOB_REMOVAL_TIMEOUT_MS: Millis = minutes(2)
+
+/** False: the Job is still there, and kdr has printed why. */
+export const tryRemoveJob = async (jobs: JobRunner, job: string, task: Pick<JobTask<unknown>, 'note'>): Promise<boolean> => {
+  try {
+    await jobs.remove(job, AbortSignal.timeout(JOB_REMOVAL_TIMEOUT_MS))
+    return true
+  } catch (error) {
+    const reason = errorMessage(error)
+    task.note(isRunTakenOver(error) ? `Job ${job} stays: ${reason}` : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`)
+    return false
+  }
+}
+
+const buildDeleteJobGate = (job: string, remove: string, loses: string): Gate => ({
+  effect: 'stop',
+  ask: 'yes',
+  challenge: 'y',
+  text: [`Delete Job ${job}? ${loses} Enter keeps the Job: it finishes without kdr.`],
+  flags: [],
+  commands: [remove],
+})
+
+/** After Ctrl-C or SIGTERM: the operator at a terminal decides; without one, the Job goes on. Returns whether it is deleted. */
+export const detachOrDeleteJob = async (
+  invocation: Invocation,
+  jobs: JobRunner,
+  job: string,
+  task: Pick<JobTask<unknown>, 'clearProgress' | 'deleteWarning' | 'cleanUp'>,
+  followCommand: string,
+  host: NodeJS.Process = process,
+): Promise<boolean> => {
+  const { terminal, interruption } = invocation
+  task.clearProgress()
+  const print = (text: string): void => terminal.err(...wrapText(text, terminal.columns, '', '  '))
+  print(`Job ${job} goes on in the cluster.`)
+  terminal.err(`  follow it: ${followCommand}`, `  delete it: ${jobs.commands.remove(job)}`)
+  if (!terminal.interactive || interruption.cause() !== 'SIGINT') return false
+  const prompter = createPrompter({ terminal, style: await loadTextStyle(terminal), interruption, clearProgress: () => {}, host })
+  const answer = await prompter.approver.ask(buildDeleteJobGate(job, jobs.commands.remove(job), task.deleteWarning), new AbortController().signal)
+  if (!answer.approved) {
+    print(`Job ${job} goes on.`)
+    return false
+  }
+  if (!(await tryRemoveJob(jobs, job, { note: print }))) return false
+  interruption.setBackgroundWork(null)
+  print(`Job ${job} is deleted. ${await task.cleanUp()}`.trim())
+  return true
+}

@@ -1,0 +1,306 @@
+// The specification of a Kubernetes Job that runs one kdr command, for --in-cluster and for CronJobs: its flags, its
+// configuration, its pod, and the environment from which a worker reads its number.
+//
+// The pod's configuration is made from the operator's own: without the kubeconfig, and with every file and secret in
+// one Kubernetes Secret. kdr prints how to create that Secret, and never its content.
+import { createRequire } from 'node:module'
+import { basename } from 'node:path'
+import type { BackupWorker } from '../../backup/shards/worker.ts'
+import { getConfigBaseDir, loadConfig, type PlatformSettings } from '../../config/load.ts'
+import { resolveConfigPath } from '../../config/references.ts'
+import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../invocation.ts'
+import type { ChosenStore } from '../wiring/backup-store.ts'
+import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
+
+const IN_CLUSTER_ONLY_FLAGS = ['image', 'secret', 'claim', 'follow', 'workers']
+
+/** Throws `usageError` for flags that mean nothing without --in-cluster, except those in `allowedAlone`. */
+export const isInClusterRequested = (invocation: Invocation, allowedAlone: readonly string[] = []): boolean => {
+  if (isFlagSet(invocation, 'inCluster')) return true
+  const stray = IN_CLUSTER_ONLY_FLAGS.find((name) => invocation.options[name] !== undefined && !allowedAlone.includes(name))
+  if (stray !== undefined) throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
+  return false
+}
+
+const require = createRequire(import.meta.url)
+
+/** Long lines stay whole, and a text is quoted where YAML 1.2 or kubectl would read something else: `no`, `1_000`. Loads the library, which is large. */
+export const formatYamlDocuments = (documents: readonly unknown[]): string => {
+  const { stringify } = require('yaml') as typeof import('yaml')
+  return documents.map((document) => stringify(document, { compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false })).join('---\n')
+}
+
+type ConfigValue = unknown
+type ConfigSection = Readonly<Record<string, ConfigValue>>
+
+const isConfigSection = (value: ConfigValue): value is ConfigSection => typeof value === 'object' && value !== null && !Array.isArray(value)
+
+interface PodConfig {
+  /** For config.yaml. */
+  readonly settings: ConfigSection
+  /** Variables that come from the Secret. */
+  readonly variables: readonly string[]
+  /** Options of `kubectl create secret generic`; empty: no Secret is needed. */
+  readonly options: readonly string[]
+}
+
+/** Keys of a Secret: letters, digits, dots, dashes, underscores. */
+const chooseSecretKey = (path: string, taken: ReadonlyMap<string, string>): string => {
+  const plain =
+    basename(path)
+      .replaceAll(/[^-.\w]/g, '_')
+      .replace(/^\.+/, '_') || 'file'
+  for (let count = 1; ; count += 1) {
+    const key = count === 1 ? plain : `${count}-${plain}`
+    if (!taken.has(key) || taken.get(key) === path) return key
+  }
+}
+
+/** Sections of the configuration that a backup needs. */
+const POD_CONFIG_SECTIONS = ['kafka', 'zookeeper', 'connect', 'schemaRegistry', 'backup'] as const
+const PEM_FILE_KEYS: ReadonlySet<string> = new Set(['ca', 'cert', 'key'])
+
+/** `base` and `home` resolve the relative paths in `cluster`. */
+export const buildPodConfig = (
+  name: string,
+  cluster: ConfigSection,
+  { platform, backup, base, home }: { readonly platform: ConfigSection; readonly backup: ConfigSection; readonly base: string; readonly home: string | null },
+): PodConfig => {
+  const files = new Map<string, string>()
+  const variables = new Set<string>()
+  const moveToSecret = (file: string): string => {
+    const path = resolveConfigPath(file, base, home)
+    const key = chooseSecretKey(path, files)
+    files.set(key, path)
+    return key
+  }
+  const copy = (value: ConfigValue, key: string): ConfigValue => {
+    if (typeof value === 'string') return PEM_FILE_KEYS.has(key) ? moveToSecret(value) : value
+    if (Array.isArray(value)) return value.map((each) => copy(each, ''))
+    if (!isConfigSection(value)) return value
+    if (typeof value['file'] === 'string' && Object.keys(value).length === 1) return { file: moveToSecret(value['file']) }
+    if (typeof value['env'] === 'string' && Object.keys(value).length === 1) variables.add(value['env'])
+    return Object.fromEntries(Object.entries(value).map(([inner, each]) => [inner, copy(each, inner)]))
+  }
+  const sections: ConfigSection = { ...cluster, backup }
+  const own = Object.fromEntries(POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])))
+  return {
+    settings: { clusters: { [name]: { platform, ...own } } },
+    variables: [...variables],
+    options: [
+      // A shell ignores the empty quotes. Without them, kdr would hide what follows a name such as kafka-password.
+      ...Array.from(files, ([key, path]) => `--from-file=${key}""=${shellQuote(path)}`),
+      ...Array.from(variables, (variable) => `--from-literal=${variable}""="$${variable}"`),
+    ],
+  }
+}
+
+export type KubernetesManifest = Readonly<Record<string, unknown>>
+
+export interface KdrPodSettings {
+  readonly namespace: string
+  /** The service account of pods that read the cluster, and the name of their configuration. */
+  readonly account: string
+  readonly image: string
+  readonly secret: string
+  readonly config: PodConfig
+  /** config.yaml as text. */
+  readonly configText: string
+  readonly cluster: string
+  /** A folder as store, and the claim that has it; null: a bucket. */
+  readonly folder: { readonly path: string; readonly claim: string; readonly create: boolean } | null
+}
+
+export interface KdrPodCommand {
+  /** Arguments after kdr. */
+  readonly args: readonly string[]
+  /** Whether the command connects to the cluster, not only to the store. */
+  readonly needsCluster: boolean
+  /** How many pods share the work; null: the command runs in one pod. */
+  readonly workers: number | null
+}
+
+const KDR_CONTAINER_NAME = 'kdr'
+export const KDR_POD_RESOURCES = { requests: { cpu: '100m', memory: '384Mi' }, limits: { memory: '1Gi' } }
+
+/** A service account with an IAM role needs none of them. */
+const AWS_CREDENTIAL_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
+
+/** No operator waits for the first survey of a worker, and many workers may begin at once. */
+const WORKER_TIMEOUT_ARGS = ['--timeout', '2m']
+
+/** The Job that a worker belongs to. Every Job has another UID, also one that a CronJob starts again. */
+const JOB_UID_VARIABLE = { name: 'KDR_JOB', valueFrom: { fieldRef: { fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']" } } }
+
+/** From Kubernetes 1.35 on, a pod has the zone of its Kubernetes node as a label; else this is empty. */
+const RACK_VARIABLE = { name: 'KDR_RACK', valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
+
+/** `config`: where config.yaml comes from, as a source of a projected volume. */
+export const buildKdrPodSpec = (
+  { args, needsCluster, workers }: KdrPodCommand,
+  { account, image, secret, config: own, cluster, folder }: KdrPodSettings,
+  config: KubernetesManifest,
+) => ({
+  // The account may also be what lets the pod into the bucket, by a role of the cloud provider.
+  serviceAccountName: account,
+  automountServiceAccountToken: needsCluster,
+  restartPolicy: 'Never',
+  enableServiceLinks: false,
+  securityContext: { runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: { type: 'RuntimeDefault' } },
+  containers: [
+    {
+      name: KDR_CONTAINER_NAME,
+      image,
+      args: ['--cluster', cluster, ...(workers !== null && needsCluster ? WORKER_TIMEOUT_ARGS : []), ...args],
+      env: [
+        { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
+        { name: 'XDG_STATE_HOME', value: '/state' },
+        ...(workers === null ? [] : needsCluster ? [JOB_UID_VARIABLE, RACK_VARIABLE] : [JOB_UID_VARIABLE]),
+        ...[...new Set([...own.variables, ...(folder === null ? AWS_CREDENTIAL_VARIABLES : [])])].map((name) => ({
+          name,
+          valueFrom: { secretKeyRef: { name: secret, key: name, optional: !own.variables.includes(name) } },
+        })),
+      ],
+      resources: KDR_POD_RESOURCES,
+      securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ['ALL'] } },
+      volumeMounts: [
+        { name: 'config', mountPath: '/etc/kdr', readOnly: true },
+        { name: 'state', mountPath: '/state' },
+        { name: 'tmp', mountPath: '/tmp' },
+        ...(folder === null ? [] : [{ name: 'backups', mountPath: folder.path }]),
+      ],
+    },
+  ],
+  volumes: [
+    { name: 'config', projected: { sources: [config, ...(own.options.length === 0 ? [] : [{ secret: { name: secret } }])] } },
+    { name: 'state', emptyDir: {} },
+    { name: 'tmp', emptyDir: {} },
+    ...(folder === null ? [] : [{ name: 'backups', persistentVolumeClaim: { claimName: folder.claim } }]),
+  ],
+})
+
+const DEFAULT_BACKUP_CLAIM = 'kdr-backups'
+export const BACKUP_SERVICE_ACCOUNT = 'kdr-backup'
+/** Drills run in the namespace of a disposable cluster. */
+export const DRILL_SERVICE_ACCOUNT = 'kdr-drill'
+
+/** The configuration of this cluster as it is in the file; empty for a cluster that the file does not have. */
+const readClusterSections = (invocation: Invocation, { name, kind, settings }: ChosenCluster) => {
+  const request = buildConfigRequest(invocation)
+  const config = loadConfig(request)
+  const paths = { base: getConfigBaseDir(config, request.cwd), home: config.home }
+  if (kind === 'config') return { ...paths, cluster: config.settings.clusters?.[name] ?? {}, general: config.settings.backup ?? {} }
+  if (settings.tls !== null || settings.sasl !== null)
+    throw usageError(
+      `${name} needs a login, and pods can read it only from a configuration`,
+      'write one with kdr config init, add the login, then name the cluster with --cluster',
+    )
+  return { ...paths, cluster: {}, general: config.settings.backup ?? {} }
+}
+
+/** null: the cluster does not run on Kubernetes. */
+export const getKubernetesLocation = ({ kind, ...platform }: PlatformSettings): { readonly namespace: string; readonly selectors?: object } | null =>
+  kind === 'kubernetes' && 'namespace' in platform
+    ? { namespace: platform.namespace, ...(Object.keys(platform.selectors).length > 0 ? { selectors: platform.selectors } : {}) }
+    : null
+
+/** The cluster's own name may have characters that Kubernetes does not allow. */
+export const toPodClusterName = (name: string): string => (/^[A-Za-z0-9][\w.-]*$/.test(name) ? name : 'kafka')
+
+export const buildKdrPodSettings = (invocation: Invocation, chosen: ChosenCluster, store: ChosenStore, account: string): KdrPodSettings => {
+  const location = getKubernetesLocation(chosen.settings.platform)
+  if (location === null) throw usageError(`${chosen.name} does not run on Kubernetes`, 'add --for cron or --for systemd')
+  const { cluster, general, base, home } = readClusterSections(invocation, chosen)
+  const name = toPodClusterName(chosen.name)
+  const bucket = store.where.startsWith('s3://')
+  // The volume with the backups is in another namespace than the drills.
+  const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
+  const backup = { ...general, ...('backup' in cluster ? cluster.backup : {}), store: reached }
+  const config = buildPodConfig(name, cluster, { platform: { kubernetes: location }, backup, base, home })
+  const claim = getTextOption(invocation, 'claim')
+  return {
+    namespace: location.namespace,
+    account,
+    image: getTextOption(invocation, 'image') ?? 'kdr',
+    secret: getTextOption(invocation, 'secret') ?? 'kdr',
+    config,
+    configText: formatYamlDocuments([config.settings]),
+    cluster: name,
+    folder: bucket ? null : { path: store.where, claim: claim ?? DEFAULT_BACKUP_CLAIM, create: claim === undefined },
+  }
+}
+
+/** kdr prints this command instead of the Secret itself; null: no Secret is needed. */
+export const formatCreateSecretCommand = ({ namespace, secret, config: { options } }: KdrPodSettings): string | null =>
+  options.length === 0 ? null : `kubectl -n ${namespace} create secret generic ${shellQuote(secret)} ${options.join(' ')}`
+
+const NON_RETRYABLE_EXITS: readonly ExitName[] = ['usage', 'approvalMissing', 'refused', 'locked', 'backupIncomplete', 'corrupt', 'wrongKey', 'noSuchStore']
+
+/** Counts failures of the workers themselves, not pods that Kubernetes evicts. */
+const computeBackoffLimit = (workers: number): number => Math.max(6, 2 * workers)
+
+/**
+ * Kubernetes gives each worker its number, and restarts one that dies. One number never has two pods at once: Kubernetes waits until the former one has ended
+ * (from 1.29 on).
+ */
+export const buildIndexedJobSpec = (workers: number, template: KubernetesManifest): KubernetesManifest => ({
+  completionMode: 'Indexed',
+  completions: workers,
+  parallelism: workers,
+  backoffLimit: computeBackoffLimit(workers),
+  podReplacementPolicy: 'Failed',
+  podFailurePolicy: {
+    rules: [
+      { action: 'Ignore', onPodConditions: [{ type: 'DisruptionTarget', status: 'True' }] },
+      {
+        action: 'FailJob',
+        onExitCodes: { containerName: KDR_CONTAINER_NAME, operator: 'In', values: NON_RETRYABLE_EXITS.map((exit) => EXIT_CODES[exit].code) },
+      },
+    ],
+  },
+  template,
+})
+
+const CONFIG_ANNOTATION = 'kdr.dev/config'
+const CONFIG_ANNOTATION_SOURCE = { downwardAPI: { items: [{ path: 'config.yaml', fieldRef: { fieldPath: `metadata.annotations['${CONFIG_ANNOTATION}']` } }] } }
+/** How long a finished Job stays if no kdr follows it: long enough to read its result the next day. */
+const JOB_TTL_SECONDS = 24 * 60 * 60
+
+/**
+ * The Job that kdr itself starts. Its configuration is an annotation of its pods, so only the Job has to be removed. `name` is also a label of the pods: that
+ * is how kdr finds them.
+ */
+export const buildJobManifest = (
+  name: string,
+  command: KdrPodCommand & { readonly workers: number },
+  setting: KdrPodSettings,
+  by: { readonly user: string; readonly host: string },
+): KubernetesManifest => {
+  const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
+  const template = {
+    metadata: { labels, annotations: { [CONFIG_ANNOTATION]: setting.configText } },
+    spec: buildKdrPodSpec(command, setting, CONFIG_ANNOTATION_SOURCE),
+  }
+  return {
+    apiVersion: 'batch/v1',
+    kind: 'Job',
+    metadata: { name, namespace: setting.namespace, labels, annotations: { 'kdr.dev/started-by': `${by.user}@${by.host}` } },
+    spec: { ...buildIndexedJobSpec(command.workers, template), ttlSecondsAfterFinished: JOB_TTL_SECONDS },
+  }
+}
+
+/**
+ * Reads from the environment which worker of an Indexed Job this kdr is. Elsewhere throws `usageError`, with a hint: how to do the same on `machines`, or
+ * `alone` in one pod.
+ */
+export const readJobWorker = (invocation: Invocation, hints: { readonly machines: string; readonly alone: string }): BackupWorker => {
+  const { env } = invocation
+  const [jobToken, index] = [env['KDR_JOB'], Number(env['JOB_COMPLETION_INDEX'] || Number.NaN)]
+  const of = getNumberOption(invocation, 'workers') ?? 1
+  if (jobToken === undefined || !(index < of)) throw usageError('--workers needs --in-cluster', hints.machines)
+  // Without its label, all Jobs would have the same token.
+  if (jobToken === '') throw usageError('--workers needs Kubernetes 1.27 or later', hints.alone)
+  return { jobToken, shard: index + 1, of }
+}

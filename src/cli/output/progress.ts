@@ -1,0 +1,196 @@
+// Progress of long work. At a terminal it is one line that is rewritten in place, elsewhere a line every 15 s, and
+// nothing with --quiet. Scripts, and the kdr that follows a worker's log, get throttled lines of JSON.
+import { formatBytes, formatDuration, type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import type { Terminal } from '../terminal.ts'
+import { clipText, formatThousands, type TextStyle, wrapText } from './text.ts'
+
+// A busy line shows what kdr is doing when a command that usually answers at once takes longer than 1 s.
+
+const BUSY_DELAY_MS: Millis = 1000
+
+export interface BusyLine {
+  update(doing: string): void
+  close(): void
+}
+
+const REDRAW_INTERVAL_MS: Millis = 1000
+
+/** The last line, rewritten once a second until it is erased. */
+export class LiveLine {
+  readonly #terminal: Terminal
+  readonly #text: () => string
+  readonly #timer: NodeJS.Timeout
+  #shown = false
+  #wanted = false
+
+  constructor(terminal: Terminal, text: () => string) {
+    this.#terminal = terminal
+    this.#text = text
+    this.#timer = setInterval(() => this.#wanted && this.draw(), REDRAW_INTERVAL_MS)
+    this.#timer.unref()
+  }
+
+  draw(): void {
+    this.#wanted = true
+    this.#shown = true
+    // One column shorter than the terminal: a wrapped line could not be erased completely.
+    this.#terminal.inPlace(clipText(this.#text(), this.#terminal.columns - 1, this.#terminal.unicode ? '…' : '...'))
+  }
+
+  erase(): void {
+    if (this.#shown) this.#terminal.inPlace('')
+    this.#shown = false
+    this.#wanted = false
+  }
+
+  end(): void {
+    this.erase()
+    clearInterval(this.#timer)
+  }
+}
+
+export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => {
+  if (terminal.quiet) return { update: () => {}, close: () => {} }
+  let doing = ''
+  let late = false
+  const line = terminal.live ? new LiveLine(terminal, () => `${style.busy} ${doing}`) : null
+  const show = (): void => {
+    if (doing === '') return
+    if (line === null) terminal.err(`${style.busy} ${doing}`)
+    else line.draw()
+  }
+  const timer = setTimeout(() => {
+    late = true
+    show()
+  }, BUSY_DELAY_MS)
+  timer.unref()
+  return {
+    update: (text) => {
+      doing = text
+      if (late) show()
+    },
+    close: () => {
+      clearTimeout(timer)
+      line?.end()
+    },
+  }
+}
+
+export interface TransferProgress {
+  /** `reading orders-3`, `checking full_backup_20261123_031500`. */
+  readonly doing: string
+  readonly bytes: number
+  readonly records: number | null
+  /** The share that is done, 0 to 1; null if the total is not known. */
+  readonly share: number | null
+  /** Bytes a second and time left, if the caller has better figures than the average. */
+  readonly rate?: number
+  readonly remaining?: Millis | null
+}
+
+export interface TransferLine extends Pick<StatusLine, 'note' | 'close'> {
+  update(now: TransferProgress): void
+}
+
+const STATUS_INTERVAL_MS: Millis = 15_000
+/** No estimate before this much is done: it would be a guess. */
+const MIN_FOR_ESTIMATE = { share: 0.02, elapsed: 3000 } as const
+
+const estimateRemaining = (share: number | null, elapsed: Millis): Millis | null =>
+  share === null || share < MIN_FOR_ESTIMATE.share || share >= 1 || elapsed < MIN_FOR_ESTIMATE.elapsed ? null : (elapsed * (1 - share)) / share
+
+/** The progress line: share, bytes, speed, time left, current work. */
+export const formatTransferProgress = ({ doing, bytes, records, share, rate, remaining }: TransferProgress, elapsed: Millis): string => {
+  const left = remaining ?? estimateRemaining(share, elapsed)
+  // Most important parts first: a narrow terminal cuts off the end.
+  const parts: string[] = []
+  if (share !== null) parts.push(`${Math.floor(Math.min(1, share) * 100)} %`)
+  parts.push(formatBytes(bytes))
+  if (elapsed >= 1000) parts.push(`${formatBytes(rate ?? (bytes * 1000) / elapsed)}/s`)
+  if (left !== null) parts.push(`about ${formatDuration(left)} left`)
+  parts.push(doing)
+  if (records !== null) parts.push(`${formatThousands(records)} records`)
+  return parts.join(', ')
+}
+
+interface StatusLine {
+  /** The text has changed. */
+  changed(): void
+  /** Prints a line that stays on the screen. */
+  note(text: string): void
+  close(): void
+}
+
+/** One rewritten line at a terminal, a line every 15 s elsewhere. `text` is null as long as there is nothing to say. */
+export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () => string | null): StatusLine => {
+  if (terminal.quiet) return { changed: () => {}, note: () => {}, close: () => {} }
+  const print = (line: string): void => terminal.err(...wrapText(line, terminal.columns, '', '  '))
+  if (!terminal.live) {
+    const timer = setInterval(() => {
+      const now = text()
+      if (now !== null) print(now)
+    }, STATUS_INTERVAL_MS)
+    timer.unref()
+    return { changed: () => {}, note: print, close: () => clearInterval(timer) }
+  }
+  const line = new LiveLine(terminal, () => `${style.busy} ${text() ?? ''}`)
+  let drawn = false
+  return {
+    changed: () => {
+      if (!drawn) line.draw()
+      drawn = true
+    },
+    note: (words) => {
+      line.erase()
+      print(words)
+      if (drawn) line.draw()
+    },
+    close: () => line.end(),
+  }
+}
+
+/** `monotonic` is a monotonic time, so that estimates stay right when the system clock is changed. */
+export const openTransferLine = (terminal: Terminal, style: TextStyle, monotonic: () => Millis): TransferLine => {
+  const began = monotonic()
+  let latest: TransferProgress | null = null
+  const line = openStatusLine(terminal, style, () => (latest === null ? null : formatTransferProgress(latest, monotonic() - began)))
+  return {
+    update: (now) => {
+      latest = now
+      line.changed()
+    },
+    note: line.note,
+    close: line.close,
+  }
+}
+
+export const isJobWorker = (env: Invocation['env']): boolean => env['KDR_JOB'] !== undefined
+
+const JSON_PROGRESS_INTERVAL_MS: Millis = seconds(0.5)
+/** Longer, because people read the log of a worker, too. */
+const WORKER_PROGRESS_INTERVAL_MS: Millis = seconds(5)
+
+/** Calls `report` with the first value, and then with the newest one when enough time has passed. */
+export const throttleProgress = <T>({ env }: Pick<Invocation, 'env'>, monotonic: () => Millis, report: (value: T) => void): ((value: T) => void) => {
+  const interval = isJobWorker(env) ? WORKER_PROGRESS_INTERVAL_MS : JSON_PROGRESS_INTERVAL_MS
+  let last = Number.NEGATIVE_INFINITY
+  return (value) => {
+    const now = monotonic()
+    if (now - last < interval) return
+    last = now
+    report(value)
+  }
+}
+
+const MAX_WORKERS_LISTED = 8
+
+const toPercent = (share: number | null): number => Math.floor((share ?? 0) * 100)
+
+/** The progress of each worker; '' for a single one. */
+export const formatWorkerShares = (shares: readonly (number | null)[]): string => {
+  const all = shares.map(toPercent)
+  if (all.length === 1) return ''
+  if (all.length <= MAX_WORKERS_LISTED) return `; workers at ${all.join(', ')} %`
+  return `; ${all.length} workers at ${Math.min(...all)} to ${Math.max(...all)} %`
+}

@@ -1,0 +1,138 @@
+// --watch: polls a cluster again and again. A terminal gets a screen that is redrawn in place, until a key ends it. A log gets a line for each change.
+import { setMaxListeners } from 'node:events'
+import process from 'node:process'
+import { type ExitName, usageError } from '../../errors.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { type Instant, type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import type { Terminal } from '../terminal.ts'
+import { loadTextStyle, measureColumns, type TextStyle } from './text.ts'
+
+/** The number of rows that a line takes on this terminal, which wraps long lines. */
+const countScreenRows = (line: string, columns: number): number => Math.max(1, Math.ceil(measureColumns(line) / columns))
+
+interface WatchScreen {
+  /** Replaces the lines of the last call. The lines of the final call stay. */
+  draw(lines: readonly string[]): void
+}
+
+/** `host.stdout` has the real size of the terminal; `terminal.columns` is only the width at which kdr wraps. */
+const openScreen = (terminal: Terminal, host: Pick<NodeJS.Process, 'stdout'>): WatchScreen => {
+  let rows = 0
+  return {
+    draw: (lines) => {
+      // A terminal without a known size reports 0 columns.
+      const columns = host.stdout.columns || terminal.columns
+      const maxRows = (host.stdout.rows || 24) - 1
+      const shown: string[] = []
+      let used = 0
+      for (const line of lines) {
+        const more = countScreenRows(line, columns)
+        if (used + more > maxRows) break
+        shown.push(line)
+        used += more
+      }
+      terminal.redraw(rows, shown)
+      rows = used
+    },
+  }
+}
+
+/** q, Ctrl-C and Ctrl-D arrive as keys: in raw mode, the terminal sends no signals for them. */
+const QUIT_KEYS = ['q', 'Q', '\u0003', '\u0004']
+
+/** Calls `end` when q, Ctrl-C or Ctrl-D is pressed. Returns a function that ends raw mode. Does nothing without a terminal. */
+const listenForQuitKey = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, end: () => void): (() => void) => {
+  if (stdin.isTTY !== true) return () => {}
+  const onData = (keys: Buffer | string): void => {
+    if (QUIT_KEYS.some((key) => keys.includes(key))) end()
+  }
+  stdin.setRawMode(true)
+  stdin.on('data', onData)
+  stdin.resume()
+  return () => {
+    stdin.off('data', onData)
+    stdin.pause()
+    stdin.setRawMode(false)
+  }
+}
+
+/** The time between two polls; null without --watch. */
+export const getWatchInterval = ({ options, terminal }: Invocation, defaultInterval: Millis): Millis | null => {
+  const given = options['watch']
+  if (given === undefined) return null
+  if (terminal.format === 'json')
+    throw usageError(
+      '--watch cannot be used with --output json: it has no end, and JSON is one document',
+      'use --output ndjson: it prints a line for each change',
+    )
+  return typeof given === 'number' ? seconds(given) : defaultInterval
+}
+
+export interface WatchSource<View> {
+  /** null: there is nothing to show this time. */
+  readonly poll: (signal: AbortSignal) => Promise<View | null>
+  readonly at: (view: View) => Instant
+  readonly screen: (view: View, style: TextStyle) => readonly string[]
+  readonly line: (view: View) => string
+  readonly json: (view: View) => unknown
+  /** In a log, kdr prints a view only if this has changed. */
+  readonly key: (view: View) => string
+  readonly exit: (view: View) => ExitName
+}
+
+/** Shows each view on a terminal; in a log, only those that changed. */
+const createViewPrinter = async <View>(
+  { terminal }: Invocation,
+  interval: Millis,
+  { at, screen: linesOf, line, json, key }: WatchSource<View>,
+): Promise<(view: View) => void> => {
+  if (terminal.format === 'text' && terminal.interactive && terminal.live) {
+    const [style, screen] = [await loadTextStyle(terminal), openScreen(terminal, process)]
+    return (view) => {
+      const head = style.dim(`${new Date(at(view)).toLocaleTimeString('en-GB')}, every ${interval / 1000} s; press q to end`)
+      screen.draw([head, ...linesOf(view, style)])
+    }
+  }
+  let before: string | null = null
+  return (view) => {
+    const now = key(view)
+    if (now === before) return
+    before = now
+    if (terminal.format === 'ndjson') terminal.json(json(view))
+    else terminal.out(line(view))
+  }
+}
+
+/**
+ * Repeats until q, Ctrl-C or SIGTERM. The last view gives the exit code. Throws the interruption if there is no view yet.
+ */
+export const watchUntilQuit = async <View>(invocation: Invocation, clock: Clock, interval: Millis, source: WatchSource<View>): Promise<ExitName> => {
+  const { interruption } = invocation
+  const ended = new AbortController()
+  const show = await createViewPrinter(invocation, interval, source)
+  const restoreTerminal = invocation.terminal.interactive ? listenForQuitKey(process, () => ended.abort()) : () => {}
+  const signal = AbortSignal.any([ended.signal, interruption.signal])
+  // Each connection of a survey listens to this signal. Node would warn of a leak.
+  setMaxListeners(0, signal)
+  let last: View | null = null
+  try {
+    for (;;) {
+      const view = await source.poll(signal)
+      if (view !== null) {
+        last = view
+        show(view)
+      }
+      await clock.sleep(interval, signal)
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error
+    if (last === null) {
+      if (!interruption.signal.aborted) interruption.raise('SIGINT')
+      throw error
+    }
+    return source.exit(last)
+  } finally {
+    restoreTerminal()
+  }
+}

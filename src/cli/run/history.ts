@@ -1,0 +1,140 @@
+// Reads the journals of earlier runs. A damaged journal is reported as unreadable; kdr never guesses from it.
+import { type JournalContents, type JournalLine, readJournal } from '../../engine/journal.ts'
+import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state.ts'
+import { errorMessage, usageError } from '../../errors.ts'
+import type { RunMeasurements } from '../../judgement/run-statistics.ts'
+import type { RunFolder, RunStore } from '../../ports/run-store.ts'
+import { findDrillFailure, getRunKind, hasObjectives } from '../../report/journal-summary.ts'
+import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
+import { formatResumeCommand } from '../output/run-messages.ts'
+
+type JournalLineOfType<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
+
+export interface RunSummary {
+  readonly run: string
+  readonly path: string
+  readonly started: JournalLineOfType<'run.started'> | null
+  readonly finished: JournalLineOfType<'run.finished'> | null
+  /** `unfinished` covers running and crashed runs: only the lock knows which. */
+  readonly state: 'finished' | 'unfinished' | 'unreadable'
+  readonly lines: readonly JournalLine[]
+  readonly torn: boolean
+  /** Why the journal cannot be read or its hash chain is broken, or null. */
+  readonly broken: string | null
+  /** The run that wrote this journal, if the folder has another name: a copy. kdr takes nothing from a copy. */
+  readonly copyOf: string | null
+  readonly folded: RunState | null
+}
+
+const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOfType<'run.started'> => line?.type === 'run.started'
+
+/** The end of the run since it was last resumed: an earlier end does not count. */
+const findRunEnd = (lines: readonly JournalLine[], started: JournalLineOfType<'run.started'> | null): JournalLineOfType<'run.finished'> | null => {
+  const last = lines.findLast(
+    (line): line is JournalLineOfType<'run.finished'> | JournalLineOfType<'run.resumed'> => line.type === 'run.finished' || line.type === 'run.resumed',
+  )
+  if (last?.type !== 'run.finished') return null
+  // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
+  return started?.platform === 'simulated' && last.hint !== null ? { ...last, hint: formatResumeCommand(started) } : last
+}
+
+/** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
+const tryReadJournal = (folder: RunFolder): JournalContents => {
+  try {
+    return readJournal(folder)
+  } catch (error) {
+    return { lines: [], torn: false, broken: errorMessage(error) }
+  }
+}
+
+/** Throws `run-not-found`. */
+export const readRunSummary = (store: RunStore, run: string): RunSummary => {
+  const folder = store.find(run)
+  const { lines, torn, broken } = tryReadJournal(folder)
+  const started = isRunStartedLine(lines[0]) ? lines[0] : null
+  const finished = findRunEnd(lines, started)
+  const copyOf = started === null || started.run === run ? null : started.run
+  const state = broken !== null || started === null || copyOf !== null ? 'unreadable' : finished === null ? 'unfinished' : 'finished'
+  return { run, path: folder.path, started, finished, state, lines, torn, broken, copyOf, folded: state === 'unreadable' ? null : replayJournal(lines) }
+}
+
+/** Why kdr takes nothing from this journal; null if the journal is good. */
+export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null =>
+  state !== 'unreadable' ? null : (broken ?? (copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`))
+
+/**
+ * The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws `run-not-found`,
+ * `run-ambiguous`.
+ */
+export const resolveRunId = (store: RunStore, text: string): string => {
+  const all = store.list()
+  const found = text === '' || all.includes(text) ? [] : all.filter((run) => run.startsWith(text) || run.endsWith(text))
+  if (found.length < 2) return found[0] ?? text
+  throw usageError(
+    `${found.length} runs match ${text}: ${found.slice(0, 5).join(', ')}${found.length > 5 ? ' …' : ''}`,
+    'write more of the id',
+    'run-ambiguous',
+  )
+}
+
+/** Newest first. */
+export const listRunSummaries = (store: RunStore): readonly RunSummary[] => store.list().map((run) => readRunSummary(store, run))
+
+/** The run ended with a verified recovery, and no drill has found otherwise. */
+export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean =>
+  state === 'finished' && finished?.outcome === 'recovered' && findDrillFailure(lines) === null
+
+/** RTOs in seconds of earlier verified recoveries of this scenario on this target, newest first. */
+export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: string): readonly number[] =>
+  listRunSummaries(store)
+    .filter(hasRunRecovered)
+    .flatMap(({ started, finished }) => (started?.scenario === scenario && started.identity === identity ? (finished?.rtoSeconds ?? []) : []))
+
+/**
+ * Whether the run can be resumed: it has not finished, or it ended early after it had changed something. A run on a store cannot
+ * be resumed, because kdr makes a new plan instead. Nor can a verification: only a new one shows the current state. A simulated cluster
+ * ends with its drill.
+ */
+export const isResumable = ({ state, started, folded, finished }: RunSummary): boolean =>
+  started?.platform === 'store' || started?.platform === 'simulated' || started?.scenario === VERIFY_RUNBOOK_ID
+    ? false
+    : state === 'unfinished' || (folded !== null && finished !== null && !isRunFinal(finished) && folded.changed)
+
+/** The latest run that can be resumed. Throws `no-unfinished-run`. */
+export const findLatestResumableRun = (store: RunStore): RunSummary => {
+  const found = listRunSummaries(store).find(isResumable)
+  if (found !== undefined) return found
+  throw usageError('there is no unfinished run', 'kdr runs list', 'no-unfinished-run')
+}
+
+/** Outcomes that count. A declined or refused run recovered nothing and did not try to. */
+const ATTEMPTED_OUTCOMES: ReadonlySet<string> = new Set(['recovered', 'unverified', 'stopped', 'failed', 'unknown'])
+
+/** The figures of a run, to compare it with others; none if it does not count. A simulated run proves nothing about real clusters. */
+export const toPastRuns = ({ started, finished, state, lines }: RunSummary): readonly RunMeasurements[] =>
+  state !== 'finished' || started === null || started.platform === 'simulated' || finished === null || !ATTEMPTED_OUTCOMES.has(finished.outcome)
+    ? []
+    : [
+        {
+          scenario: started.scenario,
+          drill: started.mode === 'drill',
+          recovered: finished.outcome === 'recovered' && findDrillFailure(lines) === null,
+          rtoSeconds: finished.rtoSeconds,
+          rpoRecords: finished.rpoRecords,
+          rpoSeconds: finished.rpoSeconds ?? null,
+        },
+      ]
+
+/** The run that was named; otherwise the latest recovery or restore, not the verification or the call after it; otherwise the latest run. No copy. Throws `run-not-found`. */
+export const chooseRunToReport = (store: RunStore, named: string | undefined): RunSummary => {
+  if (named !== undefined) return readRunSummary(store, resolveRunId(store, named))
+  let other: RunSummary | null = null
+  for (const run of store.list()) {
+    const summary = readRunSummary(store, run)
+    if (summary.copyOf !== null) continue
+    if (summary.started === null || hasObjectives(getRunKind(summary.started))) return summary
+    other ??= summary
+  }
+  if (other !== null) return other
+  throw usageError('there are no runs yet', 'kdr drill single-broker makes one, on a disposable cluster', 'run-not-found')
+}

@@ -1,0 +1,77 @@
+// Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing one.
+import { KdrError } from '../../errors.ts'
+import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
+import { isKnownFalse } from '../../model/known.ts'
+import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
+import type { JobRunner } from '../../ports/workers.ts'
+import type { World } from '../wiring/world.ts'
+
+/** `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
+const formatPermissions = (permissions: readonly PlatformPermission[]): string => {
+  const verbs = new Map<string, string[]>()
+  for (const { verb, resource } of permissions) verbs.set(resource, [...(verbs.get(resource) ?? []), verb])
+  return [...verbs].map(([resource, all]) => `${all.join('+')} ${resource}`).join(', ')
+}
+
+/** The refused permissions, then those that the platform gave no answer for. */
+export const formatMissingPermissions = (permissions: readonly PlatformPermission[]): string => {
+  const refused = permissions.filter(({ allowed }) => isKnownFalse(allowed))
+  const unanswered = permissions.filter(({ allowed }) => !allowed.known)
+  return [
+    ...(refused.length > 0 ? [`missing: ${formatPermissions(refused)}`] : []),
+    ...(unanswered.length > 0 ? [`no answer for: ${formatPermissions(unanswered)}`] : []),
+  ].join('; ')
+}
+
+/**
+ * The permissions inside the namespace. Those outside (Kubernetes nodes, volumes) only let kdr see more; without them it reports
+ * what it could not see.
+ */
+export const filterNamespaced = (permissions: readonly PlatformPermission[]): readonly PlatformPermission[] =>
+  permissions.filter(({ namespace }) => namespace !== null)
+
+/** Throws `permission-unknown` if the platform answered for no permission at all: a list of verbs would mislead. */
+const requirePermissionAnswer = (name: string, missing: readonly PlatformPermission[]): void => {
+  const [first] = missing
+  if (first === undefined || first.allowed.known || missing.some(({ allowed }) => allowed.known)) return
+  throw new KdrError(`kdr could not check its permissions on ${name}: ${first.allowed.why}`, {
+    code: 'permission-unknown',
+    exit: 'unknown',
+    hint: 'kdr doctor',
+  })
+}
+
+/** Throws `permission-missing` (exit refused) with every verb that this recovery needs and kdr lacks. */
+export const requireRecoveryPermissions = async ({ name, ports }: World, need: PermissionScope, signal: AbortSignal): Promise<void> => {
+  const missing = filterNamespaced(listMissingPermissions(await ports.platform.permissions(need, signal)))
+  if (missing.length === 0) return
+  requirePermissionAnswer(name, missing)
+  const refused = missing.every(({ allowed }) => isKnownFalse(allowed))
+  throw new KdrError(`a recovery of ${name} needs permissions that kdr ${refused ? 'does not have' : 'may not have'}: ${formatPermissions(missing)}`, {
+    code: 'permission-missing',
+    exit: 'refused',
+    hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
+  })
+}
+
+/** Whether Jobs of kdr run without these permissions: listing Jobs only names those that other machines have started. */
+export const canRunJobsWithout = (missing: readonly PlatformPermission[]): boolean =>
+  missing.every(({ verb, resource }) => verb === 'list' && resource === 'jobs.batch')
+
+/** Throws `permission-missing` (exit refused) with the Role that grants what Jobs of kdr need. */
+export const requireJobPermissions = async (cluster: string, jobs: Pick<JobRunner, 'permissions'>, signal: AbortSignal): Promise<void> => {
+  const missing = listMissingPermissions(await jobs.permissions(signal))
+  if (canRunJobsWithout(missing)) return
+  requirePermissionAnswer(cluster, missing)
+  const lines = [
+    `kdr may not run Jobs beside ${cluster}: ${formatMissingPermissions(missing)}`,
+    'This Role grants it:',
+    ...renderMissingRoles(missing).trimEnd().split('\n'),
+  ]
+  throw new KdrError(lines.join('\n'), {
+    code: 'permission-missing',
+    exit: 'refused',
+    hint: 'ask an administrator to apply it and to bind it: kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME',
+    lines,
+  })
+}

@@ -1,0 +1,168 @@
+// Chooses the backup store of a command (by flag, by path, or by the configuration; never by a guess), and opens the
+// store, its keys and its archives. Keys come by reference, from the configuration only; a run gets opened archives
+// and never the key. Adapters are imported on demand.
+import { existsSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import type { S3StoreOptions } from '../../adapters/s3/bucket.ts'
+import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
+import type { ArchiveSource } from '../../backup/restore/options.ts'
+import {
+  type BackupSecrets,
+  type BackupSettings,
+  parseS3Location,
+  readBackupSecrets,
+  resolveBackupSettings,
+  resolveConfiguredStore,
+  resolveStoreLocation,
+} from '../../config/backup.ts'
+import { type LoadedConfig, loadConfig } from '../../config/load.ts'
+import { type KdrError, usageError } from '../../errors.ts'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import { getTextOption, type Invocation } from '../invocation.ts'
+import { buildConfigRequest, hasClusterFlags } from './cluster-names.ts'
+
+export interface ChosenStore {
+  /** A folder's absolute path, or `s3://bucket/prefix`. */
+  readonly where: string
+  readonly settings: BackupSettings
+  /** Reads the keys, only when a backup needs them. */
+  secrets(): BackupSecrets
+}
+
+/** A listing needs no cluster, but a cluster may have its own store. A cluster that flags name has none in the configuration. */
+const findStoreCluster = (invocation: Invocation, { settings }: LoadedConfig): string | null => {
+  if (hasClusterFlags(invocation)) return null
+  const { globals, env } = invocation
+  const [only, ...others] = Object.keys(settings.clusters ?? {})
+  const name = globals.cluster ?? (env['KDR_CLUSTER'] || undefined) ?? settings.default ?? (others.length === 0 ? only : undefined)
+  return name !== undefined && settings.clusters?.[name] !== undefined ? name : null
+}
+
+/** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */
+const isBackupPath = (name: string, cwd: string): boolean => name.includes('/') || (/\.(tar\.gz|manifest\.json)$/.test(name) && existsSync(join(cwd, name)))
+
+const getStoreFolder = (path: string, cwd: string): string => resolveStoreLocation(dirname(resolveStoreLocation(path, cwd)), cwd)
+
+/** `full_backup_20261123_031500` from the name of any of its files; `latest` stays `latest`. */
+export const toBackupName = (given: string): string => basename(given).replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
+
+const noStoreError = (path: string | null): KdrError =>
+  usageError(
+    'no backup store was named',
+    `name one with --store (a folder or s3://bucket/prefix), or set backup: { store: … } in ${path ?? 'a configuration (kdr config init)'}`,
+    'no-store',
+  )
+
+/** `backup` is the command's argument; its path may name the store. Throws `no-store` and `bad-store` (both exit 2). */
+export const chooseBackupStore = (invocation: Invocation, backup?: string): ChosenStore => {
+  const request = buildConfigRequest(invocation)
+  const config = loadConfig(request)
+  const cluster = findStoreCluster(invocation, config)
+  const settings = resolveBackupSettings(config, cluster)
+  const flag = getTextOption(invocation, 'store')
+  const named = flag === undefined ? null : resolveStoreLocation(flag, request.cwd)
+  const byPath = named === null && backup !== undefined && isBackupPath(backup, request.cwd) ? getStoreFolder(backup, request.cwd) : null
+  const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
+  if (where === null) throw noStoreError(config.path)
+  return { where, settings, secrets: () => readBackupSecrets(config, cluster, request) }
+}
+
+/** The store of an earlier run, with today's configuration of stores. */
+export const chooseStoreAt = (invocation: Invocation, where: string): ChosenStore => {
+  const request = buildConfigRequest(invocation)
+  const config = loadConfig(request)
+  const cluster = findStoreCluster(invocation, config)
+  return { where, settings: resolveBackupSettings(config, cluster), secrets: () => readBackupSecrets(config, cluster, request) }
+}
+
+/**
+ * The name of the backup, even if that backup is damaged; `latest` becomes the name of the latest. Throws `no-such-backup` (exit
+ * 23).
+ */
+export const resolveBackupName = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
+  const name = toBackupName(given)
+  if (name !== 'latest') return name
+  const { findBackup } = await import('../../backup/read/catalog.ts')
+  return (await findBackup(store, name, signal)).name
+}
+
+/** Settings that are not configured are left to the SDK and the server. */
+const toS3Options = ({ endpoint, region, pathStyle, storageClass, sse, objectLock }: BackupSettings['s3']): Omit<S3StoreOptions, 'bucket' | 'prefix'> => ({
+  ...(endpoint === null ? {} : { endpoint }),
+  ...(region === null ? {} : { region }),
+  ...(pathStyle === null ? {} : { pathStyle }),
+  ...(storageClass === null ? {} : { storageClass }),
+  ...(sse === null ? {} : { sse: { kind: sse.kind, ...(sse.keyId === null ? {} : { keyId: sse.keyId }) } }),
+  ...(objectLock === null ? {} : { objectLock }),
+})
+
+/** `create`: makes a missing folder; never makes a bucket. */
+export const openBackupStore = async ({ where, settings }: ChosenStore, { create }: { readonly create: boolean }): Promise<BackupStore> => {
+  const address = parseS3Location(where)
+  if (address === null) return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({ path: where, create })
+  const { bucket, prefix } = address
+  return (await import('../../adapters/s3/open-s3.ts')).openS3Store({ bucket, ...(prefix === '' ? {} : { prefix }), ...toS3Options(settings.s3) })
+}
+
+/** null if the configuration asks for no encryption. */
+export const loadEncryptionKeys = async ({ settings, secrets }: ChosenStore): Promise<ArchiveEncrypter | null> => {
+  const { recipients } = settings
+  const { passphrase } = secrets()
+  if (recipients.length === 0 && passphrase === null) return null
+  const { createArchiveEncrypter } = await import('../../backup/format/encryption.ts')
+  return createArchiveEncrypter({ recipients, passphrase })
+}
+
+/** null if no key is configured: kdr can still read backups that are not encrypted. */
+export const loadDecryptionKeys = async ({ secrets }: ChosenStore): Promise<ArchiveKeyring | null> => {
+  const { identity, passphrase } = secrets()
+  if (identity === null && passphrase === null) return null
+  const { parseAgeIdentities, createArchiveKeyring } = await import('../../backup/format/encryption.ts')
+  return createArchiveKeyring({ identities: identity === null ? [] : parseAgeIdentities(identity), passphrases: passphrase === null ? [] : [passphrase] })
+}
+
+/**
+ * Opens archives of kdr and of the old script. Checks every backup of the chain and every byte, or throws. Without `whole`, another kdr has done that, and each
+ * segment is checked when it is read.
+ */
+export const createArchiveSource = async (chosen: ChosenStore, store: BackupStoreReader, { whole } = { whole: true }): Promise<ArchiveSource> => {
+  const opener = await loadDecryptionKeys(chosen)
+  const { openBackupChain, openVerifiedChain } = await import('../../backup/read/chain.ts')
+  const { openIfLegacyArchive } = await import('./legacy-archives.ts')
+  return {
+    open: async (name, progress, signal) => {
+      const legacy = await openIfLegacyArchive(store, name, signal)
+      if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
+      const archives = whole ? await openVerifiedChain(store, name, opener, progress, signal) : await openBackupChain(store, name, opener, signal)
+      return { archives, lossy: null }
+    },
+  }
+}
+
+interface ClosableArchiveSource extends ArchiveSource {
+  close(): Promise<void>
+}
+
+/** Opens the store at the first read. `where` is the store as the run's options name it, so that a resumed run finds it again. */
+export const createLazyArchiveSource = (invocation: Invocation, where: string): ClosableArchiveSource => {
+  let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
+  const opened = async () => {
+    const chosen = chooseStoreAt(invocation, where)
+    const store = await openBackupStore(chosen, { create: false })
+    return { store, source: await createArchiveSource(chosen, store) }
+  }
+  return {
+    open: async (name, progress, signal) => {
+      opening ??= opened()
+      const { source } = await opening.catch((error: unknown) => {
+        opening = null
+        throw error
+      })
+      return source.open(name, progress, signal)
+    },
+    close: async () => {
+      const there = await opening?.catch(() => null)
+      await there?.store.close()
+    },
+  }
+}

@@ -1,0 +1,296 @@
+// Discovers Kafka clusters where kubectl and docker would look: in the current context of the kubeconfig, and in the
+// Docker engine. It only lists pods and containers, and connects to no broker. Its messages name each cluster with its
+// flags, or say where kdr searched.
+import { existsSync } from 'node:fs'
+import type { KubeconfigChoice } from '../../adapters/kubernetes/kubeconfig-files.ts'
+import type { PlatformSettings } from '../../config/load.ts'
+import { errorMessage, KdrError, usageError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { formatTable } from '../output/text.ts'
+import { describeNamedClusters, formatNoClusterHint, type LabLookup, type NamedClusters, readNamedClusters } from './cluster-names.ts'
+
+export interface DiscoveredCluster {
+  /** `context/namespace`, or the compose project. */
+  readonly name: string
+  /** `3 pods in Kubernetes` */
+  readonly what: string
+  /** The flags that name it. */
+  readonly flags: readonly string[]
+  readonly platform: PlatformSettings
+}
+
+/** The result of searching one platform. */
+interface ClusterSearchResult {
+  readonly place: 'kubernetes' | 'docker'
+  /** `context production`, `engine unix:///var/run/docker.sock`; null if this machine has none. */
+  readonly at: string | null
+  readonly found: readonly DiscoveredCluster[]
+  /** Why the search failed or was incomplete; null if it was complete. */
+  readonly problem: string | null
+}
+
+interface ClusterSearcher {
+  readonly place: ClusterSearchResult['place']
+  readonly at: string
+  /** A login program or ssh comes first, which alone may take seconds. */
+  readonly slow: boolean
+  search(signal: AbortSignal): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>>
+}
+
+/** For each place, and all at once. */
+const SEARCH_TIMEOUT_MS: Millis = seconds(1)
+/** For a slow login, if kdr has found nothing else. */
+const SLOW_LOGIN_TIMEOUT_MS: Millis = seconds(10)
+
+const failedSearch = (place: ClusterSearchResult['place'], problem: string, at: string | null = null): ClusterSearchResult => ({
+  place,
+  at,
+  found: [],
+  problem,
+})
+
+export const describeNamespaceCluster = (context: string, namespace: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
+  name: `${context}/${namespace}`,
+  flags: ['--context', context, '--namespace', namespace],
+  platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
+})
+
+export const describeComposeCluster = (project: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
+  name: project,
+  flags: ['--project', project],
+  platform: { kind: 'docker', project, host: null, context: null, files: [] },
+})
+
+const searchKubernetes = async (choice: KubeconfigChoice, signal: AbortSignal): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>> => {
+  const { findKafkaNamespaces } = await import('../../adapters/kubernetes/kafka-namespaces.ts')
+  const { context, namespaces, only } = await findKafkaNamespaces(choice, signal)
+  const found = namespaces.map(({ namespace, pods }) => ({
+    ...describeNamespaceCluster(context, namespace),
+    what: pods === 0 ? 'Kubernetes, no pod left' : `Kubernetes, ${plural(pods, 'pod')}`,
+  }))
+  return { found, problem: only === null ? null : `kdr may list the pods of namespace ${only} only` }
+}
+
+const openKubernetesSearcher = async (choice: KubeconfigChoice, signal: AbortSignal): Promise<ClusterSearcher | ClusterSearchResult> => {
+  const place = 'kubernetes'
+  const [{ isRunningInPod, listKubeconfigFiles }, { findApiServer, assertApiServerListens }] = await Promise.all([
+    import('../../adapters/kubernetes/kubeconfig-files.ts'),
+    import('../../adapters/kubernetes/api-server.ts'),
+  ])
+  if (listKubeconfigFiles(choice).length === 0 && !isRunningInPod(choice.env)) return failedSearch(place, 'no kubeconfig')
+  const server = findApiServer(choice)
+  const at = server === null ? 'kubeconfig' : `context ${server.context}`
+  try {
+    if (server !== null && !server.proxied) await assertApiServerListens(server, signal)
+  } catch (error) {
+    return failedSearch(place, error instanceof KdrError ? error.message : `the API server ${server?.url} does not answer`, at)
+  }
+  // Loaded before the time of the search begins: the library is large.
+  await import('../../adapters/kubernetes/kafka-namespaces.ts')
+  return { place, at, slow: server?.loginProgram === true, search: (searchSignal) => searchKubernetes(choice, searchSignal) }
+}
+
+const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearcher | ClusterSearchResult> => {
+  const place = 'docker'
+  const [{ resolveDockerEndpoint }, { openDockerEngine }, { findKafkaProjects }] = await Promise.all([
+    import('../../adapters/docker/endpoint.ts'),
+    import('../../adapters/docker/engine.ts'),
+    import('../../adapters/docker/containers.ts'),
+  ])
+  try {
+    const endpoint = resolveDockerEndpoint({ host: null, context: null }, env)
+    const at = `engine ${endpoint.host}`
+    if (endpoint.socket !== null && !existsSync(endpoint.socket)) return failedSearch(place, `no engine at ${endpoint.host}`)
+    const engine = openDockerEngine(endpoint)
+    const search = async (signal: AbortSignal) => {
+      const projects = await findKafkaProjects(engine, signal).finally(() => engine.close())
+      return {
+        found: projects.map(({ project, containers }) => ({ ...describeComposeCluster(project), what: `Docker, ${plural(containers, 'container')}` })),
+        problem: null,
+      }
+    }
+    return { place, at, slow: endpoint.kind === 'ssh', search }
+  } catch (error) {
+    return failedSearch(place, errorMessage(error))
+  }
+}
+
+const isSearcher = (of: ClusterSearcher | ClusterSearchResult): of is ClusterSearcher => 'search' in of
+
+interface ClusterSearchScope {
+  readonly env: Invocation['env']
+  /** null: the current context. */
+  readonly context: string | null
+  readonly places: readonly ClusterSearchResult['place'][]
+  /** kdr knows another cluster already, so that a slow login is not worth waiting for. */
+  readonly hasOther: boolean
+}
+
+/** Throws only the interruption's reason: a place that cannot be searched says why. */
+export const discoverClusters = async (
+  { env, context, places, hasOther }: ClusterSearchScope,
+  interruption: AbortSignal,
+): Promise<readonly ClusterSearchResult[]> => {
+  const { deadline } = (await import('../../adapters/system/clock.ts')).systemClock
+  const choice = { kubeconfig: null, context, env }
+  const open = { kubernetes: () => openKubernetesSearcher(choice, deadline(SEARCH_TIMEOUT_MS, interruption)), docker: () => openDockerSearcher(env) }
+  const sources = await Promise.all(places.map((place) => open[place]()))
+  const search = async (source: ClusterSearcher, timeout: Millis): Promise<ClusterSearchResult & { readonly late?: true }> => {
+    const signal = deadline(timeout, interruption)
+    try {
+      return { place: source.place, at: source.at, ...(await source.search(signal)) }
+    } catch (error) {
+      interruption.throwIfAborted()
+      if (!signal.aborted) return failedSearch(source.place, errorMessage(error), source.at)
+      return { ...failedSearch(source.place, `no answer within ${formatDuration(timeout)}`, source.at), late: true }
+    }
+  }
+  const results = await Promise.all(sources.map((source) => (isSearcher(source) ? search(source, SEARCH_TIMEOUT_MS) : source)))
+  interruption.throwIfAborted()
+  if (hasOther || results.some(({ found }) => found.length > 0)) return results
+  return Promise.all(results.map((result, at) => (isSlowSearcher(sources[at]) && 'late' in result ? search(sources[at], SLOW_LOGIN_TIMEOUT_MS) : result)))
+}
+
+const isSlowSearcher = (source: ClusterSearcher | ClusterSearchResult | undefined): source is ClusterSearcher =>
+  source !== undefined && isSearcher(source) && source.slow
+
+interface ListedCluster {
+  readonly name: string
+  readonly source: 'configuration' | 'lab' | 'found'
+  /** null: kdr cannot tell. */
+  readonly platform: PlatformSettings['kind'] | null
+  readonly what: string
+  /** The flags that name it. */
+  readonly flags: readonly string[]
+}
+
+type PlatformLocation = { readonly kind: string; readonly project?: string; readonly namespace?: string; readonly context?: string | null }
+
+/** A configured cluster without a context has the current one, which is where kdr looks. */
+const isSameLocation = (one: PlatformLocation, other: PlatformLocation): boolean =>
+  one.kind === other.kind && one.project === other.project && one.namespace === other.namespace && (one.context ?? other.context) === other.context
+
+/** A damaged lab is listed, too: kdr lab down removes it. */
+const findLabPlatform = (labs: LabLookup, name: string): PlatformSettings | null => {
+  try {
+    return labs.find(name)?.settings ?? null
+  } catch {
+    return null
+  }
+}
+
+const listConfiguredLocations = ({ config, configured }: NamedClusters): readonly (PlatformLocation | null)[] =>
+  configured.map((name) => {
+    const { docker, kubernetes, ...others } = config.settings.clusters?.[name]?.platform ?? {}
+    if (docker !== undefined) return { kind: 'docker', project: docker.project }
+    if (kubernetes !== undefined) return { kind: 'kubernetes', namespace: kubernetes.namespace, context: kubernetes.context ?? null }
+    const [kind] = Object.keys(others)
+    return kind === undefined ? null : { kind }
+  })
+
+/** The discovered clusters that have no name yet. Leaves out labs, because a lab in Docker is a compose project, too, and the clusters in `others`. */
+export const filterUnnamedClusters = (
+  searches: readonly ClusterSearchResult[],
+  labs: LabLookup,
+  others: readonly (PlatformLocation | null)[] = [],
+): readonly DiscoveredCluster[] => {
+  const places = [...labs.list().map((name) => findLabPlatform(labs, name)), ...others]
+  return searches.flatMap(({ found }) => found).filter(({ platform }) => !places.some((place) => place !== null && isSameLocation(place, platform)))
+}
+
+/** For a new configuration. */
+export const discoverUnnamedClusters = async ({ env, interruption }: Invocation, labs: LabLookup): Promise<readonly DiscoveredCluster[]> =>
+  filterUnnamedClusters(await discoverClusters({ env, context: null, places: ['kubernetes', 'docker'], hasOther: false }, interruption.signal), labs)
+
+const PLATFORM_LABELS: Readonly<Record<string, string>> = { docker: 'Docker', kubernetes: 'Kubernetes', hosts: 'hosts with systemd', process: 'processes' }
+
+export const listAllClusters = async (
+  invocation: Invocation,
+  labs: LabLookup,
+): Promise<{ readonly known: NamedClusters; readonly clusters: readonly ListedCluster[]; readonly looks: readonly ClusterSearchResult[] }> => {
+  const known = readNamedClusters(invocation, labs)
+  const places = listConfiguredLocations(known)
+  const looks = await discoverClusters(
+    { env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther: known.configured.length + known.labs.length > 0 },
+    invocation.interruption.signal,
+  )
+  const { config } = invocation.globals
+  const named = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
+    name,
+    source,
+    platform: (kind as ListedCluster['platform'] | undefined) ?? null,
+    what: [source, ...(kind === undefined ? [] : [PLATFORM_LABELS[kind] ?? kind])].join(', '),
+    flags: ['--cluster', name, ...(config === undefined || source === 'lab' ? [] : ['--config', config])],
+  })
+  const clusters = [
+    ...known.configured.map((name, at) => named(name, 'configuration', places[at]?.kind)),
+    ...known.labs.map((name) => named(name, 'lab', findLabPlatform(labs, name)?.kind)),
+    ...filterUnnamedClusters(looks, labs, places).map(
+      ({ name, platform, what, flags }): ListedCluster => ({ name, source: 'found', platform: platform.kind, what, flags }),
+    ),
+  ]
+  return { known, clusters, looks }
+}
+
+type ClusterReference = Pick<DiscoveredCluster, 'name' | 'flags'>
+
+const noClusterError = (message: string, lines: readonly string[], hint: string): KdrError =>
+  new KdrError(`${message}: ${lines.map((line) => line.trim().replaceAll(/ {2,}/g, ' ')).join('; ')}`, {
+    code: 'no-cluster',
+    exit: 'usage',
+    hint,
+    lines: [`${message}:`, ...lines],
+  })
+
+export const formatClusterFlags = ({ flags }: Pick<DiscoveredCluster, 'flags'>): string => flags.map(shellQuote).join(' ')
+
+const SEARCH_PLACE_LABELS: Readonly<Record<ClusterSearchResult['place'], string>> = { kubernetes: 'Kubernetes', docker: 'Docker' }
+
+/** Why the search of one place found nothing. */
+export const formatClusterSearch = ({ place, at, problem }: ClusterSearchResult): string => {
+  const where = `${SEARCH_PLACE_LABELS[place]}${at === null ? '' : `, ${at}`}`
+  return `${where}: ${problem ?? (place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka')}`
+}
+
+/** Places that exist and that kdr could not search. */
+const filterFailedSearches = (searches: readonly ClusterSearchResult[]): readonly ClusterSearchResult[] =>
+  searches.filter(({ at, problem }) => at !== null && problem !== null)
+
+/** `. It could not search everything: …`, or ''. */
+export const formatFailedSearches = (searches: readonly ClusterSearchResult[]): string => {
+  const words = filterFailedSearches(searches).map(formatClusterSearch)
+  return words.length === 0 ? '' : `. It could not search everything: ${words.join('; ')}`
+}
+
+export const ambiguousClusterError = (
+  found: readonly (ClusterReference & Pick<DiscoveredCluster, 'what'>)[],
+  searches: readonly ClusterSearchResult[],
+): KdrError => {
+  const rows = formatTable(found.map((each) => [each.name, each.what, formatClusterFlags(each)]))
+  const [first] = found
+  const hint = `add the flags of one of them, as in kdr diagnose ${first === undefined ? '' : formatClusterFlags(first)}`
+  return noClusterError(
+    'no cluster was named, and kdr found several',
+    [...rows.map((row) => `  ${row}`), ...filterFailedSearches(searches).map(formatClusterSearch)],
+    hint,
+  )
+}
+
+export const unnamedClusterError = (found: ClusterReference): KdrError =>
+  usageError(
+    `no cluster was named; kdr found ${found.name}, but changes only a cluster that you name`,
+    `if you mean that one, add ${formatClusterFlags(found)}`,
+    'no-cluster',
+  )
+
+export const noKafkaFoundError = (named: NamedClusters, searches: readonly ClusterSearchResult[]): KdrError =>
+  noClusterError(
+    `no cluster was named; ${describeNamedClusters(named)}, and kdr found no Kafka`,
+    searches.map(formatClusterSearch),
+    `add the address of a broker, as in --bootstrap kafka-1:9092; ${formatNoClusterHint(named, '')}`,
+  )
+
+export const emptyContextError = (context: string, searches: readonly ClusterSearchResult[]): KdrError =>
+  noClusterError(`kdr found no Kafka in context ${context}`, searches.map(formatClusterSearch), 'name its namespace, too: --namespace kafka')

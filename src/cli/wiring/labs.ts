@@ -1,0 +1,118 @@
+// Opens disposable clusters: labs of processes or in Docker, namespaces on Kubernetes, and the simulation. Imports
+// their code on demand.
+import { join } from 'node:path'
+import type { KubernetesSettings } from '../../adapters/kubernetes/open-kubernetes.ts'
+import { type ClusterSettings, DEFAULT_REGISTRY_SETTINGS } from '../../config/load.ts'
+import { errorMessage } from '../../errors.ts'
+import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
+import type { FaultInjector } from '../../ports/faults.ts'
+import { type Instant, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { getDefaultSurveyTimeout, type World } from './world.ts'
+
+/** The image of the pod's first container: the Kafka image that the existing cluster runs. */
+export const readPodImage = async (settings: KubernetesSettings, pod: string, signal: AbortSignal): Promise<string> => {
+  const [{ openKubeClient }, { readPod }] = await Promise.all([import('../../adapters/kubernetes/client.ts'), import('../../adapters/kubernetes/read/pods.ts')])
+  const client = openKubeClient(settings)
+  try {
+    return (await readPod(client, pod, signal))?.spec?.containers[0]?.image ?? 'unknown'
+  } finally {
+    client.close()
+  }
+}
+
+export const createNamespaceLab = async (options: NamespaceLabOptions): Promise<{ readonly lab: NamespaceLab; readonly settings: ClusterSettings }> => {
+  const lab = await (await import('../../lab/kubernetes/up.ts')).startNamespaceLab(options)
+  const { namespace, context } = lab
+  const settings: ClusterSettings = {
+    name: namespace,
+    platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
+    bootstrap: [],
+    tls: null,
+    sasl: null,
+    zookeeper: [],
+    connect: null,
+    schemaRegistry: DEFAULT_REGISTRY_SETTINGS,
+    thresholds: {},
+    stabilityInterval: seconds(5),
+    notes: null,
+  }
+  return { lab, settings }
+}
+
+/** The functions behind `kdr lab`. */
+export const loadLabApi = async () => {
+  const [{ startLab }, { takeLabDown }, { readLabStatus, findLab }, { openLabFaults }, { parseLabVersion }] = await Promise.all([
+    import('../../lab/lifecycle.ts'),
+    import('../../lab/lifecycle.ts'),
+    import('../../lab/labs.ts'),
+    import('../../lab/faults.ts'),
+    import('../../lab/versions.ts'),
+  ])
+  return { labUp: startLab, labDown: takeLabDown, labStatus: readLabStatus, findLab, openFaults: openLabFaults, parseLabVersion }
+}
+
+/** Faults for a Kubernetes cluster that is marked disposable; throws `not-disposable` for any other cluster. */
+export const openDisposableFaults = async (settings: KubernetesSettings, signal: AbortSignal): Promise<FaultInjector> => {
+  const [{ openKubernetesFaults }, { requireDisposableNamespace }, { openKubeClient }] = await Promise.all([
+    import('../../lab/kubernetes/faults.ts'),
+    import('../../lab/kubernetes/disposable.ts'),
+    import('../../adapters/kubernetes/client.ts'),
+  ])
+  await requireDisposableNamespace({ client: openKubeClient(settings), name: settings.cluster }, signal)
+  return openKubernetesFaults(settings)
+}
+
+/** The tools on this machine that a lab of processes needs. */
+export const findLabTools = async () => {
+  const { findJava, findMaven, MIN_JAVA_VERSION } = await import('../../lab/kafka-runtime.ts')
+  return { java: await findJava(), javaNeeded: MIN_JAVA_VERSION, maven: findMaven() }
+}
+
+/** Why this machine cannot run a lab of processes, or null if it can. */
+export const describeProcessLabBlocker = async (env: Invocation['env']): Promise<string | null> => {
+  const { findMaven, requireJava } = await import('../../lab/kafka-runtime.ts')
+  const java = await requireJava().then(
+    () => null,
+    (error: unknown) => errorMessage(error),
+  )
+  return java ?? (env['KAFKA_HOME'] || findMaven() !== null ? null : 'Maven is not installed and KAFKA_HOME is not set')
+}
+
+/** A simulated cluster with its own run folders, and with virtual time that begins at `begins`. */
+export const openSimulatedWorld = async (options: {
+  readonly seed: number
+  readonly mode: 'zookeeper' | 'kraft'
+  readonly cluster: string
+  readonly begins?: Instant
+  readonly registries?: number
+  readonly applications?: readonly { readonly name: string; readonly topic: string }[]
+}) => {
+  const [{ createSimulation }, { createSurveyTaker }] = await Promise.all([import('../../adapters/simulated/open.ts'), import('../../survey/observe.ts')])
+  const simulation = createSimulation(options)
+  const { ports, write, faults, store, lock, endpoints, zookeeperServers: zookeeper } = simulation
+  const settings = {
+    name: options.cluster,
+    platform: { kind: 'process' as const, state: '' },
+    bootstrap: endpoints,
+    tls: null,
+    sasl: null,
+    zookeeper,
+    connect: null,
+    schemaRegistry: DEFAULT_REGISTRY_SETTINGS,
+    thresholds: {},
+    stabilityInterval: seconds(5),
+    notes: null,
+  }
+  const surveyTimeout = getDefaultSurveyTimeout(settings.platform.kind)
+  const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: surveyTimeout })
+  const world: World = { name: options.cluster, kind: 'lab', settings, ports, observe, write, endpoints, surveyTimeout, lock, close: async () => {} }
+  const keep = (file: string, text: string): string => {
+    const path = `/simulated/${file}`
+    simulation.files.set(path, text)
+    return path
+  }
+  return { world, faults, write, store, keep }
+}
+
+export const getCacheFolder = (env: Invocation['env']): string => join(env['XDG_CACHE_HOME'] || join(env['HOME'] || '/', '.cache'), 'kdr')

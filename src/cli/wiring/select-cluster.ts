@@ -1,0 +1,215 @@
+// Selects the cluster of a command: the one that the flags name, one with a name of its own, or the only Kafka that
+// kdr discovers. Only a command that reads may use a discovered cluster; a command that changes something needs its
+// cluster named. `--bootstrap` and the client.properties of `--command-config` are checked against each other before
+// kdr connects to anything.
+import { type ClientProperties, readClientProperties } from '../../config/client-properties.ts'
+import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
+import { findProtocolConflict, listenersNeedTls, parseBootstrap } from '../../config/schema.ts'
+import { isHostPort } from '../../config/value-schemas.ts'
+import { usageError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { getTextOption, type Invocation } from '../invocation.ts'
+import {
+  ambiguousClusterError,
+  type DiscoveredCluster,
+  describeComposeCluster,
+  describeNamespaceCluster,
+  discoverClusters,
+  emptyContextError,
+  filterUnnamedClusters,
+  formatFailedSearches,
+  noKafkaFoundError,
+  unnamedClusterError,
+} from './cluster-discovery.ts'
+import {
+  type ChosenCluster,
+  type ClusterFlags,
+  chooseFromNamedClusters,
+  DEFAULT_CLUSTER_SETTINGS,
+  type LabLookup,
+  type NamedClusters,
+  parseClusterFlags,
+  readNamedClusters,
+} from './cluster-names.ts'
+
+type KafkaAccessSettings = Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'commandConfig'>
+
+const SYSTEM_CA_TLS = { ca: null, cert: null, key: null }
+
+/** null without `--command-config`. Throws `bad-client-config` (exit 2). */
+const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
+  const file = getTextOption(invocation, 'commandConfig')
+  if (file === undefined) return null
+  if (file.trim() === '') throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
+  return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.learn })
+}
+
+/** `bootstrap`: the value of the flag; else the file's bootstrap.servers count. Without a file, the connection is plain unless the address has TLS. */
+const resolveKafkaAccess = (bootstrap: string | undefined, client: ClientProperties | null): KafkaAccessSettings => {
+  const text = bootstrap ?? client?.bootstrap ?? undefined
+  const source = bootstrap === undefined ? `bootstrap.servers in ${client?.path}` : `--bootstrap ${bootstrap}`
+  const listeners = text === undefined ? [] : parseBootstrap(text)
+  if (listeners === null) throw usageError(`${source} is not a list of host:port`, 'write it as kafka-1:9092,kafka-2:9092')
+  const addresses = listeners.map(({ address }) => address)
+  if (client === null) {
+    const wrong = findProtocolConflict(listeners, { tls: false, sasl: false })
+    if (wrong !== null) throw usageError(`${source} ${wrong}`, "add --command-config client.properties, as for Kafka's own tools")
+    return { bootstrap: addresses, tls: listenersNeedTls(listeners) ? SYSTEM_CA_TLS : null, sasl: null }
+  }
+  const { path, protocol, tls, sasl } = client
+  const other = listeners.find((listener) => listener.protocol !== null && listener.protocol !== protocol)
+  if (other !== undefined)
+    throw usageError(`${source} names ${other.protocol}, but security.protocol in ${path} is ${protocol}`, 'use the same protocol in both')
+  return { bootstrap: addresses, tls, sasl, commandConfig: path }
+}
+
+/** A cluster with a name, with the login of the file instead of the configured one. */
+const applyClientConfig = (chosen: ChosenCluster, client: ClientProperties | null): ChosenCluster => {
+  if (client === null) return chosen
+  const { bootstrap, ...login } = resolveKafkaAccess(undefined, client)
+  const { name, settings } = chosen
+  return {
+    ...chosen,
+    settings: { ...settings, ...login, bootstrap: settings.bootstrap.length > 0 ? settings.bootstrap : bootstrap },
+    flags: ['--cluster', name, '--command-config', client.path],
+  }
+}
+
+/** For a cluster that the operator did not name: if the file names other brokers, kdr does not guess which are meant. Throws `usageError`. */
+const requireMatchingBrokers = ({ name, settings }: ChosenCluster, client: ClientProperties | null): void => {
+  if (client === null || client.bootstrap === null) return
+  if (resolveKafkaAccess(undefined, client).bootstrap.some((address) => settings.bootstrap.includes(address))) return
+  throw usageError(
+    `${client.path} names the brokers ${client.bootstrap}, and the configuration names the cluster ${name}`,
+    `say which you mean: --cluster ${shellQuote(name)} or --bootstrap ${shellQuote(client.bootstrap)}`,
+  )
+}
+
+type WorldAccess = 'read' | 'write'
+
+type ClusterLocation = Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'>
+
+/** A cluster that no file describes. */
+const buildAdHocCluster = ({ name, flags, platform }: ClusterLocation, client: ClientProperties | null, bootstrap?: string): ChosenCluster => {
+  const settings = {
+    ...DEFAULT_CLUSTER_SETTINGS,
+    name,
+    platform,
+    zookeeper: [],
+    stabilityInterval: DEFAULT_STABILITY_WAIT_MS,
+    ...resolveKafkaAccess(bootstrap, client),
+  }
+  const address = bootstrap === undefined ? [] : ['--bootstrap', bootstrap]
+  return { name, kind: 'found', settings, flags: [...flags, ...address, ...(client === null ? [] : ['--command-config', client.path])] }
+}
+
+/** `bootstrap` undefined: by the addresses in the file. */
+const buildBootstrapCluster = (client: ClientProperties | null, bootstrap?: string): ChosenCluster => {
+  const [name = ''] = resolveKafkaAccess(bootstrap, client).bootstrap
+  return buildAdHocCluster({ name, flags: [], platform: { kind: 'none' } }, client, bootstrap)
+}
+
+/** The kubeconfig's current context. Throws `no-kubeconfig` and the other errors of a kubeconfig. */
+const readCurrentKubeContext = async (env: Invocation['env']): Promise<string> => {
+  const choice = { kubeconfig: null, context: null, env }
+  const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
+  return findApiServer(choice)?.context ?? (await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig(choice).context
+}
+
+const printNote = ({ terminal }: Invocation, text: string): void => {
+  if (!terminal.quiet) terminal.err(`note: ${text}`)
+}
+
+const findOnlyClusterInContext = async (invocation: Invocation, context: string, access: WorldAccess): Promise<ClusterLocation> => {
+  const searches = await discoverClusters({ env: invocation.env, context, places: ['kubernetes'], hasOther: false }, invocation.interruption.signal)
+  const found = searches.flatMap((search) => search.found)
+  const [only, ...others] = found
+  if (only === undefined) throw emptyContextError(context, searches)
+  if (others.length > 0) throw ambiguousClusterError(found, searches)
+  if (access === 'write') throw unnamedClusterError(only)
+  printNote(invocation, `kdr looks at ${only.name}, the only Kafka in this context`)
+  return only
+}
+
+interface ClusterFlagsRequest {
+  readonly flags: ClusterFlags
+  readonly client: ClientProperties | null
+  readonly access: WorldAccess
+}
+
+const selectClusterByFlags = async (invocation: Invocation, { flags, client, access }: ClusterFlagsRequest): Promise<ChosenCluster> => {
+  const { bootstrap, namespace, context, project } = flags
+  // Checked before kdr asks anything of a platform.
+  resolveKafkaAccess(bootstrap, client)
+  if (project !== undefined) return buildAdHocCluster(describeComposeCluster(project), client, bootstrap)
+  if (namespace !== undefined)
+    return buildAdHocCluster(describeNamespaceCluster(context ?? (await readCurrentKubeContext(invocation.env)), namespace), client, bootstrap)
+  return context === undefined
+    ? buildBootstrapCluster(client, bootstrap)
+    : buildAdHocCluster(await findOnlyClusterInContext(invocation, context, access), client, bootstrap)
+}
+
+/** A name that kdr itself prints for a cluster without a configuration; null if there is no such cluster. */
+const findAdHocCluster = async ({ env, interruption }: Invocation, name: string, client: ClientProperties | null): Promise<ChosenCluster | null> => {
+  if (isHostPort(name)) return buildBootstrapCluster(client, name)
+  const slash = name.lastIndexOf('/')
+  if (slash > 0) {
+    const context = name.slice(0, slash)
+    const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
+    return findApiServer({ kubeconfig: null, context, env }) === null
+      ? null
+      : buildAdHocCluster(describeNamespaceCluster(context, name.slice(slash + 1)), client)
+  }
+  const searches = await discoverClusters({ env, context: null, places: ['docker'], hasOther: false }, interruption.signal)
+  const found = searches.flatMap((search) => search.found).find((each) => each.name === name)
+  return found === undefined ? null : buildAdHocCluster(found, client)
+}
+
+interface DiscoveryRequest {
+  readonly client: ClientProperties | null
+  readonly access: WorldAccess
+}
+
+/** The only cluster that kdr finds without a configuration. */
+const selectDiscoveredCluster = async (
+  invocation: Invocation,
+  named: NamedClusters,
+  labs: LabLookup,
+  { client, access }: DiscoveryRequest,
+): Promise<ChosenCluster> => {
+  const { env, interruption } = invocation
+  const searches = await discoverClusters({ env, context: null, places: ['kubernetes', 'docker'], hasOther: named.labs.length > 0 }, interruption.signal)
+  const found = filterUnnamedClusters(searches, labs)
+  const [only, ...others] = found
+  if (found.length + named.labs.length > 1) throw ambiguousClusterError([...named.labs.map(describeLabChoice), ...found], searches)
+  if (only !== undefined && others.length === 0) {
+    if (access === 'write') throw unnamedClusterError(only)
+    printNote(invocation, `kdr looks at ${only.name}, the only Kafka that it found${formatFailedSearches(searches)}`)
+    return buildAdHocCluster(only, client)
+  }
+  if (named.labs.length === 0) throw noKafkaFoundError(named, searches)
+  const missed = formatFailedSearches(searches)
+  if (missed !== '') printNote(invocation, `kdr looks at the lab ${named.labs[0]}${missed}`)
+  return applyClientConfig(chooseFromNamedClusters(named, labs), client)
+}
+
+const describeLabChoice = (name: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'what'> => ({ name, what: 'lab', flags: ['--cluster', name] })
+
+/**
+ * Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of `chooseFromNamedClusters`
+ * (all exit 2).
+ */
+export const selectCluster = async (invocation: Invocation, labs: LabLookup, access: WorldAccess): Promise<ChosenCluster> => {
+  const flags = parseClusterFlags(invocation)
+  const client = readCommandConfig(invocation)
+  if (flags !== null) return selectClusterByFlags(invocation, { flags, client, access })
+  const named = readNamedClusters(invocation, labs)
+  if (named.requestedName === undefined && named.configured.length === 0)
+    return client === null || client.bootstrap === null ? selectDiscoveredCluster(invocation, named, labs, { client, access }) : buildBootstrapCluster(client)
+  const isKnown = named.requestedName === undefined || [...named.configured, ...named.labs].includes(named.requestedName)
+  const other = isKnown ? null : await findAdHocCluster(invocation, named.requestedName ?? '', client)
+  if (other !== null) return other
+  const chosen = chooseFromNamedClusters(named, labs)
+  if (!named.explicit) requireMatchingBrokers(chosen, client)
+  return applyClientConfig(chosen, client)
+}

@@ -1,0 +1,156 @@
+// Opens what a command works with: the world of a cluster with its timeouts, the state on this machine, and the Job
+// runner, Prometheus and notifier of a cluster. Only the wiring knows adapters and labs. It imports them on demand, so
+// that light commands stay light.
+import { existsSync } from 'node:fs'
+import { type ClusterSettings, loadConfig, type PlatformSettings, resolveStateDir } from '../../config/load.ts'
+import { type EscalationSettings, resolveEscalation } from '../../config/resolve-cluster.ts'
+import type { SurveyTaker } from '../../engine/interaction.ts'
+import { type KdrError, usageError } from '../../errors.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { RunLock, RunStore } from '../../ports/run-store.ts'
+import type { MetricsReader, Notifier } from '../../ports/services.ts'
+import type { JobRunner } from '../../ports/workers.ts'
+import type { ReadPorts, WritePorts } from '../../ports/world.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
+import { selectCluster } from './select-cluster.ts'
+
+const isTunnelled = (kind: PlatformSettings['kind']): boolean => kind === 'kubernetes' || kind === 'hosts'
+/**
+ * Timeout of one request to one broker or ZooKeeper server, so that a hung server costs no more. A tunnel alone takes 1 s. With --timeout, the request gets its
+ * usual share of that time.
+ */
+export const computeRequestTimeout = (kind: PlatformSettings['kind'], surveyTimeout: Millis = getDefaultSurveyTimeout(kind)): Millis =>
+  Math.round((seconds(isTunnelled(kind) ? 4 : 2) * surveyTimeout) / getDefaultSurveyTimeout(kind))
+/** Backups and restores wait longer for busy brokers: one late answer would make the whole backup or restore incomplete. */
+export const BACKUP_TIMEOUT_FACTOR = 3
+/** For a whole survey of a small cluster: aspects without an answer by then are unknown. */
+export const getDefaultSurveyTimeout = (kind: PlatformSettings['kind']): Millis => seconds(isTunnelled(kind) ? 12 : 8)
+
+/** The survey has its own timeout: a deadline around it would lose the whole survey on a busy machine. */
+export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> => observe(STANDARD_ASPECTS, null, signal)
+
+export interface World extends ChosenCluster {
+  readonly ports: ReadPorts
+  readonly observe: SurveyTaker
+  /** null unless the world was opened with `write`. */
+  readonly write: WritePorts | null
+  /** `host:port` of brokers, as advertised inside the platform. */
+  readonly endpoints: readonly string[]
+  /** The timeout of one survey of a small cluster. */
+  readonly surveyTimeout: Millis
+  /** The value of --timeout, for a cluster of any size. */
+  readonly timeout?: Millis
+  /** Allows one run at a time on this target. */
+  readonly lock: RunLock
+  close(): Promise<void>
+}
+
+export interface LocalState {
+  readonly store: RunStore
+  readonly clock: Clock
+  readonly actor: { readonly user: string; readonly host: string; readonly pid: number }
+}
+
+export const openLocalState = async (env: Invocation['env']): Promise<LocalState> => {
+  const [{ systemClock }, { createFileRunStore }, { getLocalActor }] = await Promise.all([
+    import('../../adapters/system/clock.ts'),
+    import('../../adapters/system/run-store.ts'),
+    import('../../adapters/system/actor.ts'),
+  ])
+  return { store: createFileRunStore(resolveStateDir(env)), clock: systemClock, actor: getLocalActor() }
+}
+
+export const loadLocalProcesses = async () => (await import('../../adapters/system/process-mark.ts')).openSystemProcesses()
+
+export const openLabLookup = async (env: Invocation['env']): Promise<LabLookup> => {
+  const { findLab, listLabs } = await import('../../lab/labs.ts')
+  const home = getLabsFolder(env)
+  return { list: () => listLabs(home), find: (name) => findLab(name, home) }
+}
+
+/** Reads the operator's files. */
+export const openLocalFileReader = async () => (await import('../../adapters/system/file-reader.ts')).createFileReader()
+
+/**
+ * `read` builds no write half: a dry run and a diagnosis have no object that could change anything. `getSurveyTimeout` is called once all modules are loaded;
+ * the default depends on the platform.
+ */
+export const openWorld = async (invocation: Invocation, access: 'read' | 'write', getSurveyTimeout?: () => Millis): Promise<World> => {
+  const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
+}
+
+/** The settings of the cluster that a command is about, without opening anything. */
+export const resolveChosenCluster = async (invocation: Invocation): Promise<ChosenCluster> =>
+  selectCluster(invocation, await openLabLookup(invocation.env), 'read')
+
+interface StateFolderStatus {
+  readonly root: string
+  /** Why kdr cannot keep a journal there, and where it can; null if there is no problem. Writes as much as a journal needs. */
+  problem(): KdrError | null
+  /** The folder is in memory: a reboot deletes it. */
+  readonly inMemory: boolean
+}
+
+export const inspectStateFolder = async (env: Invocation['env']): Promise<StateFolderStatus> => {
+  const root = resolveStateDir(env)
+  const { isOnMemoryFileSystem, checkStateFolderWritable } = await import('../../adapters/system/state-folder.ts')
+  return { root, problem: () => checkStateFolderWritable(root), inMemory: isOnMemoryFileSystem(root) }
+}
+
+/** null: the cluster does not run on Kubernetes. */
+export const openClusterJobRunner = async ({ name: cluster, platform }: ClusterSettings, env: Invocation['env']): Promise<JobRunner | null> => {
+  if (platform.kind !== 'kubernetes') return null
+  const [{ openKubernetesJobs }, { awaitKubeLogin }] = await Promise.all([
+    import('../../adapters/kubernetes/jobs.ts'),
+    import('../../adapters/kubernetes/kubeconfig.ts'),
+  ])
+  await awaitKubeLogin({ ...platform, env })
+  return openKubernetesJobs({ ...platform, cluster, env })
+}
+
+/** The cluster's Prometheus, over the same connections as everything else; null if none is configured. */
+export const openClusterMetrics = async ({ settings, ports, timeout }: World): Promise<MetricsReader | null> => {
+  if (settings.prometheus === undefined) return null
+  const { openPrometheus } = await import('../../adapters/prometheus/open-prometheus.ts')
+  return openPrometheus({ ...settings.prometheus, dial: ports.platform.dial, timeout: computeRequestTimeout(settings.platform.kind, timeout) })
+}
+
+/** null: the configuration has no contacts. If `cluster` is null or not in the file, the general escalation applies. */
+export const readEscalationSettings = (invocation: Invocation, cluster: string | null): EscalationSettings | null => {
+  const request = buildConfigRequest(invocation)
+  return resolveEscalation(loadConfig(request), cluster, request)
+}
+
+export const loadNotifier = async ({ env }: Pick<Invocation, 'env'>, escalation: EscalationSettings): Promise<Notifier> =>
+  (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
+
+/** A run on a lab calls no one. With `drill`, it shows what would be sent. */
+export const openRunNotifier = async (
+  invocation: Invocation,
+  { name, kind }: Pick<ChosenCluster, 'name' | 'kind'>,
+  drill = false,
+): Promise<Notifier | null> => {
+  const escalation = kind === 'lab' && !drill ? null : readEscalationSettings(invocation, name)
+  return escalation === null ? null : loadNotifier(invocation, escalation)
+}
+
+/**
+ * Reads the files of a platform as its adapter does, and sends no request. Throws the error that opening the platform would throw: a state file, kubeconfig,
+ * context or compose file that is missing or unreadable.
+ */
+export const validatePlatformFiles = async (platform: PlatformSettings, env: Invocation['env']): Promise<void> => {
+  if (platform.kind === 'process') {
+    ;(await import('../../adapters/process/state-file.ts')).readProcessState(platform.state)
+  } else if (platform.kind === 'kubernetes') {
+    ;(await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig({ ...platform, env })
+  } else if (platform.kind === 'docker') {
+    ;(await import('../../adapters/docker/endpoint.ts')).resolveDockerEndpoint(platform, env)
+    const missing = platform.files.find((file) => !existsSync(file))
+    if (missing !== undefined)
+      throw usageError(`there is no compose file ${missing}`, 'platform.docker.files must name the compose files that create the containers', 'bad-reference')
+  }
+}

@@ -1,0 +1,35 @@
+// Small functions on lists and objects that Node 20 lacks.
+
+/** Drops `undefined`, `null` and `false`, and keeps `''` and 0: `compact([title, failed && reason])`. */
+export const compact = <T>(items: readonly (T | undefined | null | false)[]): T[] =>
+  items.filter((item): item is T => item !== undefined && item !== null && item !== false)
+
+type WithoutUndefined<T> = { [Key in keyof T as undefined extends T[Key] ? never : Key]: T[Key] } & {
+  [Key in keyof T as undefined extends T[Key] ? Key : never]?: Exclude<T[Key], undefined>
+}
+
+/** The object without its fields that are `undefined`, for types whose optional fields must be absent. */
+export const omitUndefined = <const T extends object>(fields: T): WithoutUndefined<T> =>
+  Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as WithoutUndefined<T>
+
+/** A new object with only these fields. It leaves out those that are `undefined`. Methods are not bound. */
+export const pick = <T extends object, Key extends keyof T>(source: T, keys: readonly Key[]): Pick<T, Key> =>
+  Object.fromEntries(keys.flatMap((key) => (source[key] === undefined ? [] : [[key, source[key]]]))) as Pick<T, Key>
+
+/** The items by their key. Keys and items keep their order. */
+export const groupBy = <T, Key>(items: Iterable<T>, getKey: (item: T) => Key): Map<Key, T[]> => {
+  const groups = new Map<Key, T[]>()
+  for (const item of items) {
+    const key = getKey(item)
+    const group = groups.get(key)
+    if (group === undefined) groups.set(key, [item])
+    else group.push(item)
+  }
+  return groups
+}
+
+export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): number => {
+  let sum = 0
+  for (const item of items) sum += getNumber(item)
+  return sum
+}

@@ -1,0 +1,312 @@
+// Reads a client.properties file, as Kafka's own tools take it with --command-config: how to log in, and over which
+// connection. Other settings of the file do not concern kdr. Messages name keys, never values that may be secret.
+import { createPrivateKey } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { errorMessage, KdrError } from '../errors.ts'
+import type { KafkaLogin } from '../model/connection.ts'
+import { shellQuote } from '../model/escaping.ts'
+import type { ClusterSettings } from './load.ts'
+
+// Reads a Java properties file by the rules of java.util.Properties, and in the encodings in which people save one.
+
+/** Java itself reads ISO-8859-1; Kafka's tools get UTF-8 as often. Text with a wrong byte for UTF-8 is ISO-8859-1. */
+export const decodeJavaProperties = (bytes: Uint8Array): string => {
+  const encoding = bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : 'utf-8'
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
+  } catch {
+    return Buffer.from(bytes)
+      .toString('latin1')
+      .replace(/^\xef\xbb\xbf/, '')
+  }
+}
+
+/** Blanks of Java's format: `\s` has more, such as the no-break space, which may belong to a value. */
+const BLANK_CLASS = '[ \\t\\f]'
+const LEADING_BLANKS_PATTERN = new RegExp(`^${BLANK_CLASS}+`)
+const COMMENT_PATTERN = /^[#!]/
+/** The key ends at the first separator without a backslash: `=`, `:` or a blank. */
+const KEY_VALUE_PATTERN = new RegExp(`^((?:\\\\[\\s\\S]|[^\\\\=: \\t\\f])*)${BLANK_CLASS}*[=:]?${BLANK_CLASS}*([\\s\\S]*)$`)
+
+const PROPERTY_ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' }
+
+/** Throws RangeError for `\u` without four hexadecimal digits. */
+const unescapeProperty = (text: string): string =>
+  text.replace(/\\(?:u([0-9A-Fa-f]{4})|([\s\S]))|\\$/g, (_, code: string | undefined, character: string | undefined) => {
+    if (code !== undefined) return String.fromCharCode(Number.parseInt(code, 16))
+    if (character === 'u') throw new RangeError('\\u without four hexadecimal digits')
+    return character === undefined ? '' : (PROPERTY_ESCAPES[character] ?? character)
+  })
+
+/** A line that ends with an odd number of backslashes goes on in the next one. */
+const isContinued = (line: string): boolean => (/\\*$/.exec(line)?.[0].length ?? 0) % 2 === 1
+
+const joinContinuedLines = (text: string): readonly string[] => {
+  const lines: string[] = []
+  let open = ''
+  for (const natural of text.split(/\r\n?|\n/)) {
+    const line = natural.replace(LEADING_BLANKS_PATTERN, '')
+    if (open === '' && (line === '' || COMMENT_PATTERN.test(line))) continue
+    const whole = open + line
+    open = isContinued(line) ? whole.slice(0, -1) : ''
+    if (!isContinued(line)) lines.push(whole)
+  }
+  return open === '' ? lines : [...lines, open]
+}
+
+/** The last value of a key counts. Throws RangeError, as Java does. */
+export const parseJavaProperties = (text: string): ReadonlyMap<string, string> =>
+  new Map(
+    joinContinuedLines(text).map((line): [string, string] => {
+      const [, key = '', value = ''] = KEY_VALUE_PATTERN.exec(line) ?? []
+      return [unescapeProperty(key), unescapeProperty(value)]
+    }),
+  )
+
+interface ClientPropertiesReader {
+  readonly path: string
+  readonly cwd: string
+  readonly registerSecrets: (secrets: readonly string[]) => void
+  /** The trimmed value of a key, as Kafka takes it; undefined if it is missing or empty. */
+  readonly get: (key: string) => string | undefined
+  readonly has: (key: string) => boolean
+}
+
+const badClientConfigError = (path: string, why: string, hint: string, cause?: unknown): KdrError =>
+  new KdrError(`${path}: ${why}`, { code: 'bad-client-config', exit: 'usage', hint, cause })
+
+const readClientFile = (path: string, what: string): Uint8Array => {
+  try {
+    return readFileSync(path)
+  } catch (error) {
+    throw new KdrError(`cannot read ${what}: ${errorMessage(error)}`, {
+      code: 'bad-client-config',
+      exit: 'usage',
+      hint: 'check the path and its permissions',
+      cause: error,
+    })
+  }
+}
+
+// Reads `sasl.jaas.config`, as in `…PlainLoginModule required username="kdr" password="…";`.
+
+/** Comments, quoted texts, signs and words, as Kafka's tokenizer splits them. */
+const JAAS_TOKEN_PATTERN = /\/\/[^\n]*|\/\*[\s\S]*?\*\/|"((?:\\[\s\S]|[^"\\])*)"|'((?:\\[\s\S]|[^'\\])*)'|([=;])|([^\s"'=;]+)/g
+
+const JAAS_ESCAPES: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r', b: '\b', f: '\f', a: '\x07', v: '\v' }
+const unescapeJaas = (text: string): string => text.replace(/\\([\s\S])/g, (_, character: string) => JAAS_ESCAPES[character] ?? character)
+
+interface JaasConfig {
+  /** Without its package: `PlainLoginModule`. */
+  readonly module: string
+  readonly options: ReadonlyMap<string, string>
+}
+
+/** null if the text is no login module with options. */
+export const parseJaas = (text: string): JaasConfig | null => {
+  const tokens = Array.from(text.matchAll(JAAS_TOKEN_PATTERN)).flatMap(([all, double, single, sign, word]) => {
+    const quoted = double ?? single
+    if (quoted !== undefined) return [{ value: unescapeJaas(quoted), sign: false }]
+    return sign === undefined && word === undefined ? [] : [{ value: all, sign: sign !== undefined }]
+  })
+  const [module, control, ...rest] = tokens
+  const end = rest.findIndex(({ sign, value }) => sign && value === ';')
+  if (module === undefined || module.sign || control === undefined || control.sign || end < 0 || end % 3 !== 0) return null
+  const options = new Map<string, string>()
+  for (let at = 0; at < end; at += 3) {
+    const [key, equals, value] = rest.slice(at, at + 3)
+    if (key === undefined || key.sign || equals?.sign !== true || value === undefined || value.sign) return null
+    options.set(key.value, value.value)
+  }
+  return { module: module.value.replace(/^.*\./, ''), options }
+}
+
+const PASSWORD_MECHANISMS = { PLAIN: 'plain', 'SCRAM-SHA-256': 'scram-sha-256', 'SCRAM-SHA-512': 'scram-sha-512' } as const
+const SUPPORTED_MECHANISMS = [...Object.keys(PASSWORD_MECHANISMS), 'OAUTHBEARER', 'AWS_MSK_IAM']
+
+const EXTENSION_PATTERN = /^extension_/
+
+/** Kafka's own keys, those of Kafka 4.1, and those of Strimzi's login module. */
+const readOAuthLogin = ({ path, get, registerSecrets }: ClientPropertiesReader, options: JaasConfig['options']): KafkaLogin => {
+  const url = get('sasl.oauthbearer.token.endpoint.url') ?? options.get('oauth.token.endpoint.uri')
+  const clientId = get('sasl.oauthbearer.client.credentials.client.id') ?? options.get('clientId') ?? options.get('oauth.client.id')
+  const clientSecret = get('sasl.oauthbearer.client.credentials.client.secret') ?? options.get('clientSecret') ?? options.get('oauth.client.secret')
+  const scope = get('sasl.oauthbearer.scope') ?? options.get('scope') ?? options.get('oauth.scope') ?? null
+  const extensions = Object.fromEntries(
+    [...options].flatMap(([key, value]) => (EXTENSION_PATTERN.test(key) ? [[key.replace(EXTENSION_PATTERN, ''), value]] : [])),
+  )
+  const token = options.get('oauth.access.token')
+  if (token !== undefined) return { mechanism: 'oauthbearer', token: () => token, extensions }
+  if (url === undefined || clientId === undefined || clientSecret === undefined)
+    throw badClientConfigError(
+      path,
+      'has no token server with a client id and secret',
+      'set sasl.oauthbearer.token.endpoint.url, and clientId and clientSecret in sasl.jaas.config',
+    )
+  if (!/^https?:/i.test(url)) throw badClientConfigError(path, 'sasl.oauthbearer.token.endpoint.url is not http', 'kdr asks a server for the token')
+  registerSecrets([clientSecret])
+  return { mechanism: 'oauthbearer', server: { url, ca: null, clientId, clientSecret, scope }, extensions }
+}
+
+const readSaslLogin = (properties: ClientPropertiesReader): KafkaLogin => {
+  const { path, get, registerSecrets } = properties
+  const text = get('sasl.jaas.config')
+  const jaas = text === undefined ? null : parseJaas(text)
+  const secrets = [...(jaas?.options ?? [])].flatMap(([key, value]) => (/^(?:username|clientId|scope|awsProfileName)$/i.test(key) ? [] : [value]))
+  registerSecrets([...(text === undefined ? [] : [text]), ...secrets.filter((value) => value !== '')])
+  // Kafka's own default is GSSAPI.
+  const mechanismName = get('sasl.mechanism') ?? 'GSSAPI'
+  if (!SUPPORTED_MECHANISMS.includes(mechanismName))
+    throw badClientConfigError(
+      path,
+      `sasl.mechanism ${mechanismName}${mechanismName === 'GSSAPI' ? ' (Kerberos)' : ''} is not supported`,
+      `kdr knows ${SUPPORTED_MECHANISMS.join(', ')}`,
+    )
+  if (mechanismName === 'AWS_MSK_IAM') return { mechanism: 'aws-msk-iam', region: null, profile: jaas?.options.get('awsProfileName') ?? null }
+  if (mechanismName === 'OAUTHBEARER') return readOAuthLogin(properties, jaas?.options ?? new Map())
+  const mechanism = PASSWORD_MECHANISMS[mechanismName as keyof typeof PASSWORD_MECHANISMS]
+  if (text === undefined) throw badClientConfigError(path, 'sasl.jaas.config is missing', `it has the user and the password for ${mechanismName}`)
+  if (jaas === null)
+    throw badClientConfigError(
+      path,
+      'sasl.jaas.config is not valid',
+      'write it as org.apache.kafka.common.security.….LoginModule required username="…" password="…";',
+    )
+  const [username, password] = [jaas.options.get('username'), jaas.options.get('password')]
+  if (username === undefined || password === undefined)
+    throw badClientConfigError(path, `sasl.jaas.config has no ${username === undefined ? 'username' : 'password'}`, `${mechanismName} needs both`)
+  if (jaas.options.get('tokenauth') === 'true')
+    throw badClientConfigError(path, 'delegation tokens (tokenauth) are not supported', 'log in with a user and a password')
+  return { mechanism, username, password }
+}
+
+// The certificates and the key of a client.properties file, as PEM texts. Kafka accepts them on one line, with blanks for line ends.
+
+const PEM_BLOCK_PATTERN = /-+BEGIN ([A-Z0-9 ]+)-+([\s\S]*?)-+END \1-+/g
+
+/** The blocks of this kind, each with lines as OpenSSL wants them. */
+const extractPemBlocks = (text: string, kind: RegExp): readonly string[] =>
+  Array.from(text.matchAll(PEM_BLOCK_PATTERN)).flatMap(([, name = '', body = '']) => {
+    if (!kind.test(name)) return []
+    // Headers such as `Proc-Type: 4,ENCRYPTED` come before an empty line.
+    const headers = /^\s*((?:[A-Za-z0-9-]+: [^\n]*\n)+)\s*\n/.exec(body)?.[1] ?? ''
+    const lines =
+      body
+        .slice(headers === '' ? 0 : body.indexOf(headers) + headers.length)
+        .replaceAll(/\s+/g, '')
+        .match(/.{1,64}/g) ?? []
+    return [`-----BEGIN ${name}-----\n${headers === '' ? '' : `${headers}\n`}${lines.join('\n')}\n-----END ${name}-----\n`]
+  })
+
+/** null if the text has none. */
+const extractCertificates = (text: string): string | null => extractPemBlocks(text, /CERTIFICATE$/).join('') || null
+
+/** The private key without its passphrase; null if the text has none. Throws the error of OpenSSL for a wrong passphrase. */
+const extractPrivateKey = (text: string, passphrase: string | undefined): string | null => {
+  const [key] = extractPemBlocks(text, /PRIVATE KEY$/)
+  if (key === undefined) return null
+  return createPrivateKey({ key, ...(passphrase === undefined ? {} : { passphrase }) })
+    .export({ type: 'pkcs8', format: 'pem' })
+    .toString()
+}
+
+/** The kind of a binary store by its first bytes; null for text. */
+const detectKeystoreKind = (bytes: Uint8Array): 'JKS' | 'PKCS12' | null => {
+  if (bytes[0] === 0xfe && bytes[1] === 0xed) return 'JKS'
+  return bytes[0] === 0x30 && (bytes[1] ?? 0) >= 0x80 ? 'PKCS12' : null
+}
+
+// The TLS settings of a client.properties file: truststore and keystore as PEM, in files or in the file itself.
+
+/** How to write a Java store as PEM. `keytool` and `openssl` ask for the password. */
+const PEM_CONVERSIONS = {
+  truststore: (store: string) => `keytool -list -rfc -keystore ${shellQuote(store)} > truststore.pem`,
+  keystore: (store: string, kind: 'JKS' | 'PKCS12') =>
+    kind === 'PKCS12'
+      ? `openssl pkcs12 -in ${shellQuote(store)} -nodes -out keystore.pem`
+      : `keytool -importkeystore -srckeystore ${shellQuote(store)} -destkeystore keystore.p12 -deststoretype PKCS12 && openssl pkcs12 -in keystore.p12 -nodes -out keystore.pem`,
+}
+
+/** The PEM text of a store file; null if the file names none. */
+const readPemStore = ({ path, cwd, get }: ClientPropertiesReader, name: 'truststore' | 'keystore'): string | null => {
+  const location = get(`ssl.${name}.location`)
+  if (location === undefined) return null
+  const store = resolve(cwd, location)
+  const bytes = readClientFile(store, `ssl.${name}.location of ${path}`)
+  const kind = detectKeystoreKind(bytes)
+  if (kind === null) return Buffer.from(bytes).toString('utf8')
+  throw badClientConfigError(
+    path,
+    `ssl.${name}.location is a ${kind} file, which kdr does not read`,
+    `write it as PEM: ${PEM_CONVERSIONS[name](store, kind)}. Then set ssl.${name}.type=PEM and ssl.${name}.location=${name}.pem; Kafka's tools read that, too`,
+  )
+}
+
+const readKeystoreKey = ({ path, get, registerSecrets }: ClientPropertiesReader, text: string): string | null => {
+  const passphrase = get('ssl.key.password')
+  registerSecrets(passphrase === undefined ? [] : [passphrase])
+  try {
+    const key = extractPrivateKey(text, passphrase)
+    registerSecrets(key === null ? [] : [key])
+    return key
+  } catch (error) {
+    throw badClientConfigError(path, 'the private key of the keystore cannot be read', 'check ssl.key.password', error)
+  }
+}
+
+const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<ClusterSettings['tls']> => {
+  const { path, get, has } = properties
+  const trusted = get('ssl.truststore.certificates') ?? readPemStore(properties, 'truststore')
+  const ca = trusted === null ? null : extractCertificates(trusted)
+  if (trusted !== null && ca === null)
+    throw badClientConfigError(path, 'the truststore has no certificate', 'it must have lines such as -----BEGIN CERTIFICATE-----')
+  const store = get('ssl.keystore.key') === undefined ? readPemStore(properties, 'keystore') : null
+  const [chain, key] = store === null ? [get('ssl.keystore.certificate.chain'), get('ssl.keystore.key')] : [store, store]
+  const keystore = { cert: chain === undefined ? null : extractCertificates(chain), key: key === undefined ? null : readKeystoreKey(properties, key) }
+  if ((keystore.cert === null) !== (keystore.key === null) || (store !== null && keystore.key === null))
+    throw badClientConfigError(path, `the keystore has no ${keystore.key === null ? 'private key' : 'certificate'}`, 'it needs both, as PEM')
+  const anyHost = has('ssl.endpoint.identification.algorithm') && get('ssl.endpoint.identification.algorithm') === undefined
+  return { ca, ...keystore, ...(anyHost ? { anyHost } : {}) }
+}
+
+export interface ClientProperties extends Pick<ClusterSettings, 'tls' | 'sasl'> {
+  /** Absolute. */
+  readonly path: string
+  readonly protocol: string
+  /** bootstrap.servers; null if the file has none. */
+  readonly bootstrap: string | null
+}
+
+const SECURITY_PROTOCOL_NAMES = ['PLAINTEXT', 'SSL', 'SASL_PLAINTEXT', 'SASL_SSL']
+
+/** `file` as the operator typed it. Throws `bad-client-config` (exit 2). */
+export const readClientProperties = (file: string, { cwd, registerSecrets }: Pick<ClientPropertiesReader, 'cwd' | 'registerSecrets'>): ClientProperties => {
+  const path = resolve(cwd, file)
+  let all: ReadonlyMap<string, string>
+  try {
+    all = parseJavaProperties(decodeJavaProperties(readClientFile(path, path)))
+  } catch (error) {
+    if (error instanceof KdrError) throw error
+    throw badClientConfigError(path, errorMessage(error), 'write \\\\ for a backslash, as in every properties file', error)
+  }
+  const get = (key: string): string | undefined => all.get(key)?.trim() || undefined
+  const properties: ClientPropertiesReader = { path, cwd, registerSecrets, get, has: (key) => all.has(key) }
+  const variable = [...all].find(([, value]) => /\$\{[^}]+:[^}]*\}/.test(value))
+  if (get('config.providers') !== undefined && variable !== undefined)
+    throw badClientConfigError(path, `${variable[0]} refers to a config provider, which kdr does not support`, 'write the value into the file')
+  const protocol = (get('security.protocol') ?? 'PLAINTEXT').toUpperCase()
+  if (!SECURITY_PROTOCOL_NAMES.includes(protocol))
+    throw badClientConfigError(
+      path,
+      `security.protocol is none of ${SECURITY_PROTOCOL_NAMES.join(', ')}`,
+      'the brokers have it in listener.security.protocol.map',
+    )
+  return {
+    path,
+    protocol,
+    bootstrap: get('bootstrap.servers') ?? null,
+    tls: protocol.endsWith('SSL') ? readTlsSettings(properties) : null,
+    sasl: protocol.startsWith('SASL') ? readSaslLogin(properties) : null,
+  }
+}

@@ -1,0 +1,195 @@
+// The schemas of three sections of the configuration file: `platform`, `backup` and `escalation`.
+import * as v from 'valibot'
+import {
+  booleanSchema,
+  choiceSchema,
+  commaListSchema,
+  durationSchema,
+  endpointUrlSchema,
+  listOrSingleSchema,
+  minIntegerSchema,
+  pathSchema,
+  secretReferenceSchema,
+  strictObjectSchema,
+  textSchema,
+} from './value-schemas.ts'
+
+// The part `platformSectionSchema` of a cluster in the configuration: what runs its nodes, and how to reach that.
+
+const dockerSchema = strictObjectSchema({
+  project: textSchema('a compose project'),
+  host: v.optional(textSchema('a value as in DOCKER_HOST')),
+  context: v.optional(textSchema('a Docker context')),
+  files: v.optional(listOrSingleSchema(pathSchema('the path of a compose file'), 'expected a list of compose files')),
+})
+
+const selectorSchema = v.optional(textSchema('a label selector'))
+
+const kubernetesSchema = strictObjectSchema({
+  kubeconfig: v.optional(pathSchema('the path of a kubeconfig')),
+  context: v.optional(textSchema('a context of the kubeconfig')),
+  namespace: textSchema('a namespace'),
+  selectors: v.optional(
+    strictObjectSchema({
+      broker: selectorSchema,
+      controller: selectorSchema,
+      zookeeper: selectorSchema,
+      'schema-registry': selectorSchema,
+      connect: selectorSchema,
+      service: selectorSchema,
+    }),
+  ),
+})
+
+const processSchema = strictObjectSchema({ state: pathSchema('the path of a state file') })
+
+const SSH_HOST_MESSAGE = 'expected a host as ssh takes it, as kafka-1 or admin@kafka-1'
+
+/** Services of systemd, reached with the operator's own ssh. */
+const hostsSchema = strictObjectSchema({
+  ssh: listOrSingleSchema(v.pipe(v.string(SSH_HOST_MESSAGE), v.trim(), v.regex(/^[^\s-]\S*$/, SSH_HOST_MESSAGE)), 'expected a list of hosts'),
+  unit: v.optional(
+    listOrSingleSchema(
+      v.pipe(v.string('expected a service of systemd'), v.regex(/^[\w@:.\\-]+$/, 'expected a service of systemd')),
+      'expected a list of services',
+    ),
+  ),
+})
+
+export const PLATFORM_MESSAGE = 'expected one of process, docker, kubernetes, hosts'
+const countPlatforms = (all: object): number => Object.values(all).filter((one) => one !== undefined).length
+
+export const platformSectionSchema = v.pipe(
+  strictObjectSchema(
+    { process: v.optional(processSchema), docker: v.optional(dockerSchema), kubernetes: v.optional(kubernetesSchema), hosts: v.optional(hostsSchema) },
+    PLATFORM_MESSAGE,
+  ),
+  v.check((all) => countPlatforms(all) > 0, PLATFORM_MESSAGE),
+  v.check((all) => countPlatforms(all) < 2, `${PLATFORM_MESSAGE}, and only one of them`),
+)
+
+/** The allowed keys, by the path below `platformSectionSchema`. */
+export const PLATFORM_KEYS: Readonly<Record<string, readonly string[]>> = {
+  '': ['process', 'docker', 'kubernetes', 'hosts'],
+  '.process': Object.keys(processSchema.entries),
+  '.docker': Object.keys(dockerSchema.entries),
+  '.hosts': Object.keys(hostsSchema.entries),
+  '.kubernetes': Object.keys(kubernetesSchema.entries),
+  '.kubernetes.selectors': Object.keys(kubernetesSchema.entries.selectors.wrapped.entries),
+}
+
+// The part `backupSectionSchema` of the configuration: the store of the backups, their encryption and their retention.
+
+const STORAGE_CLASS_MESSAGE = 'expected a storage class such as STANDARD_IA'
+
+/** The settings for an S3 server. Credentials come from the usual AWS sources, never from this file. */
+const s3Schema = strictObjectSchema({
+  endpoint: v.optional(v.pipe(v.string('expected https://host:port'), v.regex(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port'))),
+  region: v.optional(textSchema('a region')),
+  pathStyle: v.optional(booleanSchema),
+  storageClass: v.optional(
+    v.pipe(
+      v.string(STORAGE_CLASS_MESSAGE),
+      v.transform((text) => text.trim().toUpperCase()),
+      v.regex(/^[A-Z][A-Z0-9_]*$/, STORAGE_CLASS_MESSAGE),
+    ),
+  ),
+  sse: v.optional(
+    strictObjectSchema({ kind: choiceSchema(['AES256', 'aws:kms'], 'expected AES256 or aws:kms'), keyId: v.optional(textSchema('the id of a KMS key')) }),
+  ),
+  objectLock: v.optional(
+    strictObjectSchema({ mode: choiceSchema(['GOVERNANCE', 'COMPLIANCE'], 'expected GOVERNANCE or COMPLIANCE'), days: minIntegerSchema(1) }),
+  ),
+})
+
+const RECIPIENT_MESSAGE = 'expected an age recipient, age1…'
+
+const encryptionSchema = strictObjectSchema({
+  recipients: v.optional(
+    commaListSchema(v.pipe(v.string(RECIPIENT_MESSAGE), v.regex(/^age1[02-9ac-hj-np-z]{50,}$/, RECIPIENT_MESSAGE)), 'expected a list of age1… recipients'),
+  ),
+  identity: v.optional(secretReferenceSchema),
+  passphrase: v.optional(secretReferenceSchema),
+})
+
+export const backupSectionSchema = strictObjectSchema({
+  store: v.optional(pathSchema('a folder or s3://bucket/prefix')),
+  s3: v.optional(s3Schema),
+  encryption: v.optional(encryptionSchema),
+  keep: v.optional(strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) })),
+})
+export type BackupSection = v.InferOutput<typeof backupSectionSchema>
+
+export const listBackupKeys = (at: string): Readonly<Record<string, readonly string[]>> => ({
+  [at]: Object.keys(backupSectionSchema.entries),
+  [`${at}.s3`]: Object.keys(s3Schema.entries),
+  [`${at}.s3.sse`]: ['kind', 'keyId'],
+  [`${at}.s3.objectLock`]: ['mode', 'days'],
+  [`${at}.encryption`]: Object.keys(encryptionSchema.entries),
+  [`${at}.encryption.identity`]: ['env', 'file'],
+  [`${at}.encryption.passphrase`]: ['env', 'file'],
+  [`${at}.keep`]: ['days', 'full'],
+})
+
+// The part `escalationSectionSchema` of the configuration: who is called during an incident, when, and how.
+
+const EMAIL_MESSAGE = 'expected an email address'
+const emailSchema = v.pipe(v.string(EMAIL_MESSAGE), v.trim(), v.regex(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MESSAGE))
+const WEBHOOK_MESSAGE = 'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
+
+const CHANNEL_KINDS = ['slack', 'pagerduty', 'opsgenie', 'webhook', 'email', 'command'] as const
+const CHANNEL_MESSAGE = `expected one of ${CHANNEL_KINDS.join(', ')}`
+
+const channelSchema = v.pipe(
+  strictObjectSchema(
+    {
+      /** The URL of an incoming webhook; it is a secret. */
+      slack: v.optional(secretReferenceSchema),
+      /** The routing key of an integration. */
+      pagerduty: v.optional(secretReferenceSchema),
+      opsgenie: v.optional(secretReferenceSchema),
+      webhook: v.optional(v.union([secretReferenceSchema, endpointUrlSchema], WEBHOOK_MESSAGE)),
+      email: v.optional(commaListSchema(emailSchema, EMAIL_MESSAGE)),
+      command: v.optional(
+        v.pipe(listOrSingleSchema(textSchema('a program or an argument'), 'expected a program and its arguments'), v.minLength(1, 'expected a program')),
+      ),
+      /** Another region of PagerDuty or Opsgenie. */
+      url: v.optional(endpointUrlSchema),
+    },
+    CHANNEL_MESSAGE,
+  ),
+  v.check((all) => CHANNEL_KINDS.filter((kind) => all[kind] !== undefined).length === 1, `${CHANNEL_MESSAGE}, and only one of them`),
+  v.check((all) => all.url === undefined || all.pagerduty !== undefined || all.opsgenie !== undefined, 'has a url that only pagerduty and opsgenie use'),
+)
+
+const LEVEL_PERCENTS = ['50%', '80%', '100%'] as const
+const percentSchema = v.pipe(
+  v.unknown(),
+  v.transform((value) => (typeof value === 'number' || typeof value === 'bigint' ? `${value > 1 ? value : Number(value) * 100}%` : value)),
+  choiceSchema(LEVEL_PERCENTS, 'expected 50%, 80% or 100%'),
+)
+
+const levelSchema = strictObjectSchema({
+  role: textSchema('a role, such as DevOps engineer'),
+  contacts: v.optional(commaListSchema(textSchema('an address or a number'), 'expected a list of addresses and numbers')),
+  at: v.optional(percentSchema),
+  notify: v.optional(v.array(channelSchema, `expected a list; ${CHANNEL_MESSAGE}`)),
+})
+
+export const escalationSectionSchema = strictObjectSchema({
+  patience: v.optional(durationSchema),
+  levels: v.pipe(
+    v.array(levelSchema, 'expected a list of levels, each with a role'),
+    v.check((all) => new Set(all.map(({ role }) => role)).size === all.length, 'has the same role twice'),
+  ),
+})
+
+export type EscalationSection = v.InferOutput<typeof escalationSectionSchema>
+export type ChannelSection = v.InferOutput<typeof channelSchema>
+
+/** The allowed keys by path, below `escalationSectionSchema`. */
+export const ESCALATION_KEYS: Readonly<Record<string, readonly string[]>> = {
+  '': Object.keys(escalationSectionSchema.entries),
+  '.levels.*': Object.keys(levelSchema.entries),
+  '.levels.*.notify.*': [...CHANNEL_KINDS, 'url'],
+}

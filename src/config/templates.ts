@@ -1,0 +1,254 @@
+// The files that `kdr config init` writes: an example with every key and its meaning, or a configuration for the
+// clusters that kdr found, with the keys that most clusters need next as comments.
+import { stringify } from 'yaml'
+
+export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After every change: kdr config check
+# kdr reads the first file that exists: --config, $KDR_CONFIG, ./kdr.yaml, $XDG_CONFIG_HOME/kdr/config.yaml (or .yml).
+# Flags override the environment (KDR_CLUSTER, KDR_OUTPUT), and the environment overrides this file.
+
+# Paths are relative to this file; ~ is your home folder. YAML merge keys (<<) and x-… templates work as in compose files.
+
+# The cluster that kdr uses without --cluster. Not needed while there is only one. A lab (kdr lab up) needs no entry here.
+# default: prod
+
+# Where kdr keeps backups. A cluster can override each of these keys.
+# backup:
+#   # A folder, relative to this file, or s3://bucket/prefix. Flag: --store.
+#   store: /var/kafka-backups
+#   # AWS credentials come from the environment, a profile or a role, never from this file.
+#   s3:
+#     endpoint: https://minio.example:9000   # for servers other than Amazon S3
+#     region: eu-central-1
+#     pathStyle: true                        # most servers other than Amazon S3 need it
+#     storageClass: STANDARD_IA
+#     sse: { kind: aws:kms, keyId: alias/backups }    # or { kind: AES256 }
+#     objectLock: { mode: GOVERNANCE, days: 30 }
+#   # Encryption with age. Recipients are public keys; identity is the private key that reads the backups. Or use a passphrase.
+#   encryption:
+#     recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+#     identity: { file: kdr.age-identity }
+#     # passphrase: { env: KDR_BACKUP_PASSPHRASE }
+#   # What kdr backup prune keeps. Its flags override this.
+#   keep: { days: 30, full: 4 }
+
+# Whom to call during an incident: kdr contacts shows them, kdr escalate --test tries them. A cluster can have its own.
+# escalation:
+#   # A question that waits this long also calls people.
+#   patience: 2m
+#   levels:
+#     - role: DevOps engineer
+#       contacts: [devops-primary@example.com, devops-secondary@example.com]
+#       # kdr calls when a recovery has used this much of its time target. Default: 50%, 80%, then 100%.
+#       at: 50%
+#       # One of slack, pagerduty, opsgenie, webhook, email and command each.
+#       notify:
+#         - slack: { env: SLACK_URL }
+#         - { pagerduty: { env: PAGERDUTY_KEY }, url: https://events.eu.pagerduty.com }
+#         - email: [devops@example.com]
+#         - command: [./call.sh, --loud]
+#     - role: VP Engineering
+#       contacts: [vp-eng@example.com]
+
+clusters:
+  # prod:
+  #   # What runs the nodes: kubernetes, docker, hosts or process. Without it kdr can diagnose and back up a cluster that has
+  #   # kafka.bootstrap, but not recover it.
+  #   platform:
+  #     kubernetes:
+  #       namespace: kafka
+  #       # Default: KUBECONFIG, then ~/.kube/config, then the service account of the pod that kdr runs in.
+  #       kubeconfig: /home/me/.kube/config
+  #       # Default: the current context. A run keeps the context it began with.
+  #       context: production
+  #       # Needed only for pods with labels of your own. kdr knows those of Strimzi, Bitnami and Confluent, and app=kafka,
+  #       # app=zookeeper, app=controller, app=schema-registry and app=kafka-connect.
+  #       selectors:
+  #         broker: app=kafka
+  #         zookeeper: app=zookeeper
+  #     # docker:
+  #     #   # The compose project: docker compose ls prints its name.
+  #     #   project: kafka
+  #     #   # Default: DOCKER_HOST, then the current Docker context, then the local socket.
+  #     #   host: ssh://ops@kafka-host
+  #     #   context: production
+  #     #   # With these, kdr creates a removed container again. Default: the files that the labels of the containers name.
+  #     #   files: [docker-compose.yml]
+  #     # hosts:
+  #     #   # Hosts with systemd, as your ssh command takes them. It must log in without a password.
+  #     #   ssh: [kafka-1, kafka-2, kafka-3]
+  #     #   # Default: the services with the usual names.
+  #     #   unit: [kafka, zookeeper]
+  #     # process:
+  #     #   # A state file with "schema": "kdr/process/1", such as the lab.json of a lab.
+  #     #   state: /srv/kafka/cluster.json
+  #   kafka:
+  #     # The addresses that the brokers advertise. Default: kdr asks the platform.
+  #     bootstrap: [broker-1:9092, broker-2:9092, broker-3:9092]
+  #     # PEM files. An empty one, tls: {}, means TLS with the certificate authorities of the system.
+  #     tls:
+  #       ca: ca.pem
+  #       cert: kdr.pem
+  #       key: kdr.key
+  #     sasl:
+  #       mechanism: scram-sha-512        # plain, scram-sha-256, scram-sha-512, oauthbearer or aws-msk-iam
+  #       username: kdr
+  #       # Never the secret itself: { env: NAME } or { file: PATH }.
+  #       password: { env: KDR_KAFKA_PASSWORD }
+  #     # With OAuth: a server that gives tokens, or a token of your own (token: { file: PATH }).
+  #     # sasl:
+  #     #   mechanism: oauthbearer
+  #     #   tokenUrl: https://login.example/token
+  #     #   clientId: kdr
+  #     #   clientSecret: { env: KDR_CLIENT_SECRET }
+  #     #   scope: kafka
+  #     #   ca: login-ca.pem
+  #     #   extensions: { logicalCluster: lkc-ab12 }      # for Confluent Cloud
+  #     # Amazon MSK with IAM, by the usual AWS credentials. Region and profile are optional:
+  #     # sasl: { mechanism: aws-msk-iam, region: eu-central-1, profile: prod }
+  #   # Only for a cluster with ZooKeeper.
+  #   zookeeper:
+  #     # The same as zookeeper.connect of the brokers, chroot included. Default: the servers that the platform runs or the
+  #     # brokers use. Without a chroot here, kdr finds it by the cluster id.
+  #     servers: [zookeeper-1:2181, zookeeper-2:2181, zookeeper-3:2181/kafka]
+  #     # For an ensemble with a secureClientPort. Name that port in servers.
+  #     tls:
+  #       ca: ca.pem
+  #       cert: kdr.pem
+  #       key: kdr.key
+  #     # Needed if ZooKeeper requires a login, or if zookeeper.set.acl hides settings of the brokers. Kerberos is not supported.
+  #     sasl:
+  #       mechanism: digest-md5
+  #       username: kdr
+  #       password: { env: KDR_ZOOKEEPER_PASSWORD }
+  #     # Or a user of the digest scheme, as for addauth:
+  #     # digest: { username: kdr, password: { env: KDR_ZOOKEEPER_PASSWORD } }
+  #   # The REST API of Kafka Connect. Default: kdr asks the platform. With urls: [] kdr ignores Connect.
+  #   connect:
+  #     urls: [http://connect-1:8083, http://connect-2:8083]
+  #     # For https://. Default: the certificate authorities of the system.
+  #     ca: ca.pem
+  #     auth:
+  #       username: kdr
+  #       password: { env: KDR_CONNECT_PASSWORD }
+  #   # Default: the registries that the platform runs, over plain HTTP.
+  #   schemaRegistry:
+  #     # Name every instance, not a load balancer. A path is allowed: https://gateway/registry.
+  #     urls: [http://registry-1:8081, http://registry-2:8081]
+  #     ca: ca.pem
+  #     auth:
+  #       username: kdr
+  #       password: { env: KDR_REGISTRY_PASSWORD }
+  #     # Needed only if they differ from Confluent's defaults.
+  #     topic: _schemas
+  #     group: schema-registry
+  #   # When a cluster counts as healthy. These are the defaults.
+  #   thresholds:
+  #     diskUsed: 0.8                     # used share of any log directory, 0 to 1
+  #     leaderImbalance: 0.1              # share of partitions without their preferred leader, 0 to 1
+  #     roundTripP99: 2s                  # round trip of a record through a topic of kdr, 99th percentile
+  #     # Only for kdr verify:
+  #     uptime: 10m                       # it reports nodes that started later
+  #     lagInterval: 10s                  # between two of its three samples of consumer lag
+  #     throughput: 0.8                   # share of the baseline that its load test must reach
+  #     slowdown: 1.5                     # how many times as long as in the baseline a request may take
+  #     ignoreGroups: [console-consumer-*]    # groups whose lag does not matter
+  #   # When kdr readiness reports something. These are the defaults; accept has ids of findings that you can live with.
+  #   readiness:
+  #     backup: 1h                        # age of the last backup
+  #     verified: 8d                      # age of the last verification
+  #     drill: 32d                        # age of the last drill of each scenario
+  #     certificate: 30d                  # left of a TLS certificate
+  #     replicas: 3
+  #     accept: [racks]
+  #   # kdr verify compares the current metrics with those of last week. labels choose this cluster if the server has several.
+  #   prometheus:
+  #     url: http://prometheus:9090
+  #     labels: { namespace: kafka }
+  #     # ca and auth as for connect.
+  #   # kdr checks the cluster again this long after a verified recovery.
+  #   stability:
+  #     interval: 60s
+  #   # For kdr recover complete-loss: the files or folders from which you deploy the cluster (manifests, a compose file or a
+  #   # state file). Default: kdr asks the platform. Flag: --deployment.
+  #   deployment: [kafka.yaml, connect.yaml]
+  #   # Applications that use Kafka, in the order in which kdr starts them again: producers last. Default: kdr finds them by
+  #   # their settings.
+  #   applications:
+  #     - deployment/billing
+  #     # health must answer with 2xx before kdr starts the next application.
+  #     - { name: deployment/shop, health: http://shop:8080/health }
+  #   # At the end kdr posts one event to this URL (JSON with an id) and waits until it is in the topic.
+  #   event: { url: http://shop:8080/events, topic: orders }
+  #   # SCRAM users that complete-loss creates again. Kafka gives no passwords out, so no backup has them.
+  #   scramUsers:
+  #     - { username: billing, password: { env: BILLING_PASSWORD } }
+  #   # Overrides backup: above, key by key.
+  #   backup:
+  #     store: s3://kafka-backups/prod
+  #   notes: who to call, what is special
+`
+
+export interface DiscoveredPlatform {
+  /** What kdr saw, for the comment: `Kubernetes, 3 pods`. */
+  readonly what: string
+  readonly platform:
+    | { readonly kind: 'kubernetes'; readonly context: string | null; readonly namespace: string }
+    | { readonly kind: 'docker'; readonly project: string }
+}
+
+const toYamlScalar = (text: string): string => stringify(text, { lineWidth: 0 }).trim()
+
+const sanitizeName = (text: string): string => text.replaceAll(/[^\w.-]+/g, '-').replace(/^[^A-Za-z0-9]+/, '')
+
+/** Short names, and longer ones where two clusters would have the same. */
+const chooseClusterNames = (discovered: readonly DiscoveredPlatform[]): readonly string[] => {
+  const short = discovered.map(({ platform }) => sanitizeName(platform.kind === 'docker' ? platform.project : platform.namespace) || 'kafka')
+  return short.map((name, at) => {
+    const { platform } = discovered[at] as DiscoveredPlatform
+    if (short.filter((other) => other === name).length === 1) return name
+    return `${name}-${platform.kind === 'docker' ? 'docker' : sanitizeName(platform.context ?? 'kubernetes')}`
+  })
+}
+
+const renderPlatformLines = ({ platform }: DiscoveredPlatform): readonly string[] =>
+  platform.kind === 'docker'
+    ? [
+        'docker:',
+        `  project: ${toYamlScalar(platform.project)}`,
+        '  # Default: DOCKER_HOST, then the current Docker context.',
+        '  # host: ssh://ops@kafka-host',
+      ]
+    : [
+        'kubernetes:',
+        `  namespace: ${toYamlScalar(platform.namespace)}`,
+        ...(platform.context === null ? [] : [`  context: ${toYamlScalar(platform.context)}`]),
+        '  # Default: KUBECONFIG, then ~/.kube/config.',
+        '  # kubeconfig: /home/me/.kube/config',
+      ]
+
+const KAFKA_SECTION_COMMENT = `    # Needed if the brokers want TLS or a login. Without bootstrap, kdr asks the platform for the addresses.
+    # kafka:
+    #   bootstrap: [kafka-1:9093, kafka-2:9093]
+    #   tls: { ca: ca.pem }
+    #   sasl: { mechanism: scram-sha-512, username: kdr, password: { env: KDR_KAFKA_PASSWORD } }`
+
+/** A valid file with all clusters. Pure. */
+export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[]): string => {
+  const names = chooseClusterNames(discovered)
+  const clusters = discovered.map((each, at) =>
+    [`  # ${each.what}`, `  ${names[at]}:`, '    platform:', ...renderPlatformLines(each).map((line) => `      ${line}`), KAFKA_SECTION_COMMENT].join('\n'),
+  )
+  return `# Clusters that kdr found on this machine. After every change: kdr config check
+# For every key with its meaning: kdr config init --example FILE
+
+# The cluster that kdr uses without --cluster.${discovered.length > 1 ? '' : ' Not needed while there is only one.'}
+# default: ${names[0]}
+
+# Where kdr keeps backups: a folder, or s3://bucket/prefix.
+# backup:
+#   store: /var/kafka-backups
+
+clusters:
+${clusters.join('\n\n')}
+`
+}

@@ -1,0 +1,164 @@
+// The types of the configuration's values. They accept common spellings: `a:1,b:2` for a list, SCRAM-SHA-512 as in Kafka, a
+// number in quotes. They reject ambiguous values.
+import * as v from 'valibot'
+import { type Millis, parseDuration } from '../units.ts'
+
+/** Like valibot's strictObject, but reports every unknown key, not only the first. */
+export const strictObjectSchema = <const Entries extends v.ObjectEntries>(entries: Entries, message?: string): v.StrictObjectSchema<Entries, undefined> =>
+  v.objectWithRest(entries, v.never(), message) as unknown as v.StrictObjectSchema<Entries, undefined>
+
+/** Changes a value before the check. `change` must return unknown values as they are. */
+const preprocess = (change: (value: unknown) => unknown) => v.pipe(v.unknown(), v.transform(change))
+
+const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
+
+export const textSchema = (what: string) =>
+  v.pipe(
+    v.string((issue) => (isNumber(issue.input) ? `expected ${what}, in quotes: without quotes, YAML reads a number` : `expected ${what}`)),
+    v.transform((text) => text.trim()),
+    v.nonEmpty(`expected ${what}`),
+    // No path, name or variable can contain \0, and Node throws on such a path.
+    v.check((text) => !text.includes('\0'), `expected ${what}, without \\0`),
+  )
+
+/** A path. It may begin with `~`; kdr does not replace variables. */
+export const pathSchema = (what: string) =>
+  v.pipe(textSchema(what), v.regex(/^(?!.*\$[A-Za-z{])/, `expected ${what} without variables: kdr replaces only a ~ at the start`))
+
+/** Accepts upper and lower case, and `_` for `-`, as in properties files and Helm charts. */
+export const choiceSchema = <const Options extends readonly string[]>(options: Options, message = `expected one of ${options.join(', ')}`) => {
+  const normalize = (text: string) => text.trim().toLowerCase().replaceAll('_', '-')
+  return v.pipe(
+    preprocess((value) => (typeof value === 'string' ? (options.find((option) => normalize(option) === normalize(value)) ?? value) : value)),
+    v.picklist(options, message),
+  )
+}
+
+const splitCommas = (text: string): unknown[] =>
+  text
+    .split(',')
+    .map((part) => part.trim())
+    .filter((part) => part !== '')
+
+/** A list, or one text with commas, as in client.properties. */
+export const commaListSchema = <const Item extends v.GenericSchema<unknown, unknown>>(item: Item, message: string) =>
+  v.pipe(
+    preprocess((value) =>
+      Array.isArray(value)
+        ? value.flatMap((each: unknown) => (typeof each === 'string' ? splitCommas(each) : [each]))
+        : typeof value === 'string'
+          ? splitCommas(value)
+          : value,
+    ),
+    v.array(item, message),
+  )
+
+/** A list, or a single text, which may contain commas. */
+export const listOrSingleSchema = <const Item extends v.GenericSchema<unknown, unknown>>(item: Item, message: string) =>
+  v.pipe(
+    preprocess((value) => (typeof value === 'string' ? [value] : value)),
+    v.array(item, message),
+  )
+
+const HOST_PORT_PATTERN = /^(?:\[[0-9A-Fa-f:]+\]|[^\s:/@,]+):(\d{1,5})$/
+
+export const isHostPort = (text: string): boolean => {
+  const port = Number(HOST_PORT_PATTERN.exec(text)?.[1] ?? 0)
+  return port > 0 && port < 65_536
+}
+
+const ZOOKEEPER_MESSAGE = 'expected a list of host:port; a chroot follows the last one (zk-1:2181/kafka)'
+
+/** As in zookeeper.connect, one chroot at the end counts for all servers. The same chroot at each server is also allowed. */
+const hasSameChroot = (servers: string[]): boolean => {
+  const roots = servers.map((server) => (server.includes('/') ? server.slice(server.indexOf('/')).replace(/\/+$/, '') : ''))
+  return roots.slice(0, -1).every((root) => root === '' || root === roots.at(-1))
+}
+
+const zooKeeperServerSchema = v.pipe(
+  v.string(ZOOKEEPER_MESSAGE),
+  v.check((text) => {
+    const [host = ''] = text.split('/')
+    return isHostPort(/^(?:\[[^\]]*\]|[^:]+)$/.test(host) ? `${host}:2181` : host) && !/[\s@?#]/.test(text)
+  }, ZOOKEEPER_MESSAGE),
+)
+
+export const zooKeeperServersSchema = v.pipe(
+  commaListSchema(zooKeeperServerSchema, ZOOKEEPER_MESSAGE),
+  v.minLength(1, 'expected at least one host:port'),
+  v.check(hasSameChroot, 'expected one chroot, at the end: zk-1:2181,zk-2:2181/kafka'),
+)
+
+const DURATION_MESSAGE = 'expected a duration such as 60s or 5m'
+const parseLenientDuration = (text: string): Millis | undefined =>
+  parseDuration(
+    text
+      .toLowerCase()
+      .replace(/\s+/g, '')
+      .replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'),
+  )
+
+export const durationSchema = v.pipe(
+  v.string(DURATION_MESSAGE),
+  v.check((text) => parseLenientDuration(text) !== undefined, DURATION_MESSAGE),
+  v.transform((text): Millis => parseLenientDuration(text) ?? 0),
+)
+
+const numericSchema = preprocess((value) => (typeof value === 'string' && /^\d+(?:\.\d+)?$/.test(value.trim()) ? Number(value) : value))
+
+const RATIO_MESSAGE = 'expected a number from 0 to 1'
+
+export const ratioSchema = v.pipe(
+  preprocess((value) => (typeof value === 'string' && /^\d+(?:\.\d+)?\s*%$/.test(value.trim()) ? Number.parseFloat(value) / 100 : value)),
+  numericSchema,
+  v.number(RATIO_MESSAGE),
+  v.minValue(0, RATIO_MESSAGE),
+  v.maxValue(1, RATIO_MESSAGE),
+)
+
+const FACTOR_MESSAGE = 'expected a number, 1 or more'
+
+export const factorSchema = v.pipe(numericSchema, v.number(FACTOR_MESSAGE), v.minValue(1, FACTOR_MESSAGE))
+
+export const minIntegerSchema = (min: number) => {
+  const message = `expected a whole number, ${min} or more`
+  return v.pipe(numericSchema, v.number(message), v.integer(message), v.minValue(min, message))
+}
+
+const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = { true: true, yes: true, on: true, false: false, no: false, off: false }
+
+export const booleanSchema = v.pipe(
+  preprocess((value) => (typeof value === 'string' && Object.hasOwn(BOOLEAN_WORDS, value.toLowerCase()) ? BOOLEAN_WORDS[value.toLowerCase()] : value)),
+  v.boolean('expected true or false'),
+)
+
+/** The URL of a service. A gateway may add a path. Without a port, the default port of the protocol counts. */
+export const serviceUrlSchema = v.pipe(
+  v.string('expected http://host:port'),
+  v.transform((text) => text.trim().replace(/^https?:/i, (scheme) => scheme.toLowerCase())),
+  v.check(
+    (text) => /^https?:\/\/(?:\[[0-9A-Fa-f:]+\]|[^\s:/@,?#]+)(?::\d{1,5})?(?:\/[^\s?#]*)?$/.test(text) && URL.canParse(text),
+    'expected http://host:port or https://host:port, with an optional path',
+  ),
+  v.transform((text) => text.replace(/\/+$/, '')),
+)
+
+/** Like `serviceUrlSchema`, but keeps a query and a slash at the end, which may matter for a single address. */
+export const endpointUrlSchema = v.pipe(
+  v.string('expected http://host:port/path'),
+  v.transform((text) => text.trim()),
+  v.check((text) => /^https?:\/\/[^\s/@?#]+(?:[/?][^\s#]*)?$/i.test(text) && URL.canParse(text), 'expected http://host:port/path, without a login in it'),
+)
+
+/** Keys and values. A plain text counts as the value of `key`. */
+export const shorthandSchema = <const Schema extends v.GenericSchema<unknown, unknown>>(key: string, schema: Schema) =>
+  v.pipe(
+    preprocess((value) => (typeof value === 'string' ? { [key]: value } : value)),
+    schema,
+  )
+
+/** A reference to a secret: the name of an environment variable or the path of a file. Never the secret itself. */
+export const secretReferenceSchema = v.union(
+  [v.strictObject({ env: textSchema('the name of an environment variable') }), v.strictObject({ file: pathSchema('the path of a file') })],
+  'must be a reference, { env: NAME } or { file: path }, never the secret itself',
+)

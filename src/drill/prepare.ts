@@ -1,0 +1,202 @@
+// Prepares a cluster before the fault of a drill: the schemas or the backups that the recovery will need.
+import { createBackup } from '../backup/create/create-backup.ts'
+import type { CreateBackupOptions } from '../backup/create/options.ts'
+import { serializeSchemaManifest } from '../backup/format/schema-manifest.ts'
+import { openVerifiedChain } from '../backup/read/chain.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
+import { writeSavedSurvey } from '../backup/saved-surveys.ts'
+import type { RunDeps } from '../engine/interaction.ts'
+import { KdrError } from '../errors.ts'
+import { joinTruncated } from '../judgement/findings.ts'
+import { isKnownTrue } from '../model/known.ts'
+import type { SavedSurvey } from '../model/saved-survey.ts'
+import { isCanarySubject, type RegistryView, type SchemaManifest, type SchemaVersion } from '../model/schema-registry.ts'
+import type { Survey } from '../model/survey.ts'
+import type { BackupStore } from '../ports/backup-store.ts'
+import type { RebuildOptions, RecoveryOptions } from '../scenarios/scenario.ts'
+import { exportSchemas } from '../survey/export-schemas.ts'
+import { takeSavedSurvey } from '../survey/saved-survey.ts'
+import { type Millis, seconds } from '../units.ts'
+import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
+
+// Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes records
+// with their schema ids, and exports the manifest that an operator would have.
+
+const ORDERS_SUBJECT = `${DRILL_TOPIC}-value`
+/**
+ * Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has written them.
+ */
+const SCHEMA_SYNC_TIMEOUT_MS: Millis = seconds(60)
+
+const buildAvroSchema = (name: string, ...fields: readonly object[]): string => JSON.stringify({ type: 'record', name, fields })
+const buildVersion = (subject: string, number: number, id: number, schema: string, more: Partial<SchemaVersion> = {}): SchemaVersion => ({
+  subject,
+  version: number,
+  id,
+  deleted: false,
+  type: 'AVRO',
+  schema,
+  references: [],
+  ...more,
+})
+
+const ORDER_FIELDS = [{ name: 'id', type: 'string' }] as const
+const CUSTOMER_REFERENCE = { name: 'DrillCustomer', subject: 'kdr-drill-customer', version: 1 }
+/**
+ * The versions, in an order in which they can be registered. The ids have gaps, so that the drill notices if a recovery assigns
+ * new ids.
+ */
+const DRILL_SCHEMA_VERSIONS: readonly SchemaVersion[] = [
+  buildVersion(ORDERS_SUBJECT, 1, 107, buildAvroSchema('DrillOrder', ...ORDER_FIELDS)),
+  buildVersion(ORDERS_SUBJECT, 2, 109, buildAvroSchema('DrillOrder', ...ORDER_FIELDS, { name: 'note', type: 'string', default: '' })),
+  buildVersion(CUSTOMER_REFERENCE.subject, 1, 104, buildAvroSchema(CUSTOMER_REFERENCE.name, { name: 'name', type: 'string' })),
+  buildVersion('kdr-drill-basket', 1, 112, buildAvroSchema('DrillBasket', { name: 'of', type: CUSTOMER_REFERENCE.name }), { references: [CUSTOMER_REFERENCE] }),
+  buildVersion('kdr-drill-retired', 1, 103, buildAvroSchema('DrillRetired', { name: 'x', type: 'int' }), { deleted: true }),
+]
+
+/** A record in Confluent's wire format, with Avro data such as `{ id: "a1" }`. */
+const encodeWireFormat = (id: number, ...data: readonly number[]): Buffer => {
+  const head = Buffer.alloc(5)
+  head.writeInt32BE(id, 1)
+  return Buffer.concat([head, Buffer.from(data)])
+}
+
+/** Registers the versions, but only in an empty registry: a reused lab still has those of an earlier drill. */
+const registerDrillSchemas = async ({ ports, write: { registry } }: RunDeps<RecoveryOptions>, url: string, signal: AbortSignal): Promise<void> => {
+  const subjects = await ports.registry.subjects(url, { deleted: true }, signal)
+  if (subjects.some((subject) => !isCanarySubject({ subject }))) return
+  await registry.setMode(url, null, 'IMPORT', signal)
+  for (const each of DRILL_SCHEMA_VERSIONS) await registry.importVersion(url, each, signal)
+  for (const each of DRILL_SCHEMA_VERSIONS) if (each.deleted) await registry.deleteVersion(url, each.subject, each.version, signal)
+  await registry.setConfig(url, CUSTOMER_REFERENCE.subject, 'FULL', signal)
+  await registry.setMode(url, null, 'READWRITE', signal)
+}
+
+const sendRecords = async ({ ports, write: { probe } }: RunDeps<RecoveryOptions>, healthy: Survey, signal: AbortSignal): Promise<void> => {
+  const brokers = healthy.brokers.known ? healthy.brokers.value.map(({ id }) => id) : []
+  const { partitions } = await ports.kafka.metadata(signal)
+  if (partitions.topic(DRILL_TOPIC) !== undefined) return
+  await probe.createTopic(DRILL_TOPIC, [brokers.slice(0, 3)], { 'min.insync.replicas': String(Math.min(2, brokers.length)) }, signal)
+  const records = [encodeWireFormat(107, 4, 97, 49), encodeWireFormat(109, 4, 97, 50, 0)].map((value) => ({ key: null, value }))
+  await probe.produce({ topic: DRILL_TOPIC, partition: 0 }, records, signal)
+}
+
+/** Exports the manifest like `kdr schemas export`, when every instance has all schemas. Throws `not-exported`. */
+const exportWhenComplete = async ({ ports }: RunDeps<RecoveryOptions>, view: RegistryView, healthy: Survey, signal: AbortSignal): Promise<SchemaManifest> => {
+  const clusterId = healthy.clusterId.known ? healthy.clusterId.value : null
+  for (const end = ports.clock.monotonic() + SCHEMA_SYNC_TIMEOUT_MS; ; await ports.clock.sleep(seconds(0.5), signal)) {
+    const manifest = await exportSchemas(ports, view, clusterId, signal)
+    if (manifest.missing.length === 0) return manifest
+    if (ports.clock.monotonic() > end)
+      throw new KdrError(`the schema manifest is still incomplete: ${joinTruncated(manifest.missing, 3)}`, { code: 'not-exported' })
+  }
+}
+
+export interface PreparedDrill<O> {
+  /** The run for the recovery, with the prepared options. */
+  readonly deps: RunDeps<O>
+  clear(signal: AbortSignal): Promise<void>
+}
+
+/** `saveFile` writes a file for the run and returns its path. Throws `nothing-to-break` (exit usage). */
+export const prepareDrillSchemas =
+  (deps: RunDeps<RecoveryOptions>, saveFile: (name: string, text: string) => string) =>
+  async (healthy: Survey): Promise<PreparedDrill<RecoveryOptions>> => {
+    const { signal } = deps.interrupt
+    const view = healthy.registry.known ? healthy.registry.value : null
+    const url = view?.instances.find(({ reads }) => isKnownTrue(reads))?.url
+    if (view === null || url === undefined)
+      throw new KdrError('the cluster has no Schema Registry, so the drill cannot lose schemas', { code: 'nothing-to-break', exit: 'usage' })
+    await registerDrillSchemas(deps, url, signal)
+    await sendRecords(deps, healthy, signal)
+    const text = serializeSchemaManifest(await exportWhenComplete(deps, view, healthy, signal))
+    const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
+    return {
+      deps: { ...deps, options: { ...deps.options, schemas } },
+      clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime),
+    }
+  }
+
+// Makes the backups of a drill before the cluster loses everything: a full and an incremental backup, while the ledger is still
+// being written.
+
+/** The time for new records between the two backups and after the last one. */
+const BACKUP_PAUSE_MS: Millis = seconds(2)
+/** The cluster of a drill is small. */
+export const DRILL_SURVEY_TIMEOUT_MS: Millis = seconds(20)
+
+/** An application that uses the cluster: it answers `/health`, and writes each request to `/events` to its topic. */
+export interface DrillApplication {
+  readonly name: string
+  /** `http://host:port` */
+  readonly url: string
+  readonly topic: string
+}
+
+export interface DrillBackups {
+  /** Each store has every backup. The recovery reads the first store. */
+  readonly stores: readonly [BackupStore, ...BackupStore[]]
+  readonly kdrVersion: string
+  readonly application: DrillApplication | null
+  /** The files to rebuild the cluster from; empty if the platform has them. */
+  readonly deployment: readonly string[]
+  /** Deletes the backups. */
+  remove(): Promise<void>
+}
+
+const toRebuildOptions = (application: DrillApplication | null): Pick<RebuildOptions, 'applications' | 'event'> =>
+  application === null
+    ? { applications: [], event: null }
+    : {
+        applications: [{ name: application.name, health: [`${application.url}/health`] }],
+        event: { url: `${application.url}/events`, topic: application.topic },
+      }
+
+export interface BackedUpDrill<O> extends PreparedDrill<O> {
+  /** The survey right after the last write, as a scheduled `kdr assess --save` would take it. */
+  readonly before: SavedSurvey
+}
+
+/** Throws `backup-incomplete` if a backup lacks records: the drill would prove nothing. */
+export const createDrillBackups =
+  (deps: RunDeps<RecoveryOptions>, { stores, kdrVersion, application, deployment, remove }: DrillBackups) =>
+  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
+    const [store, ...copies] = stores
+    const { clock, kafka, backup } = deps.ports
+    const { signal } = deps.interrupt
+    const { user, host, pid } = deps.actor
+    // kdr backs up and restores its own topics only if the options name them.
+    const topics = ['*', ledger.topic]
+    const backUp = async (type: CreateBackupOptions['type'], into: BackupStore): Promise<string> => {
+      const options: CreateBackupOptions = {
+        type,
+        topics,
+        schemasTopic: '_schemas',
+        compression: 'auto',
+        encryption: null,
+        bytesPerSecond: null,
+        rack: null,
+        parallel: 4,
+        kdrVersion,
+        holder: `${user}@${host}, process ${pid}`,
+      }
+      const created = await createBackup(options, { backup, kafka, schemas: async () => null, store: into, clock }, () => {}, signal)
+      if (created.status === 'complete' && created.type === type) return created.name
+      const why = created.forcedFull ?? created.incomplete.join('; ')
+      throw new KdrError(`the ${type} backup of the drill is not usable: ${why}`, { code: 'backup-incomplete', exit: 'backupIncomplete' })
+    }
+    for (const each of stores) await backUp('full', each)
+    await clock.sleep(BACKUP_PAUSE_MS, signal)
+    ledger.markBackupStart()
+    const name = await backUp('incremental', store)
+    // The recovery reads only the first store, so this checks that the others are readable.
+    for (const copy of copies) await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
+    await clock.sleep(BACKUP_PAUSE_MS, signal)
+    // During a recovery, no application writes to a topic before it is completely restored. So the ledger stops as well.
+    await ledger.stop()
+    await ledger.settle(clock.deadline(DRILL_SURVEY_TIMEOUT_MS, signal))
+    const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
+    for (const each of stores) await writeSavedSurvey(each, before, signal)
+    const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name } }
+    return { deps: { ...deps, options: { ...deps.options, rebuild } }, before, clear: () => remove() }
+  }

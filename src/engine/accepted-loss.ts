@@ -1,0 +1,53 @@
+// Losses as `--accept-loss` names them: by partition, or `all` if a loss affects every partition of a backup.
+import type { Gate } from './events.ts'
+
+/** Means every partition of the backup. */
+export const ALL_PARTITIONS = 'all'
+
+const ACCEPT_LOSS_FLAG = '--accept-loss '
+
+/** `orders-3` becomes `--accept-loss orders:3`. */
+export const formatAcceptLossFlag = (name: string): string => `${ACCEPT_LOSS_FLAG}${name.replace(/-(\d+)$/, ':$1')}`
+
+/** Partitions whose loss this gate's approval accepts: `orders-3`, or `all`. */
+export const listGateLosses = ({ effect, flags }: Pick<Gate, 'effect' | 'flags'>): readonly string[] =>
+  effect === 'lose-data'
+    ? flags.flatMap((flag) => (flag.startsWith(ACCEPT_LOSS_FLAG) ? [flag.slice(ACCEPT_LOSS_FLAG.length).replace(/:(\d+)$/, '-$1')] : []))
+    : []
+
+/** `orders:0-2,5` → orders-0, orders-1, orders-2, orders-5; null if it names no partitions. */
+export const parsePartitionRanges = (text: string): readonly string[] | null => {
+  const colon = text.lastIndexOf(':')
+  const topic = text.slice(0, colon)
+  if (colon <= 0 || !/^[A-Za-z0-9._-]{1,249}$/.test(topic)) return null
+  const names: string[] = []
+  for (const range of text.slice(colon + 1).split(',')) {
+    const [, from, to = from] = /^(\d{1,6})(?:-(\d{1,6}))?$/.exec(range) ?? []
+    if (from === undefined || Number(to) < Number(from)) return null
+    for (let each = Number(from); each <= Number(to); each += 1) names.push(`${topic}-${each}`)
+  }
+  return names
+}
+
+/** The reverse of `parsePartitionRanges`, with one text for each topic, so that thousands of partitions stay short. */
+export const formatPartitionRanges = (partitions: readonly string[]): readonly string[] => {
+  const topics = new Map<string, number[]>()
+  for (const name of partitions) {
+    const dash = name.lastIndexOf('-')
+    const topic = name.slice(0, dash)
+    const ids = topics.get(topic) ?? []
+    ids.push(Number(name.slice(dash + 1)))
+    topics.set(topic, ids)
+  }
+  return [...topics].map(([topic, ids]) => `${topic}:${formatIdRanges([...new Set(ids)].sort((a, b) => a - b)).join(',')}`)
+}
+
+const formatIdRanges = (ids: readonly number[]): readonly string[] => {
+  const ranges: { from: number; to: number }[] = []
+  for (const id of ids) {
+    const last = ranges.at(-1)
+    if (last?.to === id - 1) last.to = id
+    else ranges.push({ from: id, to: id })
+  }
+  return ranges.map(({ from, to }) => (from === to ? `${from}` : `${from}-${to}`))
+}

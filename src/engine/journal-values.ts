@@ -1,0 +1,144 @@
+// Targets and options on their way into the journal and back: JSON with bigints, so that offsets and zxids survive a
+// crash, detection of missing fields, and redacted options on resume.
+import { toCanonicalJson } from '../model/checksum.ts'
+import { REDACTED } from './redact.ts'
+
+const BIGINT_KEY = '$bigint'
+/** Offsets and zxids have 19 digits. A much longer value, or one that is no number, does not come from `encodeJournalValue` and stays as it is. */
+const BIGINT_PATTERN = /^-?\d{1,100}$/
+
+/** A plain copy of `value` that JSON can hold; functions and symbols are not allowed in targets. */
+export const encodeJournalValue = (value: unknown): unknown =>
+  JSON.parse(JSON.stringify(value, (_, item: unknown) => (typeof item === 'bigint' ? { [BIGINT_KEY]: item.toString() } : item)) ?? 'null')
+
+export const decodeJournalValue = (value: unknown): unknown => {
+  if (Array.isArray(value)) return value.map(decodeJournalValue)
+  if (value === null || typeof value !== 'object') return value
+  const entries = Object.entries(value)
+  const [first] = entries
+  if (entries.length === 1 && first?.[0] === BIGINT_KEY && typeof first[1] === 'string' && BIGINT_PATTERN.test(first[1])) return BigInt(first[1])
+  return Object.fromEntries(entries.map(([key, item]) => [key, decodeJournalValue(item)]))
+}
+
+/** Whether two targets are equal, with keys in any order. */
+export const isSameTarget = (a: unknown, b: unknown): boolean => toCanonicalJson(encodeJournalValue(a)) === toCanonicalJson(encodeJournalValue(b))
+
+/** Changes every string in a plain value, except in the fields of `except`. Redaction uses this to reach a whole entry. */
+export const mapStrings = (value: unknown, change: (text: string) => string, except: ReadonlySet<string> = NO_FIELDS): unknown => {
+  if (typeof value === 'string') return change(value)
+  if (Array.isArray(value)) return value.map((item) => mapStrings(item, change, except))
+  if (value === null || typeof value !== 'object') return value
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, except.has(key) ? item : mapStrings(item, change, except)]))
+}
+
+const NO_FIELDS: ReadonlySet<string> = new Set()
+
+export const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+/** `journalled` with missing fields taken from `defaults`, at any depth: options that an older kdr did not have. */
+export const fillMissingOptions = (journalled: unknown, defaults: unknown): unknown => {
+  if (journalled === undefined) return defaults
+  if (!isPlainObject(journalled) || !isPlainObject(defaults)) return journalled
+  const lacking = Object.entries(defaults).map(([key, value]) => [key, fillMissingOptions(journalled[key], value)])
+  return { ...journalled, ...Object.fromEntries(lacking) }
+}
+
+// Values that an earlier process journalled, and that newer steps read. A missing field must not count as `undefined`, because most
+// conditions read that as "no": reading it throws instead.
+
+/** The current steps read a field that the journalled value lacks; `key` is the step that wrote it. */
+export class MissingFieldError extends Error {
+  readonly key: string
+
+  constructor(key: string, field: string) {
+    super(`the journalled value of ${key} has no field ${field}`)
+    this.key = key
+  }
+}
+
+/** Names of fields match this. Keys of dictionaries (partitions, settings, nodes) have digits, dots or dashes. */
+const FIELD_NAME_PATTERN = /^[a-z][A-Za-z]*$/
+/** `await` and `JSON.stringify` look for these fields in every value. */
+const IMPLICITLY_READ_FIELDS: ReadonlySet<string> = new Set(['then', 'toJSON'])
+
+/** The same value, which calls `onRead` before any of its fields is read, at any depth. */
+const createReadProxy = (value: unknown, onRead: (object: object, field: string) => void): unknown => {
+  // One proxy for each object, because `includes` and `indexOf` compare identities.
+  const views = new WeakMap<object, object>()
+  const view = (item: unknown): unknown => {
+    if (item === null || typeof item !== 'object') return item
+    const existing = views.get(item)
+    if (existing !== undefined) return existing
+    const proxy = new Proxy(item, {
+      get: (object, name) => {
+        if (typeof name === 'string' && FIELD_NAME_PATTERN.test(name) && !IMPLICITLY_READ_FIELDS.has(name)) onRead(object, name)
+        return view(Reflect.get(object, name))
+      },
+    })
+    views.set(item, proxy)
+    return proxy
+  }
+  return view(value)
+}
+
+/** The value journalled for `key`. Reading a field that it lacks throws `MissingFieldError`. */
+export const throwOnMissingField = (value: unknown, key: string): unknown =>
+  createReadProxy(value, (object, field) => {
+    if (!(field in object)) throw new MissingFieldError(key, field)
+  })
+
+/** The value, which calls `onRead` whenever a part of it is read. */
+export const trackReads = (value: unknown, onRead: () => void): unknown => createReadProxy(value, onRead)
+
+/**
+ * For a type with optional fields, this demands a field that no value has: journalled values must have `null`, otherwise a missing field could not be
+ * recognised.
+ */
+export type NoOptionalFields<T> = true extends HasOptional<T> ? { readonly 'a target has no optional fields, use null': never } : unknown
+
+type HasOptional<T> = T extends string
+  ? never
+  : T extends readonly (infer Item)[]
+    ? HasOptional<Item>
+    : T extends object
+      ? string extends keyof T
+        ? HasOptional<T[keyof T]>
+        : { [Key in keyof T]-?: Record<never, never> extends Pick<T, Key> ? true : HasOptional<T[Key]> }[keyof T]
+      : never
+
+// The journal has no secrets, but a run is resumed from its journal: redacted options are taken from the current ones.
+
+const isRedacted = (value: unknown): value is string => typeof value === 'string' && value.includes(REDACTED)
+
+const getField = (value: unknown, key: string): unknown => (typeof value === 'object' && value !== null ? Reflect.get(value, key) : undefined)
+
+/** The matching item of a list: the one with the same name, or, without names, at the same place. */
+const findMatchingItem = (item: unknown, index: number, current: unknown): unknown => {
+  if (!Array.isArray(current)) return undefined
+  const name = getField(item, 'name')
+  return name === undefined ? current[index] : current.find((each) => getField(each, 'name') === name)
+}
+
+/** `journalled`, with every redacted text replaced by the current one. If there is none, the text stays redacted. */
+export const restoreRedactedOptions = (journalled: unknown, current: unknown): unknown => {
+  if (isRedacted(journalled)) return typeof current === 'string' ? current : journalled
+  if (Array.isArray(journalled)) {
+    // Plain texts have no names, so a list with a redacted one is replaced as a whole.
+    if (journalled.some(isRedacted) && Array.isArray(current) && current.length > 0) return current
+    return journalled.map((item, index) => restoreRedactedOptions(item, findMatchingItem(item, index, current)))
+  }
+  if (typeof journalled !== 'object' || journalled === null) return journalled
+  return Object.fromEntries(Object.entries(journalled).map(([key, item]) => [key, restoreRedactedOptions(item, getField(current, key))]))
+}
+
+/** The first text that is still redacted; null: none. */
+export const findRedactedText = (value: unknown): string | null => {
+  if (isRedacted(value)) return value
+  if (typeof value !== 'object' || value === null) return null
+  for (const item of Object.values(value)) {
+    const redacted = findRedactedText(item)
+    if (redacted !== null) return redacted
+  }
+  return null
+}

@@ -1,0 +1,198 @@
+// How a run ends: what it proved, what was lost compared with the objectives, and whether there is something to resume.
+// One exception type, `RunHalt`, carries the outcome of an early end, so that every way out is journalled and mapped
+// to an exit code in one place.
+import { type ExitName, errorMessage, KdrError } from '../errors.ts'
+import { claimGoodNews, type Evidence } from '../model/evidence.ts'
+import type { Known } from '../model/known.ts'
+import { formatDuration, type Millis } from '../units.ts'
+import type { RunContext } from './context.ts'
+import type { BadOutcome, RunOutcome } from './events.ts'
+import type { FailurePrompt } from './interaction.ts'
+import { isWriteStep, type Step } from './step.ts'
+
+export class RunHalt extends Error {
+  readonly outcome: BadOutcome
+  readonly exit: ExitName
+  readonly hint: string | null
+
+  constructor(why: string, outcome: BadOutcome, exit: ExitName, hint: string | null = null) {
+    super(why)
+    this.outcome = outcome
+    this.exit = exit
+    this.hint = hint
+  }
+}
+
+/** A step that failed. The operator or a policy decides what to do next. */
+export class StepFailure extends Error {
+  readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
+  readonly hint: string | null
+  /** The exit code of the error behind it, if that has its own: a corrupt archive is more than a failure. */
+  readonly exit: ExitName | null
+
+  constructor(kind: StepFailure['kind'], why: string, hint: string | null = null, exit: ExitName | null = null) {
+    super(why)
+    this.kind = kind
+    this.hint = hint
+    this.exit = exit
+  }
+}
+
+const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set(['usage', 'declined', 'approvalMissing', 'refused', 'locked'])
+
+/** How this failure ends a run. `changed`: the run may have changed the target. */
+export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
+  const { message, hint } = failure
+  if (failure.kind === 'unknown') return new RunHalt(message, 'unknown', 'unknown', hint)
+  if (failure.kind === 'blocked' || failure.kind === 'refused') {
+    if (changed)
+      return new RunHalt(
+        message,
+        'stopped',
+        'stopped',
+        hint ?? 'the cluster has changed since the run began: run kdr diagnose, repair what it shows, then resume',
+      )
+    return new RunHalt(message, 'refused', 'refused', hint)
+  }
+  // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the run.
+  if (changed && failure.exit !== null && NOTHING_CHANGED_EXITS.has(failure.exit)) return new RunHalt(message, 'stopped', 'stopped', hint)
+  return new RunHalt(message, 'failed', failure.exit ?? 'failed', hint)
+}
+
+/** The choices after a failed step: never a way around a guard, and no retry while its state is unknown. */
+export const listFailureChoices = (step: Step, failure: StepFailure): FailurePrompt['choices'] => {
+  if (failure.kind === 'blocked' || failure.kind === 'refused' || failure.kind === 'unknown') return ['look', 'stop']
+  // Later steps need this decision, so it cannot be skipped.
+  if (step.onDecided !== undefined) return ['look', 'stop']
+  return isWriteStep(step) ? ['retry', 'look', 'skip', 'stop'] : ['look', 'skip', 'stop']
+}
+
+export const buildOperatorHalt = (context: RunContext, failure: StepFailure): RunHalt =>
+  context.changed ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint) : toRunHalt(failure, false)
+
+/** An interrupt ends the run between effects. Nothing is undone. */
+export const throwIfInterrupted = (context: RunContext): void => {
+  if (context.deps.interrupt.signal.aborted) throw buildInterruptHalt(context)
+}
+
+const buildInterruptHalt = (context: RunContext): RunHalt => {
+  const cause = context.deps.interrupt.cause() ?? 'SIGINT'
+  const before = cause === 'SIGTERM' ? 'terminated' : 'interrupted'
+  return new RunHalt(`stopped by ${cause}${context.changed ? ' part-way' : ' before anything changed'}`, 'stopped', context.changed ? 'stopped' : before)
+}
+
+/** Errors that end the run in any case pass through. */
+export const toStepFailure = (error: unknown, hasOpenIntent: boolean): StepFailure => {
+  if (error instanceof StepFailure) return error
+  if (isFatalRunError(error)) throw error
+  return new StepFailure(hasOpenIntent ? 'unknown' : 'failed', errorMessage(error), getErrorHint(error), getErrorExit(error))
+}
+
+const FATAL_ERROR_CODES: ReadonlySet<unknown> = new Set(['approval-missing', 'journal-failed', 'lock-lost'])
+
+export const isFatalRunError = (error: unknown): boolean => error instanceof RunHalt || (error instanceof KdrError && FATAL_ERROR_CODES.has(error.code))
+
+export const getErrorExit = (error: unknown): ExitName | null => (error instanceof KdrError && error.exit !== 'failed' ? error.exit : null)
+
+export const getErrorHint = (error: unknown): string | null => (error instanceof KdrError ? (error.hint ?? null) : null)
+
+interface RunEnd {
+  readonly outcome: RunOutcome
+  readonly exit: ExitName
+  readonly why: string
+  readonly hint: string | null
+}
+
+interface MeasuredRunEnd extends RunEnd {
+  /** What the outcome `recovered` rests on; null for any other. */
+  readonly examined: Evidence | null
+  readonly rtoSeconds: number | null
+  readonly rpoRecords: number | null
+  readonly rpoSeconds: number | null
+  readonly lossAccepted: readonly string[]
+}
+
+export const runToEnd = async (context: RunContext, body: () => Promise<void>): Promise<MeasuredRunEnd> => {
+  const end = await body().then(
+    () => judgeCompletedRun(context),
+    (error: unknown) => judgeFailedRun(context, context.deps.interrupt.signal.aborted && !(error instanceof RunHalt) ? buildInterruptHalt(context) : error),
+  )
+  // An earlier proof covers only a part: a run that ends before the last proof has no RTO.
+  const isTimed = context.clockStopped || end.outcome === 'recovered'
+  const rtoSeconds = context.recoveredAt === null || !isTimed ? null : (context.recoveredAt - context.past.startedAt) / 1000
+  const provenValue = <T>(loss: Known<T> | null): T | null => (loss?.known === true && context.unprovenReason === null ? loss.value : null)
+  const window = provenValue(context.lostWindow)
+  const exit = end.outcome === 'recovered' && (missesRto(context, rtoSeconds) || missesRpo(context)) ? 'breached' : end.exit
+  return {
+    ...end,
+    exit,
+    examined: end.outcome === 'recovered' ? context.examined : null,
+    rtoSeconds,
+    rpoRecords: provenValue(context.lost),
+    rpoSeconds: window === null ? null : window / 1000,
+    lossAccepted: [...context.lossAccepted],
+  }
+}
+
+const missesRto = ({ deps: { scenario } }: RunContext, rtoSeconds: number | null): boolean => rtoSeconds !== null && rtoSeconds * 1000 > scenario.objectives.rto
+
+/** The lost period, if the objective is a period and a step reported it: records written after a backup cannot be counted. */
+const getLossWindow = ({ deps: { scenario }, lostWindow }: RunContext): { readonly lost: Known<Millis>; readonly target: Millis } | null => {
+  const { rpoWindow } = scenario.objectives
+  return rpoWindow === undefined || lostWindow === null ? null : { lost: lostWindow, target: rpoWindow }
+}
+
+/** A loss within the objective counts as met only if the operator accepted it at a gate. */
+const missesRpo = (context: RunContext): boolean => {
+  const { deps, lost, lossAccepted } = context
+  const window = getLossWindow(context)
+  if (window?.lost.known === true && window.lost.value > 0) return window.lost.value > window.target || lossAccepted.size === 0
+  return lost?.known === true && lost.value > deps.scenario.objectives.rpoRecords
+}
+
+/** Why kdr cannot tell whether records were lost; null: it can. */
+const explainUnknownLoss = (context: RunContext): string | null => {
+  const { unprovenReason, lost } = context
+  const loss = getLossWindow(context)?.lost ?? lost
+  return unprovenReason ?? (loss?.known === false ? loss.why : null)
+}
+
+/** The lost period, for the final sentence of the run. */
+const describeLossWindow = (context: RunContext): string => {
+  const window = getLossWindow(context)
+  if (window?.lost.known !== true || window.lost.value === 0) return ''
+  return `; the records of ${formatDuration(window.lost.value)} are lost${context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'}`
+}
+
+/** Every step has run or had nothing to do. */
+const judgeCompletedRun = (context: RunContext): RunEnd => {
+  const { skipped, recoveredAt, examined, declinedSteps } = context
+  if (skipped.size > 0) {
+    const skippedText = [...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')
+    return { outcome: 'unverified', exit: 'failed', why: `the recovery is not verified: skipped ${skippedText}`, hint: null }
+  }
+  if (recoveredAt === null) return { outcome: 'unverified', exit: 'failed', why: 'no step proved the recovery', hint: null }
+  if (examined === null) return { outcome: 'unverified', exit: 'failed', why: 'the verification found nothing to examine', hint: null }
+  // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as missed, and there is nothing to resume.
+  const unknownLoss = explainUnknownLoss(context)
+  if (unknownLoss !== null) return { outcome: 'unverified', exit: 'breached', why: `kdr cannot tell whether records were lost: ${unknownLoss}`, hint: null }
+  const verified = `recovered and verified${describeLossWindow(context)}`
+  const outcome = claimGoodNews('recovered', examined)
+  if (declinedSteps.length === 0) return { outcome, exit: 'ok', why: verified, hint: null }
+  const later = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
+  const why = `${verified}; left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
+  return { outcome, exit: 'ok', why, hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}` }
+}
+
+const judgeFailedRun = (context: RunContext, error: unknown): RunEnd => {
+  if (error instanceof RunHalt) return { outcome: error.outcome, exit: error.exit, why: error.message, hint: error.hint }
+  if (!(error instanceof KdrError)) throw error
+  const { message: why, hint = null } = error
+  if (error.code === 'approval-missing')
+    return context.changed ? { outcome: 'stopped', exit: 'stopped', why, hint } : { outcome: 'refused', exit: 'approvalMissing', why, hint }
+  if (error.code === 'journal-failed' || error.code === 'lock-lost') {
+    if (context.open.size > 0) return { outcome: 'unknown', exit: 'unknown', why, hint }
+    return context.changed ? { outcome: 'stopped', exit: 'stopped', why, hint } : { outcome: 'failed', exit: 'failed', why, hint }
+  }
+  return { outcome: 'failed', exit: error.exit, why, hint }
+}

@@ -1,0 +1,169 @@
+// Rebuilds the state of a run from its journal: settled steps, intents that were never settled, and losses.
+import { EXIT_CODES } from '../errors.ts'
+import type { OpenedAlert } from '../model/escalation.ts'
+import { type Instant, parseInstant } from '../units.ts'
+import { listGateLosses } from './accepted-loss.ts'
+import type { Gate } from './events.ts'
+import type { JournalLine } from './journal.ts'
+import { decodeJournalValue } from './journal-values.ts'
+import { type Effect, isHarmlessEffect, type StepPreview } from './step.ts'
+
+export interface PastStep {
+  /** `intent`: written to the journal, but it is not known whether the step has happened. */
+  readonly status: 'intent' | 'settled' | 'nothing' | 'skipped' | 'failed'
+  readonly target: unknown
+  readonly effect: Effect
+  /** For an intent: a description of the planned action, for a kdr that no longer has the step. */
+  readonly preview?: StepPreview
+  /** The journal lines that settled the step: the first, and the latest, from which these values are. */
+  readonly settledAt?: { readonly first: number; readonly last: number }
+}
+
+export interface RunState {
+  readonly run: string
+  readonly scenario: string
+  readonly identity: string
+  readonly cluster: string
+  readonly options: unknown
+  readonly planDigest: string
+  readonly startedAt: number
+  readonly steps: ReadonlyMap<string, PastStep>
+  readonly choices: ReadonlyMap<string, string>
+  /** Whether the run may have changed the target. */
+  readonly changed: boolean
+  /** The journal line of the first possible change; null: none. */
+  readonly changedAt: number | null
+  /** Skipped steps that have not run since, with the reason, by key. They limit the outcome. */
+  readonly skipped: ReadonlyMap<string, string>
+  /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
+  readonly lossAccepted: ReadonlySet<string>
+  /** The length of the lost period in seconds, from the last step that reported one; null: it was not known; undefined: no step has reported one. */
+  readonly lossSeconds: number | null | undefined
+  /** Marks of the RTO objective that were already reported, in percent. */
+  readonly rtoMarks: ReadonlySet<number>
+  /** When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired again. */
+  readonly proved: ReadonlyMap<string, Instant>
+  /** The alerts that the run may have opened, oldest first. */
+  readonly alerts: readonly OpenedAlert[]
+  readonly finished: { readonly outcome: string; readonly exitCode: number } | null
+}
+
+interface RunStateDraft {
+  steps: Map<string, PastStep>
+  choices: Map<string, string>
+  skipped: Map<string, string>
+  changed: boolean
+  changedAt: number | null
+  lossAccepted: Set<string>
+  lossSeconds: RunState['lossSeconds']
+  asked: Gate | null
+  rtoMarks: Set<number>
+  proved: Map<string, Instant>
+  /** Proofs from before the last resume that kdr has not repeated yet. */
+  unrepeated: Set<string>
+  finished: RunState['finished']
+}
+
+/** There is nothing left to do. An objective that was missed stays missed. */
+export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; readonly exitCode: number }): boolean =>
+  outcome === 'recovered' || exitCode === EXIT_CODES.breached.code
+
+/** null if the journal does not begin with a run. */
+export const replayJournal = (lines: readonly JournalLine[]): RunState | null => {
+  const [first] = lines
+  if (first?.type !== 'run.started') return null
+  const draft: RunStateDraft = {
+    steps: new Map(),
+    choices: new Map(),
+    skipped: new Map(),
+    changed: false,
+    changedAt: null,
+    lossAccepted: new Set(),
+    lossSeconds: undefined,
+    asked: null,
+    rtoMarks: new Set(),
+    proved: new Map(),
+    unrepeated: new Set(),
+    finished: null,
+  }
+  for (const line of lines) applyJournalLine(draft, line)
+  const { run, scenario, identity, cluster, options, planDigest } = first
+  return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), alerts: listOpenedAlerts(lines, run), ...draft }
+}
+
+/** A message counts from its first attempt: it may have arrived without an answer. An older kdr used one key for the whole run. */
+const listOpenedAlerts = (lines: readonly JournalLine[], run: string): readonly OpenedAlert[] => {
+  const alerts = new Map<string, OpenedAlert>()
+  for (const line of lines) {
+    if (line.type !== 'page.begun' || line.cause === 'over') continue
+    const key = line.alert ?? `kdr-${run}`
+    alerts.set(`${key} ${line.role}`, { key, role: line.role })
+  }
+  return [...alerts.values()]
+}
+
+/** The same as `invalidateProofs` of the run's context. */
+const invalidateProofs = ({ proved, unrepeated }: RunStateDraft): void => {
+  for (const step of unrepeated) proved.delete(step)
+}
+
+const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
+  const past = 'key' in line ? draft.steps.get(line.key) : undefined
+  switch (line.type) {
+    case 'choice.made':
+      draft.choices.set(line.choose, line.branch)
+      return
+    case 'gate.asked':
+      draft.asked = line.gate
+      return
+    case 'gate.answered':
+      if (line.approved && draft.asked !== null) for (const name of listGateLosses(draft.asked)) draft.lossAccepted.add(name)
+      return
+    case 'step.intent':
+      if (!isHarmlessEffect(line.effect)) {
+        draft.changed = true
+        draft.changedAt ??= line.seq
+        if (line.optional !== true) invalidateProofs(draft)
+      }
+      draft.steps.set(line.key, { status: 'intent', target: decodeJournalValue(line.target), effect: line.effect, preview: line.preview })
+      return
+    case 'step.settled':
+      draft.skipped.delete(line.key)
+      if (line.lossSeconds !== undefined) draft.lossSeconds = line.lossSeconds
+      draft.unrepeated.delete(line.step)
+      if (line.proves === 'recovery' && !draft.proved.has(line.step)) draft.proved.set(line.step, parseInstant(line.at))
+      draft.steps.set(line.key, {
+        status: 'settled',
+        target: decodeJournalValue(line.target),
+        effect: line.effect,
+        settledAt: { first: past?.settledAt?.first ?? line.seq, last: line.seq },
+      })
+      return
+    case 'step.nothing':
+      draft.skipped.delete(line.key)
+      draft.steps.set(line.key, { status: 'nothing', target: null, effect: 'read' })
+      return
+    case 'step.skipped':
+      draft.skipped.set(line.key, line.reason)
+      draft.steps.set(line.key, { status: 'skipped', target: null, effect: 'read' })
+      return
+    case 'step.failed':
+      if (past?.effect === 'probe') invalidateProofs(draft)
+      // A failed act stays an open intent: only the live system can show whether it happened.
+      if (past?.status === 'intent') return
+      draft.steps.set(line.key, { ...past, status: 'failed', target: null, effect: 'read' })
+      draft.proved.clear()
+      return
+    case 'rto.used':
+      draft.rtoMarks.add(line.percent)
+      return
+    case 'run.finished':
+      draft.finished = { outcome: line.outcome, exitCode: line.exitCode }
+      return
+    case 'run.resumed':
+      draft.finished = null
+      draft.unrepeated = new Set(draft.proved.keys())
+      return
+    default:
+  }
+}

@@ -1,0 +1,136 @@
+// A run that another version of kdr began continues by step ids: new steps run, removed ones are skipped, and kdr takes a decision again
+// if the current steps cannot read it.
+import { shellQuote } from '../model/escaping.ts'
+import type { RunContext } from './context.ts'
+import { isPlainObject, MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
+import { RunHalt } from './outcome.ts'
+import type { PastStep } from './run-state.ts'
+import { isHarmlessEffect, isWriteStep, type RunbookPart, type Step } from './step.ts'
+
+/** What this step settled in an earlier process; undefined if it must run again, for example because its effect has changed. */
+export const findSettledStep = (context: RunContext, step: Step, key: string): PastStep | undefined => {
+  const past = context.past.steps.get(key)
+  return past?.status === 'settled' && past.effect === step.effect && !context.stale.has(key) ? past : undefined
+}
+
+/** Passes on a decision from before the resume; false if it no longer fits the step. */
+export const restoreDecision = async (context: RunContext, step: Step, key: string, past: PastStep): Promise<boolean> => {
+  const { target: journalled } = past
+  const now = context.notes.last ?? (await context.world.survey())
+  try {
+    const value = throwOnMissingField(step.migrate !== undefined && isPlainObject(journalled) ? step.migrate(journalled) : journalled, key)
+    // Reads every field that the step itself uses. A value that does not fit fails here, before any step relies on it.
+    step.preview(value, context.deps.ports.platform.commands)
+    step.done(now, value)
+    publishDecision(context, step, key, value, past)
+  } catch (error) {
+    if (error instanceof MissingFieldError && error.key !== key) throw error
+    discardDecision(context, step, key)
+    return false
+  }
+  context.restoredDecisions.set(key, step)
+  return true
+}
+
+/** From now on the decision counts as not taken. */
+const discardDecision = (context: RunContext, step: Step, key: string): void => {
+  context.restoredDecisions.delete(key)
+  context.stale.add(key)
+  step.resetDecision?.()
+  context.journal.record({ type: 'note', text: `${step.title}: another version of kdr took this decision, and it no longer fits; deciding again` })
+}
+
+/** The decision was taken again after a change, so it does not show the state before the run. `past`: its journal entry; null: decided now. */
+const isDecidedAfterChange = ({ past: { changedAt }, stale, changed }: RunContext, key: string, past: PastStep | null): boolean => {
+  if (past?.settledAt === undefined) return changed && stale.has(key)
+  const { first, last } = past.settledAt
+  return changedAt !== null && first < changedAt && changedAt < last
+}
+
+/** Passes a decision on to the steps that read it. `past`: its journal entry; null: it was taken now. */
+export const publishDecision = (context: RunContext, step: Step, key: string, value: unknown, past: PastStep | null = null): void =>
+  step.onDecided?.(isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value)
+
+/** A loss is measured against the cluster before the run. A proof that uses a decision taken too late cannot measure it. */
+export const checkProofValidity = (context: RunContext): void => {
+  const [key] = context.lateDecisionsRead
+  if (key !== undefined) context.unprovenReason = `${key} had to be decided again after a change to the cluster`
+}
+
+/** A value of an unexpected type. Other than a TypeError of the network, it has no cause. */
+const isShapeError = (error: unknown): boolean => error instanceof TypeError && error.cause === undefined
+
+/** Decisions from the journal that cannot be used: a single one, or all of them if a value has an unexpected type. */
+const listUnusableDecisions = ({ restoredDecisions: all }: RunContext, error: unknown): readonly string[] => {
+  if (error instanceof MissingFieldError) return all.has(error.key) ? [error.key] : []
+  return isShapeError(error) ? [...all.keys()] : []
+}
+
+/** Takes the decisions that caused `error` again, through `run`; false if the error has another cause. */
+export const retakeUnusableDecisions = async (context: RunContext, error: unknown, run: (step: Step, key: string) => Promise<void>): Promise<boolean> => {
+  const keys = listUnusableDecisions(context, error)
+  for (const key of keys) {
+    const step = context.restoredDecisions.get(key)
+    if (step === undefined) continue
+    discardDecision(context, step, key)
+    await run(step, key)
+  }
+  return keys.length > 0
+}
+
+/** Ids of the list's own steps. Steps that repeat for each item are known only while there are items. */
+export const listStepIds = (parts: readonly RunbookPart[]): readonly string[] =>
+  parts.flatMap((part) => {
+    if (part.kind === 'step') return [part.id]
+    if (part.kind === 'phase') return listStepIds(part.parts)
+    return part.kind === 'choose' ? part.branches.flatMap((branch) => listStepIds(branch.parts)) : []
+  })
+
+const isForEachKey = (key: string): boolean => key.includes('[')
+
+/**
+ * Handles open intents of steps that this version of kdr no longer has. It cannot check them on the live system, so it reports each one once, and continues at
+ * the next resume. Throws `RunHalt`, exit unknown.
+ */
+export const skipRemovedSteps = (context: RunContext): void => {
+  for (const key of context.past.skipped.keys()) if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
+  const reasons: string[] = []
+  const commands: string[] = []
+  for (const [key, { status, effect, preview }] of context.past.steps) {
+    if (status !== 'intent' || isForEachKey(key) || context.order.includes(key)) continue
+    context.open.delete(key)
+    const what = preview?.sentence ?? key
+    const why = `another version of kdr began "${what}" and did not record its end; this version has no such step (${key})`
+    // Probes only create kdr's own objects.
+    if (!isHarmlessEffect(effect)) {
+      const hint = preview === undefined || preview.commands.length === 0 ? null : `its commands: ${preview.commands.join('; ')}`
+      context.journal.record({ type: 'step.failed', step: key, key, why, hint, kind: 'unknown' })
+      reasons.push(why)
+      commands.push(...(hint === null ? [] : [hint]))
+    }
+    context.journal.record({ type: 'step.nothing', step: key, key, why: `skipped: ${why}` })
+  }
+  if (reasons.length === 0) return
+  const resume = `check whether it is still running, then run kdr runs resume ${shellQuote(context.past.run)}`
+  throw new RunHalt(reasons.join('; '), 'unknown', 'unknown', [...commands, resume].join('; '))
+}
+
+/** Reports intents for items that are no longer in the list. The live system needs nothing more for them. */
+export const noteOpenIntents = (context: RunContext): void => {
+  for (const key of context.open.keys()) {
+    const sentence = context.past.steps.get(key)?.preview?.sentence
+    const what = sentence === undefined ? key : `"${sentence}" (${key})`
+    context.journal.record({ type: 'note', text: `${what} was begun before the resume, and its end is not recorded; nothing is left to do for it` })
+  }
+}
+
+/** undefined if the step cannot read the target as the journal has it. */
+export const callWithJournalledTarget = <T>(step: Step, key: string, target: unknown, callback: (target: unknown) => T): T | undefined => {
+  if (!isWriteStep(step)) return undefined
+  try {
+    return callback(throwOnMissingField(target, key))
+  } catch (error) {
+    if ((error instanceof MissingFieldError && error.key === key) || isShapeError(error)) return undefined
+    throw error
+  }
+}

@@ -1,0 +1,121 @@
+// How long the engine waits. A deadline counts from the last progress, so that copying terabytes may take days, but a
+// stalled copy times out. Work without measurable progress must finish within its deadline.
+import { setMaxListeners } from 'node:events'
+import type { Clock } from '../ports/clock.ts'
+import { formatDuration, type Millis, seconds } from '../units.ts'
+import type { RunContext } from './context.ts'
+import type { Step, StepProgress } from './step.ts'
+
+type ProgressMeasure = Pick<StepProgress, 'measure' | 'left' | 'activity'>
+
+export const hasProgressMeasure = ({ measure, left, activity }: ProgressMeasure): boolean =>
+  measure !== undefined || left !== undefined || activity !== undefined
+
+/** Says for each progress report whether less is left than ever before. Work that falls back and catches up again makes no progress, so its wait ends. */
+export const createProgressDetector = (): ((progress: ProgressMeasure) => boolean) => {
+  const lowest = new Map<string, number>()
+  let last: string | undefined
+  const isLess = (unit: string, left: number): boolean => {
+    const before = lowest.get(unit)
+    if (before !== undefined && left >= before) return false
+    lowest.set(unit, left)
+    return before !== undefined
+  }
+  return ({ measure, left, activity }) => {
+    const counted = measure !== undefined && isLess(`of ${measure.unit}`, measure.total - measure.done)
+    const finer = left !== undefined && isLess('left', left)
+    const changed = activity !== undefined && last !== undefined && activity !== last
+    last = activity ?? last
+    return counted || finer || changed
+  }
+}
+
+export interface StallTimeout {
+  /** Aborted when the deadline has passed since the last progress, or as soon as `parent` is aborted. */
+  readonly signal: AbortSignal
+  /** Returns when the wait will end, as a time from its beginning. */
+  readonly onProgress: (progress: ProgressMeasure) => Millis
+  /** The time of this work does not count, because it has its own deadline. */
+  readonly exclude: <T>(work: Promise<T>) => Promise<T>
+  /** The work is over: stops the timers. */
+  readonly end: () => void
+}
+
+/** For work that reports progress while it runs. */
+export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: AbortSignal): StallTimeout => {
+  const controller = new AbortController()
+  setMaxListeners(0, controller.signal)
+  const start = clock.monotonic()
+  const hasAdvanced = createProgressDetector()
+  let lastProgressAt = start
+  let measured = false
+  let removeListener = () => {}
+  let ended = false
+  const paused = { by: 0, since: start }
+  /** Names the whole deadline, because the last timer ran only for the rest of it. */
+  const timeoutError = () => new DOMException(`${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`, 'TimeoutError')
+  const watch = (length: Millis): void => {
+    const limit = clock.deadline(length, parent)
+    const onTimeout = () => {
+      const rest = paused.by > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()
+      if (rest > 0 && parent?.aborted !== true) watch(rest)
+      else controller.abort(parent?.aborted === true ? limit.reason : timeoutError())
+    }
+    removeListener = () => limit.removeEventListener('abort', onTimeout)
+    if (limit.aborted) onTimeout()
+    else limit.addEventListener('abort', onTimeout, { once: true })
+  }
+  watch(deadline)
+  return {
+    signal: controller.signal,
+    onProgress: (progress) => {
+      measured ||= hasProgressMeasure(progress)
+      if (hasAdvanced(progress)) lastProgressAt = clock.monotonic()
+      return lastProgressAt + deadline - start
+    },
+    exclude: (work) => {
+      if (paused.by === 0) paused.since = clock.monotonic()
+      paused.by += 1
+      return work.finally(() => {
+        paused.by -= 1
+        const now = clock.monotonic()
+        if (paused.by > 0 || ended || now === paused.since) return
+        lastProgressAt = Math.min(now, lastProgressAt + now - paused.since)
+        removeListener()
+        watch(Math.max(0, lastProgressAt + deadline - now))
+      })
+    },
+    end: () => {
+      ended = true
+      removeListener()
+    },
+  }
+}
+
+// Extra time for the canary and the verification. After a recovery, brokers of a large cluster are busy for longer.
+
+const EXTRA_MS_PER_1000_PARTITIONS = seconds(3)
+/** A step may need the extra time for several waits in a row: the canary for its topic, and for each round. */
+const MAX_WAITS_PER_STEP = 4
+
+/** For one wait: by the partitions of the last survey, or the operator's timeout if that is longer. */
+export const computeExtraTimeout = ({ deps: { timeout = 0 }, notes: { last } }: RunContext): Millis =>
+  Math.max(timeout, last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0)
+
+export const computeStepTimeout = (context: RunContext, { budget }: Step): Millis =>
+  budget.deadline + (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)
+
+// Deadlines belong to the engine: it continues when the time is over, even if a port does not answer.
+
+/** The result of the work, or the signal's reason as soon as it is aborted. The work itself is not undone. */
+export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> =>
+  new Promise((resolve, reject) => {
+    if (signal.aborted) {
+      work.catch(() => {})
+      reject(signal.reason)
+      return
+    }
+    const onAbort = () => reject(signal.reason)
+    signal.addEventListener('abort', onAbort, { once: true })
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
+  })

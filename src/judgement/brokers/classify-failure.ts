@@ -1,0 +1,272 @@
+// Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
+// Source of the classes: kafka-operations.md §1 scenario 1; the log lines behind them are the survey's `LogSignal`s.
+import type { ClusterNode } from '../../model/node.ts'
+import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import {
+  type BrokerFailure,
+  type BrokerFailureKind,
+  buildFailure,
+  classifyByDiskSpace,
+  classifyByEmptyDisk,
+  classifyByFatalLine,
+  classifyByLog,
+  classifyByVolume,
+  classifyServingBroker,
+  type FailureFacts,
+  type FailureRule,
+  findLogSignal,
+  getLogSource,
+} from './failure-rules.ts'
+import { getBrokerStatus, hasQuorum, listFailedLogDirs } from './status.ts'
+
+// Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the platform waits for.
+
+const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no such image|manifest unknown/i
+const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
+const POD_REFUSED_PATTERN = /FailedCreate|forbidden|exceeded quota|denied|not ready/i
+const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|CreateContainerError/
+const UNSCHEDULABLE_PATTERN = /Unschedulable|FailedScheduling|affinity|Insufficient (?:cpu|memory)/i
+
+/** Conditions on the machine that would end a start at once. */
+const START_OBSTACLES: Readonly<Record<string, { readonly kind: BrokerFailureKind; readonly instead: string } | undefined>> = {
+  PortInUse: { kind: 'fatal-start-up', instead: 'find the process that uses the port (another incarnation of this broker may still run), then run this again' },
+  DirectoryInUse: { kind: 'volume', instead: 'end the process that uses the directory, unless it is this broker, then run this again' },
+  ReadOnly: { kind: 'volume', instead: 'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again' },
+  NoPermission: { kind: 'volume', instead: 'run kdr as the user that runs the broker, or repair the owner of the directory' },
+}
+
+/** What the platform says that it waits for. */
+const classifyByPlatform: FailureRule = ({ member: node }) => {
+  const waiting = node.waiting.known ? node.waiting.value : null
+  const trouble = node.nodeTrouble.known && node.nodeTrouble.value !== null ? `: ${node.nodeTrouble.value}` : ''
+  const kubernetesNode = node.node.known && node.node.value !== null ? ` (node ${node.node.value}${trouble})` : ''
+  const text = waiting === null ? '' : `${waiting.reason}: ${waiting.message}`
+  const by = node.waiting.by
+  if (waiting?.reason === 'NoNetwork') return buildFailure('network', 'yes', waiting.message, null, by)
+  if (waiting?.reason === 'ScaledDown') return buildFailure('scaled-down', 'yes', waiting.message, 'find out why it was scaled down: it may happen again', by)
+  if (waiting?.reason === 'NotCreated')
+    return POD_REFUSED_PATTERN.test(waiting.message)
+      ? buildFailure(
+          'scheduling',
+          'no',
+          waiting.message,
+          'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself',
+          by,
+        )
+      : buildFailure('scheduling', 'wait', waiting.message, null, by)
+  const obstacle = START_OBSTACLES[waiting?.reason ?? '']
+  if (waiting !== null && obstacle !== undefined) return buildFailure(obstacle.kind, 'no', waiting.message, obstacle.instead, by)
+  if (waiting?.reason === 'CrashLoopBackOff' && node.state.known && node.state.value === 'pending')
+    return buildFailure('fatal-start-up', 'no', text, 'read the log of the container in the message: it exits before the broker starts', by)
+  if (waiting?.reason === 'Attaching') return buildFailure('volume', 'wait', text, null, by)
+  if (waiting !== null && CONTAINER_CONFIG_PATTERN.test(waiting.reason))
+    return buildFailure('fatal-start-up', 'no', text, 'repair the cause in the message: a restart would fail in the same way', by)
+  if (waiting !== null && IMAGE_ERROR_PATTERN.test(text))
+    return buildFailure('image', 'no', text, 'repair the image name, tag or pull secret; a restart pulls the same image', by)
+  if (waiting !== null && VOLUME_ERROR_PATTERN.test(text))
+    return buildFailure('volume', 'no', text, 'repair the volume or its claim; do not delete the claim, it is the data', by)
+  if (waiting !== null && UNSCHEDULABLE_PATTERN.test(text))
+    return buildFailure(
+      'scheduling',
+      'no',
+      `${text}${kubernetesNode}`,
+      'bring the Kubernetes node back or make room on it; deleting the pod does not help while its volume affinity names a lost Kubernetes node',
+      by,
+    )
+  // Between two restarts by the platform, the cause of the last exit still counts.
+  if (node.state.known && node.state.value === 'pending' && waiting?.reason !== 'Restarting')
+    return buildFailure(
+      'scheduling',
+      'wait',
+      `${node.name} should run but is not scheduled yet${kubernetesNode}${text === '' ? '' : `: ${text}`}`,
+      null,
+      node.state.by,
+    )
+  return null
+}
+
+/** The Kubernetes node does not report. Its pods may still run there and must not start a second time. */
+const classifyByKubernetesNode = ({ name, node: kubernetesNode, nodeTrouble, state }: ClusterNode): BrokerFailure | null => {
+  if (!nodeTrouble.known || nodeTrouble.value === null) return null
+  const where = kubernetesNode.known && kubernetesNode.value !== null ? kubernetesNode.value : 'its Kubernetes node'
+  const instead = `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: its pods are then scheduled elsewhere`
+  return buildFailure('node', 'no', `${name} is on ${where}: ${nodeTrouble.value}`, instead, state.by)
+}
+
+const classifyByOldRegistration: FailureRule = (facts) => {
+  const line = findLogSignal(facts, 'node-exists')
+  if (line === undefined) return null
+  if (facts.running) return buildFailure('fatal-start-up', 'wait', line.line, 'the broker retries until its old registration has expired', getLogSource(facts))
+  const expired = hasQuorum(facts.survey) && facts.broker.registered.known && !facts.broker.registered.value
+  const instead = expired ? 'the old registration has expired: a start succeeds now' : 'wait until the old registration has expired'
+  return buildFailure('fatal-start-up', 'yes', line.line, instead, getLogSource(facts))
+}
+
+const classifyByMemory: FailureRule = (facts) => {
+  const { lastExit } = facts.member
+  const instead = 'raise the memory of the broker (heap or limit), otherwise it happens again'
+  const line = findLogSignal(facts, 'out-of-memory')
+  if (line !== undefined) return buildFailure('oom', 'yes', line.line, instead, getLogSource(facts))
+  // The broker restarted a moment ago and will probably end the same way.
+  const isJustStarted = facts.running && facts.status.status === 'starting'
+  if ((!facts.running || isJustStarted) && lastExit.known && lastExit.value?.oomKilled === true)
+    return buildFailure(
+      'oom',
+      isJustStarted ? 'wait' : 'yes',
+      `${isJustStarted ? 'started again after it was ' : ''}killed by the kernel because memory ran out`,
+      instead,
+      lastExit.by,
+    )
+  return null
+}
+
+const classifyByPause: FailureRule = ({ member: node, status }) => {
+  if (node.state.known && node.state.value === 'paused') return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  return null
+}
+
+const classifyRunning: FailureRule = (facts) => {
+  const { member: node, status } = facts
+  if (!facts.running) return null
+  const recovery = findLogSignal(facts, 'log-recovery')
+  if (recovery !== undefined)
+    return buildFailure('log-recovery', 'wait', recovery.line, 'wait: if the broker is killed, its log recovery starts over', getLogSource(facts))
+  if (status.status === 'starting') return buildFailure('running-unregistered', 'wait', status.because, null, node.startedAt.by)
+  if (status.status === 'unknown')
+    return buildFailure('unknown', 'no', status.because, 'try again when its registration has expired, or from another machine', node.state.by)
+  // It serves requests, so it is past the recovery of its logs.
+  if (facts.broker.uninformed === true) return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  if (!facts.signalsKnown || !node.startedAt.known)
+    return buildFailure(
+      'running-unregistered',
+      'wait',
+      `${status.because}; it may be recovering its logs`,
+      'read its log: it may be recovering its logs',
+      node.signals.by,
+    )
+  if (status.status === 'hung') return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
+}
+
+/** The broker could not reach the metadata quorum. It can start once the quorum is back. */
+const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
+
+const classifyByExit: FailureRule = (facts) => {
+  const { member: node } = facts
+  const exit = node.lastExit.known ? node.lastExit.value : null
+  const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(signal.line))
+  if (quorum !== undefined) {
+    const isQuorumUp = hasQuorum(facts.survey)
+    return buildFailure(
+      'fatal-start-up',
+      isQuorumUp ? 'yes' : 'no',
+      quorum.line,
+      isQuorumUp ? 'there is a quorum again' : 'bring the metadata quorum back first',
+      getLogSource(facts),
+    )
+  }
+  const fatal = findLogSignal(facts, 'fatal')
+  if (fatal !== undefined) {
+    if (facts.everStarted) return buildFailure('exited', 'yes', fatal.line, 'read the log lines before it: it may happen again', getLogSource(facts))
+    return classifyByFatalLine(facts, fatal)
+  }
+  if (exit?.signal === 'SIGKILL' || exit?.code === 137) return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
+  if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
+    return buildFailure('exited', 'yes', `${node.name} was asked to stop and did so`, null, getLogSource(facts))
+  if (exit !== null) return buildFailure('exited', 'yes', `${node.name} exited with ${exit.signal ?? `code ${exit.code ?? 'unknown'}`}`, null, node.lastExit.by)
+  if (facts.signalsKnown) return buildFailure('killed', 'yes', `${node.name} ended without a final log line, as after SIGKILL`, null, getLogSource(facts))
+  return buildFailure('unknown', 'no', `${node.name} does not run, and neither its exit status nor its log could be read`, 'read its log', node.signals.by)
+}
+
+/** A broker that is starting is not restarted, whatever its log said before. */
+const skipWhileStarting =
+  (rule: FailureRule): FailureRule =>
+  (facts) => {
+    const found = rule(facts)
+    if (found?.restart !== 'yes' || !facts.running) return found
+    const running = classifyRunning(facts)
+    return running?.restart === 'wait' ? running : found
+  }
+
+/** Current measurements count more than what a dead process wrote. */
+const FAILURE_RULES: readonly FailureRule[] = [
+  classifyByPlatform,
+  classifyByPause,
+  classifyByDiskSpace,
+  classifyByVolume,
+  skipWhileStarting(classifyByLog),
+  classifyByEmptyDisk,
+  classifyByOldRegistration,
+  classifyByMemory,
+  classifyRunning,
+  classifyByExit,
+]
+
+const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
+  buildFailure('unknown', 'no', because, 'try again, or from another machine', source)
+
+/** The first rule that answers wins. A healthy broker may be restarted if the guards allow it and it can start again. Pure; only the latest incarnation counts. */
+export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
+  const broker = findBrokerById(survey, id)
+  if (broker === undefined)
+    return buildUnknownFailure(survey.brokers.known ? `broker ${id} is not one of the known brokers` : survey.brokers.why, survey.brokers.by)
+  const node = findBrokerNode(survey, id)
+  const status = getBrokerStatus(survey, id)
+  if (node === undefined) return buildUnknownFailure(status.because, broker.member.by)
+  if (!node.state.known) return classifyByKubernetesNode(node) ?? buildUnknownFailure(status.because, broker.member.by)
+  const all = node.signals.known ? node.signals.value : []
+  const started = all.findLastIndex((signal) => signal.kind === 'started')
+  const facts: FailureFacts = {
+    survey,
+    broker,
+    member: node,
+    status,
+    running: node.state.value === 'running',
+    signals: all.slice(started + 1),
+    signalsKnown: node.signals.known,
+    everStarted: started >= 0,
+  }
+  if (status.status === 'up') {
+    const serving = classifyServingBroker(facts) ?? buildFailure('healthy', 'yes', status.because, null, node.state.by)
+    return { ...serving, evidence: [...serving.evidence, ...status.evidence] }
+  }
+  for (const rule of FAILURE_RULES) {
+    const verdict = rule(facts)
+    if (verdict !== null) return { ...verdict, evidence: [...verdict.evidence, ...status.evidence] }
+  }
+  return buildUnknownFailure(status.because, node.state.by)
+}
+
+// Whether a broker ran out of disk space, and whether its disk is still full. `single-broker` repairs every other failure.
+
+/** Describes the disk that was measured as full; null: none was. */
+export const describeFullDisk = (now: Survey, id: number): string | null => {
+  const [broker, node] = [findBrokerById(now, id), findBrokerNode(now, id)]
+  if (broker === undefined || node === undefined) return null
+  const running = node.state.known && node.state.value === 'running'
+  const status = getBrokerStatus(now, id)
+  const found = classifyByDiskSpace({ survey: now, broker, member: node, status, running, signals: [], signalsKnown: false, everStarted: false })
+  return found?.kind === 'disk-full' ? found.because : null
+}
+
+type DiskSpaceStatus =
+  /** The disk was measured as full. */
+  | { readonly room: 'none'; readonly because: string }
+  /** The broker died of a full disk, and kdr cannot measure the disk now, for example in a pod that crashes. */
+  | { readonly room: 'unseen'; readonly because: string }
+  /** `because`: the cause of the exit, if that was a full disk. */
+  | { readonly room: 'enough'; readonly because: string | null }
+
+export const getDiskSpaceStatus = (now: Survey, id: number): DiskSpaceStatus => {
+  const full = describeFullDisk(now, id)
+  if (full !== null) return { room: 'none', because: full }
+  const { kind, because, confirm } = classifyFailure(now, id)
+  if (kind !== 'disk-full') return { room: 'enough', because: null }
+  const volumes = findBrokerNode(now, id)?.volumes ?? []
+  const unreadable = volumes.length === 0 || volumes.some(({ usableBytes, totalBytes }) => !usableBytes.known || !totalBytes.known)
+  return { room: confirm === true && unreadable ? 'unseen' : 'enough', because }
+}
+
+/** The broker serves without a log directory that was full: it uses that again only after a restart (KIP-112). */
+export const isServingWithoutLogDir = (now: Survey, id: number): boolean =>
+  getBrokerStatus(now, id).status === 'up' && listFailedLogDirs(now, id).some(({ full, repaired }) => full || repaired)

@@ -1,0 +1,346 @@
+// What a broker failure is, and the rules that classify one by the broker's disks and by its log.
+import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
+import { isKnownFalse, mapKnown } from '../../model/known.ts'
+import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
+import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
+import { formatBytes } from '../../units.ts'
+import { evidenceFor } from '../findings.ts'
+import { type BrokerStatus, listFailedLogDirs } from './status.ts'
+
+export type BrokerFailureKind =
+  | 'exited'
+  | 'killed'
+  | 'oom'
+  | 'disk-full'
+  | 'fatal-start-up'
+  | 'log-recovery'
+  | 'hung'
+  | 'image'
+  | 'scheduling'
+  | 'scaled-down'
+  | 'node'
+  | 'network'
+  | 'volume'
+  | 'blank-disk'
+  | 'running-unregistered'
+  | 'healthy'
+  | 'unknown'
+
+export interface BrokerFailure {
+  readonly kind: BrokerFailureKind
+  /** `wait`: the broker is starting, or must not start yet. `no`: see `instead`. */
+  readonly restart: 'yes' | 'wait' | 'no'
+  readonly because: string
+  /** What to do instead of a restart or in addition to it; null: a restart is enough. */
+  readonly instead: string | null
+  /** The broker died of `because`, and kdr cannot measure whether that was repaired: the gate before the start asks the operator. */
+  readonly confirm?: true
+  readonly evidence: readonly DiagnosisClue[]
+}
+
+export interface FailureFacts {
+  readonly survey: Survey
+  readonly broker: SurveyedBroker
+  readonly member: ClusterNode
+  readonly status: BrokerStatus
+  readonly running: boolean
+  /** Signals of the latest incarnation since it last started: a fatal line before `started` did not end it. */
+  readonly signals: readonly LogSignal[]
+  readonly signalsKnown: boolean
+  readonly everStarted: boolean
+}
+
+export type FailureRule = (facts: FailureFacts) => BrokerFailure | null
+
+export const buildFailure = (
+  kind: BrokerFailureKind,
+  restart: BrokerFailure['restart'],
+  because: string,
+  instead: string | null,
+  source: string,
+): BrokerFailure => ({
+  kind,
+  restart,
+  because,
+  instead,
+  evidence: [evidenceFor(kind, because, source)],
+})
+
+// Judges a broker's disks by their current state, whatever its log says: full, lost, not mounted, or new and empty.
+
+const FREE_SPACE_ADVICE = 'free or add disk space first (never delete segments by hand), then run this again'
+
+const REMOUNT_ADVICE = 'check its disk for errors and mount it for writing, then run this again'
+
+export const classifyByDiskSpace: FailureRule = ({ member: node, broker, running }) => {
+  const readOnlyVolume = node.volumes.find(({ readOnly }) => readOnly === true)
+  if (readOnlyVolume !== undefined)
+    return buildFailure('volume', 'no', `${readOnlyVolume.path} is mounted read-only`, REMOUNT_ADVICE, readOnlyVolume.usableBytes.by)
+  // What a dead broker reported about its disks is outdated.
+  const dirs =
+    running && broker.logDirs.known
+      ? broker.logDirs.value.map((dir) => ({ name: dir.path, usable: dir.usableBytes, total: dir.totalBytes, by: broker.logDirs.by }))
+      : []
+  const volumes = node.volumes.map((volume) => ({
+    name: volume.path,
+    usable: volume.usableBytes.known ? volume.usableBytes.value : null,
+    total: volume.totalBytes.known ? volume.totalBytes.value : null,
+    by: volume.usableBytes.by,
+  }))
+  const full = [...volumes, ...dirs].find(({ usable, total }) => isDiskFull(usable, total))
+  if (full === undefined) return null
+  return buildFailure('disk-full', 'no', `${full.name} has ${formatBytes(full.usable ?? 0)} left (${full.by})`, FREE_SPACE_ADVICE, full.by)
+}
+
+const REBIND_ADVICE = 'the data still exists: give the volume back to its volume claim (clear claimRef, set volumeName) before the broker starts on a new one'
+
+const isPossiblyUnmounted = ({ state }: NodeVolume): boolean => mayBeUnmounted(state)
+const isVolumeGone = ({ state }: NodeVolume): boolean => state.known && state.value === 'gone'
+
+/** Disks that would be missing at the next start, or that the platform is about to delete. */
+export const classifyByVolume: FailureRule = ({ member: node }) => {
+  const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
+  if (terminating !== undefined && terminating !== null && node.revives === 'always') {
+    const because = `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} (${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`
+    return buildFailure('volume', 'no', because, 'set the reclaim policy of the volume to Retain before anything restarts the pod', node.state.by)
+  }
+  const released = node.volumes.find((volume) => isVolumeGone(volume) && volume.backing?.phase === 'Released')
+  if (released?.backing != null) {
+    const { claim, volume } = released.backing
+    return buildFailure('volume', 'no', `volume claim ${claim} was deleted, but its volume ${volume} still exists`, REBIND_ADVICE, released.state.by)
+  }
+  const unmounted = node.volumes.find(isPossiblyUnmounted)
+  if (unmounted !== undefined && !unmounted.state.known) {
+    const instead = `mount or attach its disk, then run this again. If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), or give the broker up: kdr recover multi-broker --gone ${node.id.known ? node.id.value : '<broker>'}`
+    return buildFailure('volume', 'no', unmounted.state.why, instead, unmounted.state.by)
+  }
+  return null
+}
+
+const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'
+
+/** The disk is proven empty: G2 decides whether the broker may start. */
+export const classifyByEmptyDisk: FailureRule = (facts) => {
+  const empty = facts.member.volumes.find((volume) => isVolumeGone(volume) || (volume.state.known && volume.state.value === 'blank'))
+  if (empty === undefined) return null
+  const { backing, name, path, state } = empty
+  const lost = isVolumeGone(empty) ? 'gone' : 'blank'
+  const because =
+    backing !== null && lost === 'gone'
+      ? `volume claim ${backing.claim} was deleted: the broker starts on a new, empty volume`
+      : `volume ${name} (${path}) is ${lost}: the broker starts without its data`
+  const id = findGeneratedBrokerId(facts)
+  if (id !== null && facts.member.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
+    const instead = `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again`
+    return buildFailure('blank-disk', 'no', `${because}, and without its generated id ${id}, which is only on that disk`, instead, state.by)
+  }
+  return buildFailure('blank-disk', 'yes', because, RECOPY_NOTE, state.by)
+}
+
+/** ZooKeeper generates ids above reserved.broker.max.id, whose default this is (broker.id.generation.enable). */
+const RESERVED_BROKER_MAX_ID = 1000
+
+const findGeneratedBrokerId = ({ broker, member: { configured }, survey }: FailureFacts): number | null => {
+  const zooKeeper = survey.coordination.known && survey.coordination.value.kind === 'zookeeper'
+  if (!zooKeeper || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true) return null
+  return /^\d+$/.test(configured.value['broker.id'] ?? configured.value['node.id'] ?? '') ? null : broker.id
+}
+
+const findMissingVolume = (node: ClusterNode): NodeVolume | undefined => node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
+
+/** For a serving broker; null: a restart brings back exactly what it has now. */
+export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null => {
+  const { survey, broker, member: node } = facts
+  const failed = listFailedLogDirs(survey, broker.id)
+  const fullDir = failed.find((dir) => dir.full)
+  if (fullDir !== undefined)
+    return buildFailure(
+      'disk-full',
+      'no',
+      `the broker serves without its log directory ${fullDir.path}, whose disk is full`,
+      FREE_SPACE_ADVICE,
+      broker.logDirs.by,
+    )
+  const broken = failed.find(({ repaired }) => !repaired)
+  if (broken !== undefined) {
+    const because = `the broker serves without its log directory ${broken.path} (${broken.error}), and a restart cannot bring that back yet`
+    return buildFailure('volume', 'no', because, `repair, replace or mount the disk of ${broken.path}, then run this again`, broker.logDirs.by)
+  }
+  const full = classifyByDiskSpace(facts)
+  if (full !== null) return { ...full, because: `the broker serves but could not start again: ${full.because}` }
+  const [first] = failed
+  if (first !== undefined) {
+    const because = `the broker serves without its log directory ${first.path} (${first.error}). The directory is back, but the broker needs a restart to use it (KIP-112)`
+    return buildFailure('volume', 'yes', because, null, broker.logDirs.by)
+  }
+  const missing = findMissingVolume(node)
+  if (missing === undefined) return null
+  const why = missing.state.known ? `${missing.path} is ${missing.state.value}` : missing.state.why
+  return buildFailure('volume', 'no', `the broker serves but could not start again: ${why}`, 'bring its disk back before the broker stops', missing.state.by)
+}
+
+// Compares the reason in a dead broker's log with the current state. An old log line does not count once its cause is repaired. If kdr
+// cannot measure that, it asks the operator before the start.
+
+/** `repaired` null: kdr cannot measure it. */
+interface RepairStatus {
+  readonly repaired: boolean | null
+  readonly words?: string
+}
+
+const REPAIR_UNKNOWN: RepairStatus = { repaired: null }
+
+export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined => facts.signals.findLast((signal) => signal.kind === kind)
+export const getLogSource = (facts: FailureFacts): string => (facts.member.signals.known ? facts.member.signals.by : 'log')
+
+/** kdr sees this machine as the broker does, and the start formats empty disks. */
+const isLocalPlatform = ({ survey }: FailureFacts): boolean => ['process', 'simulated'].includes(survey.target.platform)
+
+const MIN_FREE_SHARE = 0.05
+
+/** The size of a file system does not show quotas. */
+const checkFreeSpace = ({ member: node }: FailureFacts, line: string): RepairStatus => {
+  const sizes = node.volumes.flatMap(({ path, usableBytes, totalBytes }) =>
+    usableBytes.known && totalBytes.known ? [{ path, usable: usableBytes.value, total: totalBytes.value }] : [],
+  )
+  const [least] = [...sizes].sort((a, b) => a.usable - b.usable)
+  if (least === undefined || sizes.length < node.volumes.length) return REPAIR_UNKNOWN
+  const text = `${least.path} has ${formatBytes(least.usable)} free now`
+  const enough = sizes.every(({ usable, total }) => usable >= ENOUGH_FREE_BYTES || usable >= total * MIN_FREE_SHARE)
+  return { repaired: enough && !/quota/i.test(line) ? true : null, words: text }
+}
+
+/** Every directory has an identity, and it is that of this cluster, if the cluster's id is known. */
+const checkClusterId = ({ member: node, survey }: FailureFacts): RepairStatus => {
+  const ids = node.volumes.map(({ clusterId }) => clusterId)
+  const foreignId = ids.find((id) => id.known && id.value !== null && survey.clusterId.known && id.value !== survey.clusterId.value)
+  if (foreignId?.known) return { repaired: false, words: `the disk of the broker belongs to cluster ${foreignId.value}` }
+  if (ids.length === 0 || ids.some((id) => !id.known) || !survey.clusterId.known) return REPAIR_UNKNOWN
+  return { repaired: true, words: 'the disk of the broker belongs to this cluster now' }
+}
+
+const checkFormatted = (facts: FailureFacts): RepairStatus => {
+  const unformatted = facts.member.volumes.find(({ clusterId }) => clusterId.known && clusterId.value === null)
+  if (unformatted === undefined) return checkClusterId(facts)
+  return isLocalPlatform(facts)
+    ? { repaired: true, words: 'the start formats empty disks' }
+    : { repaired: false, words: `${unformatted.path} is not formatted` }
+}
+
+const checkBrokerId = ({ member: node, broker }: FailureFacts): RepairStatus => {
+  const reported = node.configured === undefined ? undefined : mapKnown(node.configured, (own) => own['node.id'] ?? own['broker.id'])
+  if (reported?.known !== true || reported.value === undefined || !/^\d+$/.test(reported.value)) return REPAIR_UNKNOWN
+  if (!node.id.known) return REPAIR_UNKNOWN
+  const same = Number(reported.value) === node.id.value && node.id.value === broker.id
+  return {
+    repaired: same,
+    words: same
+      ? `the disk is that of broker ${broker.id} now`
+      : `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}`,
+  }
+}
+
+/** The platform would have reported a busy port of this machine. Other ports (JMX) are not checked. */
+const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
+  const listener = /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
+  return listener ? { repaired: true, words: 'the port is free now' } : REPAIR_UNKNOWN
+}
+
+const OPEN_FILES_PATTERN = /Too many open files/
+
+/** The platform would have reported locks and missing permissions on this machine. */
+const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
+  // Open files were closed when the process ended.
+  if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(signal.line)))
+    return { repaired: true, words: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again' }
+  const { volumes } = facts.member
+  const named = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
+  const exist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
+  return named && exist && isLocalPlatform(facts) ? { repaired: true, words: 'the log directories exist and are writable' } : REPAIR_UNKNOWN
+}
+
+interface LoggedCause {
+  readonly signal: LogSignal['kind']
+  readonly kind: BrokerFailureKind
+  /** Counts only if the broker also died of it, because clients can provoke such lines. */
+  readonly onlyIfFatal: boolean
+  /** How to repair the cause. */
+  readonly instead: string
+  /** Omitted: kdr cannot measure it. */
+  readonly measure?: (facts: FailureFacts, line: string) => RepairStatus
+}
+
+const LOGGED_CAUSES: readonly LoggedCause[] = [
+  {
+    signal: 'disk-full',
+    kind: 'disk-full',
+    onlyIfFatal: false,
+    instead: 'free or add disk space first (never delete segments by hand)',
+    measure: checkFreeSpace,
+  },
+  {
+    signal: 'inconsistent-cluster-id',
+    kind: 'fatal-start-up',
+    onlyIfFatal: false,
+    instead: 'do not edit meta.properties: find out whether the disk or the quorum belongs to another cluster',
+    measure: checkClusterId,
+  },
+  { signal: 'log-dir-failure', kind: 'volume', onlyIfFatal: false, instead: 'check the disk, its mount and its permissions', measure: checkLogDirs },
+  {
+    signal: 'inconsistent-broker-id',
+    kind: 'fatal-start-up',
+    onlyIfFatal: true,
+    instead: 'attach the disk that belongs to this broker id; do not edit meta.properties',
+    measure: checkBrokerId,
+  },
+  {
+    signal: 'not-formatted',
+    kind: 'blank-disk',
+    onlyIfFatal: true,
+    instead: 'format the disk with the cluster id (kafka-storage format)',
+    measure: checkFormatted,
+  },
+  { signal: 'bad-configuration', kind: 'fatal-start-up', onlyIfFatal: true, instead: 'correct the configuration that the log line names' },
+  {
+    signal: 'port-in-use',
+    kind: 'fatal-start-up',
+    onlyIfFatal: true,
+    instead: 'find the process that uses the port: another incarnation of this broker may still run',
+    measure: checkPort,
+  },
+  // Kafka repairs damaged indexes and log tails by itself (LogLoader). Only damage that ended the broker is more than that.
+  {
+    signal: 'corrupt-data',
+    kind: 'volume',
+    onlyIfFatal: true,
+    instead: 'keep the directory unchanged and check the disk; whether its data may be moved aside is decided by G2',
+  },
+]
+
+/** `confirm`: kdr cannot measure the cause, so the operator says whether it was repaired. */
+const classifyCause = (facts: FailureFacts, { kind, instead, measure }: Omit<LoggedCause, 'signal' | 'onlyIfFatal'>, { line }: LogSignal): BrokerFailure => {
+  const { repaired, words: text } = measure?.(facts, line) ?? REPAIR_UNKNOWN
+  if (repaired === true) return buildFailure(kind, 'yes', line, text ?? null, getLogSource(facts))
+  if (repaired === false)
+    return buildFailure(kind, 'no', text === undefined ? line : `${line} (${text})`, `${instead}, then run this again`, getLogSource(facts))
+  // The text has no values that change by the minute: an approval would become invalid with them.
+  return { ...buildFailure(kind, 'yes', line, instead, getLogSource(facts)), confirm: true }
+}
+
+/** Errors that a broker repeats at every start until their cause is repaired. */
+export const classifyByLog: FailureRule = (facts) => {
+  const died = findLogSignal(facts, 'fatal') !== undefined
+  for (const cause of LOGGED_CAUSES) {
+    const signal = findLogSignal(facts, cause.signal)
+    if (signal !== undefined && (died || !cause.onlyIfFatal)) return classifyCause(facts, cause, signal)
+  }
+  return null
+}
+
+/** Any other log line that ended the broker before it was up. */
+export const classifyByFatalLine = (facts: FailureFacts, signal: LogSignal): BrokerFailure =>
+  classifyCause(
+    facts,
+    { kind: 'fatal-start-up', instead: 'read the log lines before it and repair their cause: otherwise the broker dies at every start' },
+    signal,
+  )

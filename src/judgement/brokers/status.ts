@@ -1,0 +1,213 @@
+// Whether one broker is up, and which of its log directories have failed. A broker that kdr cannot reach is not
+// necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
+// registered. Everything else is unknown.
+import { isFullVolume } from '../../model/disks.ts'
+import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import type { ClusterNode, NodeVolume } from '../../model/node.ts'
+import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
+import { type DiagnosisClue, findBrokerById, findBrokerNode, findNodeByName, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import { formatDuration, minutes } from '../../units.ts'
+import { evidenceAgainst, evidenceFor } from '../findings.ts'
+
+export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
+
+export interface BrokerStatus {
+  readonly status: BrokerState
+  readonly because: string
+  readonly evidence: readonly DiagnosisClue[]
+}
+
+/** A broker that has run for less than this and is not registered is still starting. Log recovery may take longer, and its log shows it. */
+export const BROKER_STARTUP_MS = minutes(2)
+
+/** True only if a live coordinator reports a quorum. Without one, registrations and metadata mean nothing. */
+export const hasQuorum = (survey: Survey): boolean => survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
+
+/** A quorum no longer has the broker registered: the cluster itself treats it as dead. */
+const isUnregistered = (survey: Survey, broker: SurveyedBroker): boolean => hasQuorum(survey) && isKnownFalse(broker.registered)
+
+const NOT_RUNNING_STATES = new Set(['stopped', 'paused', 'pending'])
+
+const findOwnNode = (survey: Survey, broker: SurveyedBroker): ClusterNode | undefined =>
+  broker.member.known ? findNodeByName(survey, broker.member.value) : undefined
+
+/**
+ * The broker certainly does not serve: the platform says that it does not run, or a quorum has it unregistered. Only then it counts in
+ * no ISR, and a restart takes nothing away.
+ */
+export const isOutOfService = (survey: Survey, id: number): boolean => {
+  const broker = findBrokerById(survey, id)
+  if (broker === undefined) return false
+  const node = findOwnNode(survey, broker)
+  return isUnregistered(survey, broker) || (node?.state.known === true && NOT_RUNNING_STATES.has(node.state.value))
+}
+
+/**
+ * Replica lists name the broker, but no node runs it: it was taken out of service, or its container was deleted. The quorum has it
+ * unregistered, and every broker node runs another broker.
+ */
+export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
+  const broker = findBrokerById(survey, id)
+  if (broker === undefined || broker.member.known || !survey.members.known) return false
+  const matched = new Set((survey.brokers.known ? survey.brokers.value : []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
+  const hasUnmatchedNode = survey.members.value.some(({ name, roles }) => roles.includes('broker') && !matched.has(name))
+  return !hasUnmatchedNode && isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)
+}
+
+const describeKnownFlag = (value: Known<boolean>, yes: string, no: string, what: string): string =>
+  value.known ? (value.value ? yes : no) : `may or may not ${what} (${value.why})`
+
+/** The platform, the registration and the connection, each for or against `up`. */
+const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undefined): readonly DiagnosisClue[] => {
+  const toEvidence = (up: boolean, what: string, source: string) => (up ? evidenceFor('up', what, source) : evidenceAgainst('up', what, source))
+  const name = `broker ${broker.id}`
+  const state = node?.state
+  return [
+    node === undefined || state === undefined
+      ? toEvidence(false, `${name} belongs to no known node`, broker.member.by)
+      : toEvidence(
+          state.known && state.value === 'running',
+          `${node.name}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`,
+          state.by,
+        ),
+    toEvidence(
+      isKnownTrue(broker.registered),
+      `${name} ${describeKnownFlag(broker.registered, 'is registered', 'is not registered', 'be registered')}`,
+      broker.registered.by,
+    ),
+    toEvidence(
+      isKnownTrue(broker.reachable),
+      `${name} ${describeKnownFlag(broker.reachable, 'answers', 'refuses connections', 'answer')}`,
+      broker.reachable.by,
+    ),
+  ]
+}
+
+interface BrokerStateReason {
+  readonly status: BrokerState
+  readonly because: string
+}
+
+const isRecoveringLogs = (node: ClusterNode): boolean => {
+  if (!node.signals.known) return false
+  const kinds = node.signals.value.map((signal) => signal.kind)
+  return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
+}
+
+const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
+  node.startedAt.known && node.startedAt.value !== null ? survey.takenAt - node.startedAt.value : null
+
+const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode): BrokerStateReason => {
+  const name = `broker ${broker.id} (${node.name})`
+  const uptime = computeUptime(survey, node)
+  const isJustStarted = uptime !== null && uptime < BROKER_STARTUP_MS
+  if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
+    if (broker.uninformed !== true || uptime === null) return { status: 'up', because: `${name} runs, is registered and answers` }
+    if (isJustStarted) return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
+    return {
+      status: 'hung',
+      because: `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: it needs a restart`,
+    }
+  }
+  if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork') return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
+  if (isUnregistered(survey, broker)) {
+    if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is recovering its logs` }
+    if (isJustStarted) return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }
+    if (isKnownTrue(broker.reachable)) return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }
+    return isKnownFalse(broker.reachable)
+      ? { status: 'down', because: `${name} runs, but is not registered and refuses connections` }
+      : { status: 'hung', because: `${name} runs, but is not registered and does not answer` }
+  }
+  if (isKnownFalse(broker.reachable) && (isJustStarted || isRecoveringLogs(node)))
+    return { status: 'starting', because: `${name} runs and does not listen yet` }
+  const missing = !broker.registered.known ? broker.registered : broker.reachable
+  const why = missing.known ? 'it is registered but refuses connections' : missing.why
+  return { status: 'unknown', because: `${name} runs according to the platform, but kdr cannot tell whether it serves: ${why}` }
+}
+
+const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
+  const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`
+  // If the platform reports no state, the registration in a quorum and the broker's own answer are the two sources.
+  if (node?.state.known === false && hasQuorum(survey) && isKnownTrue(broker.registered) && isKnownTrue(broker.reachable))
+    return { status: 'up', because: `${name} is registered and answers` }
+  if (node === undefined || !node.state.known) {
+    const unreadable =
+      node === undefined ? (broker.member.known ? 'the platform did not list its node' : broker.member.why) : node.state.known ? '' : node.state.why
+    if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)) return { status: 'down', because: `${name} is not registered and does not answer` }
+    return { status: 'unknown', because: `${name}: the platform does not report its state (${unreadable})` }
+  }
+  if (node.state.value === 'paused') return { status: 'hung', because: `${name} is paused: it exists, but does not run` }
+  if (node.state.value === 'stopped') return { status: 'down', because: `${name} is stopped` }
+  if (node.state.value === 'pending') {
+    const reason = node.waiting.known && node.waiting.value !== null ? `: ${node.waiting.value.reason}` : ''
+    return { status: 'down', because: `${name} should run but does not yet${reason}` }
+  }
+  return classifyRunningBroker(survey, broker, node)
+}
+
+/** The broker answers, but its replicas get into sync only after a restart: the reason; null: kdr knows of none. */
+export const findMissingMetadataReason = (survey: Survey, id: number): string | null => {
+  const { status, because } = getBrokerStatus(survey, id)
+  return status === 'hung' && findBrokerById(survey, id)?.uninformed === true ? because : null
+}
+
+/** Two sources must agree on up or down. A registered broker that runs but does not answer stays unknown until its registration expires. */
+export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
+  if (!survey.brokers.known) return { status: 'unknown', because: `brokers could not be read: ${survey.brokers.why}`, evidence: [] }
+  const broker = findBrokerById(survey, id)
+  if (broker === undefined) return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
+  const node = findOwnNode(survey, broker)
+  const judged = classifyBroker(survey, broker, node)
+  return { ...judged, evidence: collectStatusEvidence(broker, node) }
+}
+
+// Failed log directories of a live broker. It works without them, and uses them again only after a repair and a restart (KIP-112).
+
+interface FailedLogDir {
+  readonly path: string
+  /** Kafka's error name. */
+  readonly error: string
+  /** The directory exists again, complete or new: the broker only needs a restart. */
+  readonly repaired: boolean
+  /** Its disk is full: that is why it failed, or why it would fail again. */
+  readonly full: boolean
+}
+
+/** A volume may have several log directories. */
+const containsDir = ({ path }: NodeVolume, dir: string): boolean => dir === path || dir.startsWith(path.endsWith('/') ? path : `${path}/`)
+
+/** A broker cannot use a file system that is full or read-only. */
+const isUsableVolume = (volume: NodeVolume): boolean => {
+  const { state, usableBytes } = volume
+  return state.known && state.value !== 'gone' && !(usableBytes.known && usableBytes.value === 0) && !isFullVolume(volume)
+}
+
+/** Empty if none has failed or if that is not known: check `logDirs.known` where the difference matters. */
+export const listFailedLogDirs = (now: Survey, id: number): readonly FailedLogDir[] => {
+  const dirs = findBrokerById(now, id)?.logDirs
+  if (dirs?.known !== true) return []
+  const volumes = findBrokerNode(now, id)?.volumes ?? []
+  return dirs.value.flatMap(({ path, error }) => {
+    if (error === null) return []
+    const volume = volumes.filter((each) => containsDir(each, path)).sort((a, b) => b.path.length - a.path.length)[0]
+    return [{ path, error, repaired: volume !== undefined && isUsableVolume(volume), full: volume !== undefined && isFullVolume(volume) }]
+  })
+}
+
+/** The failed directories as text; null: none is known. A live broker never uses one again without a restart (KIP-112). */
+export const formatFailedLogDirs = (now: Survey, id: number): string | null => {
+  const failed = listFailedLogDirs(now, id)
+  return failed.length === 0 ? null : failed.map(({ path, error }) => `${path} (${error})`).join(', ')
+}
+
+/** Why waiting for the replicas of these brokers does not help. */
+export const describeLogDirRepair = (now: Survey, ids: readonly number[]): string => {
+  const text = ids.flatMap((id) => {
+    const dirs = formatFailedLogDirs(now, id)
+    return dirs === null ? [] : [`broker ${id} lost its log directory ${dirs}`]
+  })
+  return `${text.join('; ')}: repair or replace the disk and restart the broker, then resume`
+}
+
+export const listHostedPartitions = (table: PartitionTable, broker: number): readonly PartitionRow[] =>
+  Array.from(table.rows()).filter((row) => row.replicas.includes(broker))

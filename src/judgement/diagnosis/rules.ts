@@ -1,0 +1,208 @@
+// A diagnosis rule is a pure question to a survey, answered with yes, no, or not known. Each scenario has its own
+// rules, and `table.ts` puts them in order. This file also has what the rules about dead brokers share.
+import type { Evidence } from '../../model/evidence.ts'
+import type { ValueSource } from '../../model/known.ts'
+import { type ClusterNode, hasUninspectedDisks, type NodeRole } from '../../model/node.ts'
+import {
+  type DependencyLayer,
+  type DiagnosisClue,
+  findBrokerById,
+  listUnmatchedBrokerNodes,
+  type ProblemVerdict,
+  type Survey,
+  type Verdict,
+} from '../../model/survey.ts'
+import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
+import { type CheckOutcome, evidenceAgainst, evidenceFor, failCheck, joinTruncated, passCheck, skipCheck } from '../findings.ts'
+
+// Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not known.
+
+/** Nodes that do not run and whose disks kdr has not looked at, so their broker ids are not known. */
+const listUninspectedBrokers = (brokers: readonly ClusterNode[]): readonly string[] =>
+  brokers.filter((node) => !node.id.known && hasUninspectedDisks(node)).map(({ name }) => name)
+
+/** No broker runs, and kdr has looked at none of their disks. */
+export const areAllDisksUninspected = (brokers: readonly ClusterNode[]): boolean =>
+  brokers.some(hasUninspectedDisks) && brokers.flatMap(({ volumes }) => volumes).every(({ clusterId }) => !clusterId.known)
+
+interface BrokerCensus {
+  readonly survey: Survey
+  readonly status: ReadonlyMap<number, BrokerStatus>
+  readonly ids: readonly number[]
+  readonly unmatched: readonly string[]
+  readonly absent: readonly string[]
+}
+
+/** Replica lists name every broker. They come from a broker that answers, or from the metadata of the quorum. */
+const areAllBrokerIdsKnown = ({ survey, status, ids }: BrokerCensus): boolean =>
+  ids.length > 0 && (survey.partitions.known || [...status.values()].some((seen) => seen.status === 'up'))
+
+/**
+ * Nodes that do not run and are not among the known dead brokers. Volume claims of a scaled-down StatefulSet count as unused only if the
+ * replica lists name no further broker: otherwise a whole cluster may have been scaled down.
+ */
+export const listUnidentifiedDeadNodes = (census: BrokerCensus, down: readonly number[]): readonly string[] => {
+  const { absent, unmatched, survey } = census
+  const candidates = areAllBrokerIdsKnown(census) ? absent.filter((name) => unmatched.includes(name)) : absent
+  const unmatchedDown = down.filter((id) => findBrokerById(survey, id)?.member.known !== true).length
+  return candidates.slice(unmatchedDown)
+}
+
+/** `holds` null: too little is known, and `because` names what is missing. */
+export interface RuleResult {
+  readonly holds: boolean | null
+  readonly because: string
+  readonly evidence: readonly DiagnosisClue[]
+  /** What remains unknown although the rule does not hold. */
+  readonly open?: string
+  /** What was examined to exclude the problem, where a check reports that as PASS; null: there was nothing to examine. */
+  readonly examined?: Evidence | null
+  /** The brokers that the answer is about. */
+  readonly brokers: readonly number[]
+  /** The metadata is lost for good: there is no command to run. */
+  readonly final?: boolean
+  /** Id of the scenario that repairs this case, if it is not the rule's own scenario. */
+  readonly scenario?: string
+  /** What to do by hand if no scenario repairs the case, or before one does. There is no next command then. */
+  readonly advice?: string
+  /** The command to run after that: arguments after `kdr`. */
+  readonly command?: readonly string[]
+  /** What not to do in this case, instead of the rule's own list. */
+  readonly doNot?: readonly string[]
+}
+
+/** One question to a survey, and what a yes means. */
+export interface DiagnosisRule {
+  readonly layer: DependencyLayer
+  readonly verdict: ProblemVerdict
+  /** Clients still work: this rule comes after the rules where they do not. */
+  readonly serves?: true
+  /** Every disk is lost. This also holds if no broker ids are known any more and nothing can start. */
+  readonly everything?: true
+  /** What not to do while the rule holds. */
+  readonly doNot: readonly string[]
+  readonly evaluate: (facts: DiagnosisFacts) => RuleResult
+}
+
+/** A rule in its place in the table, with the scenario that repairs it. */
+export interface DiagnosisTableRule extends DiagnosisRule {
+  /** Id of the scenario that repairs the problem; null: none, and `instead` says what to do. */
+  readonly scenario: string | null
+  readonly instead?: string
+}
+
+export interface DiagnosisContext {
+  /** cluster.id of the last snapshot or of the configuration; null or omitted: none. */
+  readonly expectedClusterId?: string | null
+}
+
+/** Facts that several rules need, computed once. */
+export interface DiagnosisFacts {
+  readonly survey: Survey
+  readonly context: DiagnosisContext
+  readonly ids: readonly number[]
+  readonly status: ReadonlyMap<number, BrokerStatus>
+  /** Brokers that still have replicas but no node. */
+  readonly nodeless: readonly number[]
+  /** Nodes that run a broker with an unknown id. Each may be a broker that is missing in `ids`. */
+  readonly unmatched: readonly string[]
+  /** Broker nodes that do not run and whose disks kdr has not looked at, so their broker ids are not known. */
+  readonly absent: readonly string[]
+}
+
+export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): DiagnosisFacts => {
+  const brokers = survey.brokers.known ? survey.brokers.value : []
+  return {
+    survey,
+    context,
+    ids: brokers.map((broker) => broker.id),
+    status: new Map(brokers.map((broker) => [broker.id, getBrokerStatus(survey, broker.id)])),
+    nodeless: brokers.map(({ id }) => id).filter((id) => isBrokerWithoutNode(survey, id)),
+    unmatched: listUnmatchedBrokerNodes(survey),
+    absent: listUninspectedBrokers(listNodesWithRole(survey, 'broker') ?? []),
+  }
+}
+
+export const listNodesWithRole = (survey: Survey, role: NodeRole): readonly ClusterNode[] | null =>
+  survey.members.known ? survey.members.value.filter((node) => node.roles.includes(role)) : null
+
+export const ruleMatches = (verdict: Verdict, because: string, source: ValueSource, brokers: readonly number[] = []): RuleResult => ({
+  holds: true,
+  because,
+  evidence: [evidenceFor(verdict, because, source)],
+  brokers,
+})
+export const ruleExcluded = (verdict: Verdict, because: string, source: ValueSource): RuleResult => ({
+  holds: false,
+  because,
+  evidence: [evidenceAgainst(verdict, because, source)],
+  brokers: [],
+})
+export const ruleUnknown = (because: string): RuleResult => ({ holds: null, because, evidence: [], brokers: [] })
+
+export const NO_REDUNDANCY_WARNING = 'do not restart a broker: the cluster has no redundancy left'
+
+/** Another rule answers this case: this one neither holds nor gives evidence against it. */
+export const RULE_NOT_APPLICABLE: RuleResult = { holds: false, because: '', evidence: [], brokers: [] }
+
+export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: RuleResult): CheckOutcome => {
+  if (isBroken === null) return { result: 'UNKNOWN', detail: because }
+  return isBroken ? failCheck(because) : passCheck(examined, because, skipCheck(because))
+}
+
+// Describes which brokers are down, for the diagnoses of one and of several brokers.
+
+export const groupBrokersNotUp = ({ status, unmatched, nodeless }: DiagnosisFacts) => {
+  const listIds = (matches: (seen: BrokerStatus) => boolean) => [...status].filter(([id, seen]) => matches(seen) && !nodeless.includes(id)).map(([id]) => id)
+  return { down: listIds((seen) => seen.status !== 'up' && seen.status !== 'unknown'), unknown: listIds((seen) => seen.status === 'unknown'), unmatched }
+}
+
+export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
+  const { unknown, unmatched } = groupBrokersNotUp(facts)
+  const reasons = new Map<string, number[]>()
+  for (const id of unknown) {
+    const because = facts.status.get(id)?.because ?? ''
+    const reason = because.slice(because.lastIndexOf(': ') + 2)
+    reasons.set(reason, [...(reasons.get(reason) ?? []), id])
+  }
+  // A reason that several brokers share, for example a time-out, appears only once.
+  const text = Array.from(reasons, ([reason, ids]) =>
+    ids.length === 1
+      ? (facts.status.get(ids[0] ?? -1)?.because ?? `broker ${ids[0]}`)
+      : `kdr cannot tell whether brokers ${joinTruncated(ids)} serve: ${reason}`,
+  )
+  return joinTruncated([...text, ...unmatched.map((name) => `the broker id of ${name} is not known`)], 3)
+}
+
+export const listBrokerEvidence = (facts: DiagnosisFacts, verdict: Verdict, brokers: readonly number[]): readonly DiagnosisClue[] =>
+  brokers.flatMap((id) => {
+    const seen = facts.status.get(id)
+    if (seen === undefined) return []
+    return [
+      evidenceFor(verdict, seen.because, 'platform, registration and connection'),
+      ...seen.evidence.map((item) => ('for' in item ? evidenceAgainst(verdict, item.what, item.source) : evidenceFor(verdict, item.what, item.source))),
+    ]
+  })
+
+export const describeNodelessBrokers = (ids: readonly number[]): string =>
+  `no node runs broker ${joinTruncated(ids)} any more, but topics still have replicas on it`
+
+/** An operator that creates the broker pods. If a pod is missing, the operator may be the cause. */
+const findPodOperator = (survey: Survey): string | null =>
+  (listNodesWithRole(survey, 'broker') ?? []).flatMap(({ owner }) => (owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : []))[0] ?? null
+
+/** Nothing starts a broker without a node. If it is lost for good, kdr moves its replicas. */
+export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: DiagnosisFacts): RuleResult => {
+  const operator = findPodOperator(survey)
+  const start =
+    operator === null
+      ? `start broker ${joinTruncated(nodeless)} on its old node`
+      : `${operator} has to create the pod of broker ${joinTruncated(nodeless)}: its log shows why it does not`
+  return {
+    ...ruleMatches(verdict, describeNodelessBrokers(nodeless), survey.members.by, nodeless),
+    advice: `${start}; if the broker will never come back`,
+    command: ['recover', 'multi-broker', '--gone', nodeless.join(',')],
+  }
+}
+
+export const KEEP_SEGMENTS_WARNING = 'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost'

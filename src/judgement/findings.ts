@@ -1,0 +1,119 @@
+// The forms in which a judgement is given: evidence for and against a verdict, the results of health checks, and the
+// refusals of guards.
+import type { GuardRefusal } from '../engine/step.ts'
+import { claimGoodNews, type Evidence, type GoodNews, type PlainWord, toEvidence } from '../model/evidence.ts'
+import type { GuardId } from '../model/guards.ts'
+import type { ValueSource } from '../model/known.ts'
+import type { DiagnosisClue } from '../model/survey.ts'
+import { type Millis, seconds } from '../units.ts'
+
+export const evidenceFor = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({ for: verdict, what, source })
+export const evidenceAgainst = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({ against: verdict, what, source })
+
+/** `a, b and 3 more`, so that a message never lists thousands of names. */
+export const joinTruncated = (names: readonly (string | number)[], limit = 5): string => joinTruncatedBy(names, String, limit)
+
+/** The same, but formats only the items that it shows. */
+export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => string, limit = 5): string => {
+  const names = items.slice(0, limit).map(getName).join(', ')
+  return items.length <= limit ? names : `${names} and ${items.length - limit} more`
+}
+
+// Health checks. Their thresholds are a choice of kdr, not of Kafka, so they are configurable.
+
+/** UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails nothing. */
+export type HealthResult = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
+
+export interface HealthCheck {
+  /** Stable, in kebab-case. */
+  readonly id: string
+  readonly title: string
+  readonly result: HealthResult
+  readonly detail: string
+  readonly source: string
+  /** A problem that existed before the run. It is reported but does not fail the check. */
+  readonly before?: string
+}
+
+export interface HealthThresholds {
+  /** The used share of every log directory must stay below this, 0 to 1. */
+  readonly diskUsed: number
+  /** The largest allowed share of partitions that their preferred leader does not lead, 0 to 1. */
+  readonly leaderImbalance: number
+  /** The 99th percentile of the canary's round trips must stay below this. */
+  readonly roundTripP99: Millis
+}
+
+export const DEFAULT_HEALTH_THRESHOLDS: HealthThresholds = { diskUsed: 0.8, leaderImbalance: 0.1, roundTripP99: seconds(2) }
+
+export type SourcedOutcome = Omit<HealthCheck, 'id' | 'title'>
+export type CheckOutcome = Pick<HealthCheck, 'result' | 'detail'>
+
+export const failCheck = (detail: string): CheckOutcome => ({ result: 'FAIL', detail })
+export const unknownCheck = (why: string): CheckOutcome => ({ result: 'UNKNOWN', detail: `not known: ${why}` })
+/** Only for things whose absence kdr has seen, such as the consumer groups of a new cluster. */
+export const skipCheck = (why: string): CheckOutcome => ({ result: 'NOT_CHECKED', detail: why })
+
+/** PASS if anything was examined. `otherwise`: `skipCheck` where a cluster may well have none of these things. */
+export const passCheck = (evidence: Evidence | null, detail: string, otherwise: CheckOutcome = unknownCheck('kdr found nothing to examine')): CheckOutcome =>
+  evidence === null ? otherwise : { result: claimGoodNews('PASS', evidence), detail }
+
+/** PASS or FAIL with the same detail, for a value that is compared with a limit. */
+export const passOrFailCheck = (isWithin: boolean, evidence: Evidence | null, detail: string, otherwise?: CheckOutcome): CheckOutcome =>
+  isWithin ? passCheck(evidence, detail, otherwise) : failCheck(detail)
+
+export const withSource = (source: string, outcome: CheckOutcome): SourcedOutcome => ({ ...outcome, source })
+
+/** The check passes although these problems exist, because they existed before. */
+export const withPreexisting = (finding: SourcedOutcome, before: readonly string[], limit = 5): SourcedOutcome =>
+  before.length === 0 ? finding : { ...finding, before: joinTruncated(before, limit) }
+
+/** A recovery is not verified while it has such a check. */
+export const isFailedOrUnknown = ({ result }: Pick<HealthCheck, 'result'>): boolean => result === 'FAIL' || result === 'UNKNOWN'
+
+// The result of a verification: like a check of a recovery, but it may also be too early, or need a baseline, to tell.
+
+/** INCONCLUSIVE: kdr has seen everything, but has nothing to compare it with. It is reported and fails nothing. */
+export type VerifyGrade = HealthResult | 'INCONCLUSIVE'
+
+export interface GradedCheck extends Pick<HealthCheck, 'id' | 'title' | 'detail' | 'source'> {
+  readonly result: VerifyGrade
+}
+
+/** The result of all checks: FAIL, then UNKNOWN, before PASS. Without any conclusive check it is not PASS. */
+export const computeOverallGrade = (checks: readonly GradedCheck[]): Exclude<VerifyGrade, 'NOT_CHECKED'> => {
+  const count = (grade: PlainWord<VerifyGrade>): number => checks.filter(({ result }) => result === grade).length
+  if (count('FAIL') > 0) return 'FAIL'
+  if (count('UNKNOWN') > 0 || checks.length === 0) return 'UNKNOWN'
+  const evidence = toEvidence(count('PASS'), 'check')
+  return evidence === null ? 'INCONCLUSIVE' : claimGoodNews('PASS', evidence)
+}
+
+/** The checks with this result, by their titles, with what kdr saw. */
+export const describeChecksWithGrade = (checks: readonly GradedCheck[], grade: PlainWord<VerifyGrade>): string =>
+  joinTruncated(
+    checks.filter(({ result }) => result === grade).map(({ title, detail }) => `${title}: ${detail}`),
+    3,
+  )
+
+// Refusals of guards.
+
+/** What these guards need of a step's target. */
+export interface BrokerTarget {
+  readonly broker: number
+}
+
+/** Cannot be forced, unless the guard itself allows it. */
+export const buildRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal => ({
+  guard,
+  because,
+  protects,
+  force: null,
+  ...(instead === undefined ? {} : { instead }),
+})
+
+/** Missing information refuses too. Without `instead`, the engine says where to look for the cause. */
+export const buildUnknownRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal => ({
+  ...buildRefusal(guard, because, protects, instead),
+  lacksData: true,
+})

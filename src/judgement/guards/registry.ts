@@ -1,0 +1,109 @@
+// Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and a restore over
+// existing schemas. None of these guards can be forced.
+import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
+import type { Survey } from '../../model/survey.ts'
+import { buildRefusal, joinTruncated } from '../findings.ts'
+import { findDependencyProblem, getRegistryView, listDuplicateUrls, listUnexpectedSchemas, subtractSchemas } from '../schema-registry.ts'
+
+/** What these guards need of a step's target. */
+export interface RegistryInstanceTarget {
+  readonly member: string
+}
+
+const REPAIR_KAFKA_ADVICE = 'repair Kafka first: kdr diagnose shows how'
+
+/** KAFKA: a registry cannot restart while its dependencies are missing, and the schemas in its memory would be lost. */
+export const registryDependencyGuard = <T>(): Guard<T> => ({
+  name: 'KAFKA',
+  check: (now) => {
+    const problem = findDependencyProblem(now)
+    if (problem === null) return null
+    if (problem.blind) return { ...buildRefusal('KAFKA', problem.because, problem.protects), lacksData: true }
+    return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? REPAIR_KAFKA_ADVICE)
+  },
+})
+
+/** URLS: instances that advertise the same URL cannot elect a leader, however often they restart. */
+export const uniqueUrlsGuard = <T>(): Guard<T> => ({
+  name: 'URLS',
+  check: (now) => {
+    const view = getRegistryView(now)
+    if (view === null || !view.identities.known) {
+      const why = view === null || view.identities.known ? 'the registry' : view.identities.why
+      return { ...buildRefusal('URLS', `the advertised URLs could not be read: ${why}`, []), lacksData: true }
+    }
+    const duplicates = listDuplicateUrls(now)
+    return duplicates.length === 0
+      ? null
+      : buildRefusal('URLS', 'more than one instance advertises the same URL', duplicates, 'give each instance its own host.name or listeners')
+  },
+})
+
+const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): GuardRefusal | null => {
+  const view = getRegistryView(now)
+  const own = view?.instances.find((instance) => instance.member === node)
+  if (view === null || own === undefined) return { ...buildRefusal('READS', `the registry of ${node} could not be read`, [node]), lacksData: true }
+  const others = view.instances.filter((instance) => instance !== own)
+  if (others.length === 0 || (own.reads.known && !own.reads.value) || others.some(({ reads }) => isKnownTrue(reads))) return null
+  const because = `no other instance serves reads: ${joinTruncated(others.map(({ url }) => url))}`
+  const silent = others.some(({ reads }) => !reads.known)
+  return silent ? { ...buildRefusal('READS', because, [node]), lacksData: true } : buildRefusal('READS', because, [node], 'bring another instance back first')
+}
+
+/** READS: instances restart one at a time, and never the last one that serves. */
+export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> => ({ name: 'READS', check: checkReads })
+
+/** MEMORY: schemas that exist only in the memory of an instance are lost with it, unless a manifest has them. */
+export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
+  name: 'MEMORY',
+  check: (now, { member: node }) => {
+    const view = getRegistryView(now)
+    const own = view?.instances.find((instance) => instance.member === node)
+    if (view === null || own === undefined) return { ...buildRefusal('MEMORY', `the registry of ${node} could not be read`, [node]), lacksData: true }
+    if (own.reads.known && !own.reads.value) return null
+    if (!own.held.known || !view.stored.known) {
+      const why = own.held.known ? `${view.topic}: ${view.stored.known ? '' : view.stored.why}` : `${node}: ${own.held.why}`
+      return { ...buildRefusal('MEMORY', `its schemas could not be read (${why})`, [node]), lacksData: true }
+    }
+    const onlyInMemory = subtractSchemas(subtractSchemas(own.held.value, view.stored.value.keys), manifest())
+    if (onlyInMemory.length === 0) return null
+    const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: a restart would lose them`
+    return buildRefusal('MEMORY', because, onlyInMemory.map(describeSchemaVersion), 'run kdr schemas export <file>, then run this again with --schemas <file>')
+  },
+})
+
+/** EMPTY: kdr restores only into a registry that has no other schemas than the manifest. Confluent's registry answers 42205 otherwise, and kdr never forces it. */
+export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
+  name: 'EMPTY',
+  check: (now) => {
+    const view = getRegistryView(now)
+    if (view === null || !view.stored.known) {
+      const why = view === null ? 'the registry could not be read' : view.stored.known ? '' : view.stored.why
+      return { ...buildRefusal('EMPTY', `the schemas of the registry could not be read: ${why}`, []), lacksData: true }
+    }
+    const foreign = listUnexpectedSchemas(manifest(), view.stored.value.keys)
+    if (foreign.length === 0) return null
+    return buildRefusal(
+      'EMPTY',
+      `${foreign.length} schemas in the registry are not in the manifest`,
+      foreign.map(describeSchemaVersion),
+      'compare the registry with the manifest by hand: kdr overwrites nothing',
+    )
+  },
+})
+
+/** STOPPED: a registry that runs while kdr writes its topic would keep its old schemas in memory. */
+export const registryStoppedGuard = <T>(): Guard<T> => ({
+  name: 'STOPPED',
+  check: (now) => {
+    if (!now.members.known) return { ...buildRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, []), lacksData: true }
+    const running = now.members.value.filter(({ roles, state }) => roles.includes('schema-registry') && (!state.known || state.value !== 'stopped'))
+    if (running.length === 0) return null
+    const names = running.map(({ name }) => name)
+    return running.every(({ state }) => !state.known)
+      ? { ...buildRefusal('STOPPED', 'kdr cannot tell whether these instances still run', names), lacksData: true }
+      : buildRefusal('STOPPED', 'these instances may still run', names, 'stop them first')
+  },
+})

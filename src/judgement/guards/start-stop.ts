@@ -1,0 +1,343 @@
+// The guards before a broker or a quorum node stops or starts, and those among them that protect the quorum. A stop
+// takes replicas and votes away. A start can let a broker lead that lacks records. Missing information also refuses.
+// G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
+import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import { type ClusterNode, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
+import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
+import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
+import { hasQuorum } from '../brokers/status.ts'
+import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
+import { findClusterMismatch, findMetadataLossProof, findUnfollowedQuorum, getMetadataLossAdvice } from '../quorum/identity.ts'
+import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
+import {
+  checkDiskBeforeStart,
+  checkUncleanKnown,
+  combinedNodeMinIsrGuard,
+  emptyDiskGuard,
+  emptyDiskOnRestartGuard,
+  getDiskFitness,
+  hasQuorumRole,
+  labelBroker,
+  minIsrGuard,
+  notServingGuard,
+  survivorGuard,
+  uncleanKnownGuard,
+  uncleanOffGuard,
+} from './partitions.ts'
+import { canRestartGuard, disruptionBudgetGuard, unmanagedNodeGuard } from './platform.ts'
+
+// G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is lost. A combined node
+// of that quorum still starts, because it brings the quorum back.
+
+const RECOVER_QUORUM_COMMAND = 'kdr recover zookeeper'
+const OTHER_VOTER_ADVICE = `bring another node of the quorum back first: ${RECOVER_QUORUM_COMMAND}; if there is none, restart this one by hand`
+const RETRY_ADVICE = 'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
+
+/** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
+const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
+  const lossProof = findMetadataLossProof(now)
+  if (lossProof !== null) return buildRefusal('G5', lossProof, protects, getMetadataLossAdvice(now))
+  const unproven = findUnfollowedQuorum(now)
+  return unproven === null ? null : buildUnknownRefusal('G5', `kdr cannot tell whether the controllers know this cluster: ${unproven}`, protects, RETRY_ADVICE)
+}
+
+/** There is no quorum with the metadata of this cluster, or kdr cannot tell. */
+const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
+  if (!now.coordination.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${now.coordination.why}`, protects)
+  if (hasQuorum(now)) return checkQuorumMetadata(now, protects)
+  const { kind, quorum } = now.coordination.value
+  const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
+  return quorum.known
+    ? { ...buildRefusal('G5', `the ${what} is lost: bring it back first`, protects), instead: RECOVER_QUORUM_COMMAND }
+    : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, RETRY_ADVICE)
+}
+
+/** Whether a voter runs and takes part; null: not known. */
+const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean | null => {
+  const controllers = now.members.known ? now.members.value.filter((node) => node.roles.includes('controller')) : []
+  const state = controllers.find((node) => node.id.known && node.id.value === voter.id)?.state
+  if (state?.known === true && state.value !== 'running') return false
+  return state?.known === true ? isVoterActive(view, voter) : isVoterActive(view, voter) === false ? false : null
+}
+
+/** Whether a majority is left without this node; null: it has no vote. */
+const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
+  const view = now.coordination.known ? now.coordination.value : null
+  if (view?.kind !== 'kraft') return null
+  if (!view.voters.known) return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
+  if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
+  const others = view.voters.value.filter(({ id }) => id !== target.broker).map((voter) => isVoterLive(now, view, voter))
+  const left = others.filter((live) => live === true).length
+  const majority = Math.floor(view.voters.value.length / 2) + 1
+  if (left >= majority) return null
+  const because = `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, and a majority is ${majority}`
+  if (left + others.filter((live) => live === null).length >= majority)
+    return buildUnknownRefusal('G5', `${because}; kdr cannot tell whether the other voters take part`, [node.name])
+  return { ...buildRefusal('G5', because, [node.name]), instead: OTHER_VOTER_ADVICE }
+}
+
+const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
+  findBrokerNode(now, target.broker) ??
+  buildUnknownRefusal('G5', `kdr cannot see which node runs broker ${target.broker}: it may be a voter`, labelBroker(target))
+
+/** Before a broker stops. */
+const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  const lost = checkHasQuorum(now, labelBroker(target))
+  if (lost !== null) return { ...lost, because: `${lost.because}; a broker that stops now could not start again` }
+  const node = findNodeOrRefuse(now, target)
+  if ('guard' in node) return node
+  if (node.roles.includes('zookeeper'))
+    return { ...buildRefusal('G5', `${node.name} is also a ZooKeeper server`, [node.name]), instead: 'restart it by hand while every other ZooKeeper serves' }
+  return checkMajorityLeft(now, target, node)
+}
+
+/** Before a broker starts, which takes no vote away. */
+const checkQuorumBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  const node = findNodeOrRefuse(now, target)
+  if ('guard' in node) return node
+  if (!hasQuorumRole(now, node)) return checkHasQuorum(now, labelBroker(target))
+  // With its own disk the voter keeps its data. An empty voter may only join a majority that has the committed log (apache/kafka#12597).
+  if (getDiskFitness(node).fit) return checkQuorumMetadata(now, labelBroker(target))
+  return checkHasQuorum(now, labelBroker(target)) ?? checkMajorityLeft(now, target, node)
+}
+
+/** G5 for requests to the controller: kdr sends none unless it knows that there is a quorum. */
+export const hasQuorumGuard = <T>(): Guard<T> => ({ name: 'G5', check: (now) => checkHasQuorum(now, []) })
+
+/** G5 before a stop: it must leave a majority of the voters. Cannot be forced. */
+export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumBeforeStop })
+
+const quorumBeforeStartGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumBeforeStart })
+
+const uncleanOnRestartGuard = <T extends BrokerTarget>(): Guard<T> => ({
+  name: 'UNCLEAN',
+  check: (now, target) => (findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null),
+})
+
+const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Guard<T>[] => [
+  unmanagedNodeGuard(),
+  disruptionBudgetGuard(),
+  canRestartGuard(),
+  restart,
+  uncleanOnRestartGuard(),
+  emptyDiskOnRestartGuard(),
+  voterMajorityGuard(),
+]
+
+/** Before a broker stops, also one that hangs. */
+export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(minIsrGuard())
+
+/** Before the hung process of one of several dead brokers stops. */
+export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(survivorGuard())
+
+/** G2 and UNCLEAN for the broker on this node. */
+export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal | null => {
+  const broker = now.brokers.known ? now.brokers.value.find(({ member: node }) => node.known && node.value === name)?.id : undefined
+  return broker === undefined
+    ? buildUnknownRefusal('G2', `kdr cannot see which broker runs in ${name}`, [name])
+    : (checkDiskBeforeStart(now, { broker }) ?? checkUncleanKnown(now, { broker }))
+}
+
+/** Before a node of the quorum starts: a combined node must also be fit as a broker. */
+const combinedNodeStartGuard = <T extends { readonly member: string }>(): Guard<T> => ({
+  name: 'G2',
+  check: (now, { member: node }) => (findNodeByName(now, node)?.roles.includes('broker') === true ? checkBrokerStartOnNode(now, node) : null),
+})
+
+/** Scaling a StatefulSet up may also start other brokers: G2 applies to them too. */
+const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  const node = findBrokerNode(now, target.broker)
+  if (node === undefined || !now.members.known) return null
+  for (const { name } of listNodesStartedWith(node, now.members.value)) {
+    const found = checkBrokerStartOnNode(now, name)
+    if (found !== null) return { ...found, because: `${node.name} can start only together with ${name}: ${found.because}` }
+  }
+  return null
+}
+
+const coStartedBrokersGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G2', check: checkCoStartedBrokers })
+
+const buildStartGuards = <T extends BrokerTarget>(unclean: Guard<T>): readonly Guard<T>[] => [
+  unmanagedNodeGuard(),
+  notServingGuard(),
+  unclean,
+  emptyDiskGuard(),
+  coStartedBrokersGuard(),
+  quorumBeforeStartGuard(),
+]
+
+/** Before a stopped broker starts. */
+export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards(uncleanKnownGuard())
+
+/** Before one of several dead brokers starts, in a run that first switches unclean election off. */
+export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards(uncleanOffGuard())
+
+// Actions that are never allowed on a node of the metadata quorum: stopping a second one, starting empty disks together, and continuing in
+// a different cluster. Missing information refuses too, and none of these guards can be forced.
+
+export interface QuorumGuardTarget {
+  /** Name of the node. */
+  readonly member: string
+  /** cluster.id when the run began; null: not known. */
+  readonly clusterId: string | null
+}
+
+const listNames = (nodes: readonly QuorumNode[]): readonly string[] => nodes.map(({ name }) => name)
+
+/** A scaled-down StatefulSet starts a pod only together with all lower ordinals. */
+export const listCoStartedPods = (now: Survey, name: string): readonly string[] => {
+  const own = findNodeByName(now, name)
+  if (!own?.workload.known || own.workload.value === null || !own.waiting.known || own.waiting.value?.reason !== 'ScaledDown') return []
+  const statefulSet = own.workload.value.name
+  return (now.members.known ? now.members.value : [])
+    .filter(({ workload }) => workload.known && workload.value?.name === statefulSet)
+    .filter((other) => parsePodOrdinal(other.name) < parsePodOrdinal(name) && other.state.known && other.state.value === 'stopped')
+    .map((other) => other.name)
+}
+
+/** Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft: apache/kafka#12597). */
+const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[]): GuardRefusal | null => {
+  const { members: nodes, majority, kind } = quorum
+  const full = starting.filter(({ disk }) => disk === 'intact')
+  const doubtful = starting.filter(({ disk }) => disk !== 'intact')
+  const up = nodes.filter(({ state, name }) => state !== 'stopped' && !starting.some((each) => each.name === name))
+  if (doubtful.length === 0) return null
+  const empties = [...doubtful, ...up.filter(({ disk }) => disk !== 'intact')]
+  if (empties.length >= majority) {
+    const because = `${joinTruncated(listNames(empties))} would run without data and are a majority of ${nodes.length} nodes: they could elect each other, and the others would then delete their data`
+    const instead =
+      doubtful.length > 1
+        ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
+        : `attach and mount the disks of ${joinTruncated(listNames(empties))}; if they are lost, kdr diagnose shows what to do`
+    // The next survey may show that a running node has data.
+    const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
+    return { ...buildRefusal('G2', because, listNames(nodes), instead), ...(empties.length - unreadable.length < majority ? { lacksData: true as const } : {}) }
+  }
+  if (!doubtful.some(({ disk }) => disk === 'blank')) return null
+  if (kind === 'kraft') {
+    const because = `${joinTruncated(listNames(doubtful))} has an empty disk, and no majority has the committed log yet (apache/kafka#12597)`
+    return buildRefusal('G2', because, listNames(nodes), 'start the controllers that have their data first: kdr recover zookeeper')
+  }
+  const left = nodes.filter(({ disk, state, name }) => disk === 'intact' && state !== 'running' && !full.some((each) => each.name === name))
+  if (left.length > 0)
+    return buildRefusal(
+      'G2',
+      `${joinTruncated(listNames(left))} has data but does not run: nodes with data start first`,
+      listNames(left),
+      `start ${joinTruncated(listNames(left))} first`,
+    )
+  const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
+  if (survivors.length > 0) return null
+  return buildRefusal(
+    'G2',
+    `${joinTruncated(listNames(doubtful))} has no running node with data to follow`,
+    listNames(nodes),
+    'start a node that has its data first',
+  )
+}
+
+/** A majority of running empty nodes may elect a leader at any moment. A node that joins them would then delete its data. */
+const checkRunningEmptyNodes = ({ held, members: nodes, majority }: QuorumStatus, name: string): GuardRefusal | null => {
+  const empties = nodes.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
+  if (held === true || empties.length < majority) return null
+  const because = `${joinTruncated(listNames(empties))} run without data and are a majority: they could elect each other, and ${name} would then delete its data`
+  return buildRefusal('G2', because, [name], `stop ${joinTruncated(listNames(empties))} first`)
+}
+
+/** An empty node that was elected a moment ago has new data on its disk. Until kdr has read that data, no node may join. */
+const checkUnreadEnsemble = (now: Survey, { held, members: nodes }: QuorumStatus, name: string): GuardRefusal | null => {
+  const view = now.coordination.known ? now.coordination.value : null
+  if (held === true || view?.kind !== 'zookeeper' || view.clusterId.known) return null
+  const serving = nodes.filter((node) => node.name !== name && node.serves === true)
+  return serving.length === 0
+    ? null
+    : buildUnknownRefusal('G2', `${joinTruncated(listNames(serving))} serves, but kdr cannot tell whether it has the data of this cluster`, [name])
+}
+
+/** A quorum that serves without a cluster.id started on empty disks. A node with data would delete it to follow that quorum. */
+const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): GuardRefusal | null => {
+  const view = now.coordination.known ? now.coordination.value : null
+  if (held !== true || view?.kind !== 'zookeeper' || !view.clusterId.known || view.clusterId.value !== null) return null
+  const because = `the running ZooKeeper servers have no cluster data, and ${name} would delete its own data to follow them`
+  return buildRefusal('G2', because, [name], `copy the data of ${name}, stop the others, then run this again`)
+}
+
+const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefusal | null => {
+  const status = getQuorumStatus(now)
+  if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [target.member])
+  const quorum = status.value
+  const starting = quorum.members.filter(({ name }) => name === target.member || listCoStartedPods(now, target.member).includes(name))
+  if (starting.length === 0) return buildUnknownRefusal('G2', `${target.member} could not be read`, [target.member])
+  if (starting.every(({ disk }) => disk === 'intact'))
+    return checkRunningEmptyNodes(quorum, target.member) ?? checkUnreadEnsemble(now, quorum, target.member) ?? checkEmptyEnsemble(now, quorum, target.member)
+  if (quorum.held === null) return buildUnknownRefusal('G2', `kdr cannot tell whether there is a ${formatQuorumName(quorum)}`, [target.member])
+  if (!quorum.held) return checkEmptyMajority(quorum, starting)
+  const syncing = quorum.members.filter(({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name))
+  if (syncing.length === 0 && quorum.synced) return null
+  const because = `${joinTruncated(listNames(syncing)) || 'a follower'} is not in sync yet: only one empty disk may start at a time`
+  return buildUnknownRefusal('G2', because, [target.member], 'wait until it has copied everything from the leader, then run this again')
+}
+
+/** G2 for a quorum: an empty disk starts only next to data that it can copy, and one at a time. Cannot be forced. */
+const dataFirstGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({ name: 'G2', check: checkQuorumNodeStart })
+
+const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): GuardRefusal | null => {
+  const status = getQuorumStatus(now)
+  if (!status.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${status.why}`, [name])
+  const { members: nodes, majority } = status.value
+  const own = nodes.find((node) => node.name === name)
+  if (own === undefined) return buildUnknownRefusal('G5', `${name} could not be read`, [name])
+  if (own.state === 'paused') return null
+  if (own.serves === null) return buildUnknownRefusal('G5', `kdr cannot tell whether ${name} serves`, [name])
+  if (!own.serves) return null
+  const others = nodes.filter((node) => node.name !== name)
+  const out = others.filter(({ serves }) => serves !== true)
+  if (out.length > 0) return refuseSecondStop(out, nodes)
+  if (others.length >= majority) return null
+  const because = `without ${name}, ${others.length} of ${nodes.length} nodes would be left, and a majority is ${majority}`
+  return buildRefusal('G5', because, [name], `restart ${name} by hand when the cluster can work without its quorum for a moment`)
+}
+
+const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode[]): GuardRefusal => {
+  const silent = out.filter(({ serves }) => serves === null)
+  return silent.length === out.length
+    ? buildUnknownRefusal('G5', `kdr cannot tell whether ${joinTruncated(listNames(silent))} serves: kdr never stops a second node`, listNames(nodes))
+    : buildRefusal(
+        'G5',
+        `${joinTruncated(listNames(out))} does not serve: kdr never stops a second node`,
+        listNames(nodes),
+        'bring it back first: kdr recover zookeeper',
+      )
+}
+
+/** G5 for a quorum: no stop may break it, and kdr never stops a second node. Cannot be forced. */
+const quorumNodeStopGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumNodeStop })
+
+/** CLUSTER: the quorum is still the one to which the brokers' disks belong. Cannot be forced. */
+const sameClusterGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({
+  name: 'CLUSTER',
+  check: (now, { clusterId, member: node }) => {
+    const problem = findClusterMismatch(now, clusterId)
+    if (problem !== null) return buildRefusal('CLUSTER', problem, [node], 'restore the metadata first')
+    const view = now.coordination.known ? now.coordination.value : null
+    if (view?.kind !== 'zookeeper' || !isKnownTrue(view.quorum) || view.clusterId.known) return null
+    // A recreated ensemble also serves. A node that joins it would delete its data.
+    return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`, [node])
+  },
+})
+
+export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
+  unmanagedNodeGuard(),
+  sameClusterGuard(),
+  dataFirstGuard(),
+  combinedNodeStartGuard(),
+]
+export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
+  unmanagedNodeGuard(),
+  disruptionBudgetGuard(),
+  canRestartGuard(),
+  sameClusterGuard(),
+  quorumNodeStopGuard(),
+  combinedNodeMinIsrGuard(),
+]

@@ -1,0 +1,408 @@
+// The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. A check passes only on what
+// it has examined, and UNKNOWN never becomes PASS.
+import { toEvidence } from '../model/evidence.ts'
+import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
+import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
+import type { Survey } from '../model/survey.ts'
+import { formatDuration, type Millis, plural } from '../units.ts'
+import { getBrokerStatus, listFailedLogDirs } from './brokers/status.ts'
+import {
+  type CheckOutcome,
+  DEFAULT_HEALTH_THRESHOLDS,
+  failCheck,
+  type GradedCheck,
+  type HealthCheck,
+  type HealthThresholds,
+  joinTruncated,
+  joinTruncatedBy,
+  passCheck,
+  passOrFailCheck,
+  type SourcedOutcome,
+  skipCheck,
+  unknownCheck,
+  withPreexisting,
+  withSource,
+} from './findings.ts'
+import { computeLeaderImbalance } from './plans/reassignment.ts'
+import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
+
+/** What every check compares with. */
+interface HealthCriteria {
+  readonly thresholds: HealthThresholds
+  readonly before: PreexistingProblems
+  /** Whether a partition is as healthy as before the run. */
+  readonly asBefore: (row: PartitionRow) => boolean
+}
+
+// Problems that existed before a run and that it does not repair: a recovery is judged only by what it changed. This is small enough for
+// the journal, so that a resumed run uses it too.
+
+/** All partitions that lacked the same replicas, as one entry. */
+interface UnderReplicatedGroup {
+  /** Brokers that were missing in the ISRs. */
+  readonly brokers: readonly number[]
+  readonly leaderless: boolean
+  /** Partition numbers by topic. */
+  readonly partitions: Readonly<Record<string, readonly number[]>>
+}
+
+export interface PreexistingProblems {
+  /** Brokers that were not up. */
+  readonly brokers: readonly number[]
+  /** Failed log directories, for example `2 /disk2`. */
+  readonly directories: readonly string[]
+  /** Brokers that did not answer at their advertised address. */
+  readonly misadvertised: readonly number[]
+  readonly lacking: readonly UnderReplicatedGroup[]
+}
+
+export const NO_PREEXISTING_PROBLEMS: PreexistingProblems = { brokers: [], directories: [], misadvertised: [], lacking: [] }
+
+const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] => replicas.filter((id) => !isr.includes(id))
+
+/** None of these brokers may lead the partition, and without a leader no replica can join the ISR: it waits for the last broker in the ISR. */
+export const waitsForOtherBrokers = (row: PartitionRow, brokers: readonly number[]): boolean =>
+  row.leader < 0 && (!row.replicas.some((id) => brokers.includes(id)) || listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
+
+/** `waited`: brokers whose replicas the run brings back; `repaired`: brokers that can lead again because of the run. */
+const groupUnderReplicated = ({ partitions }: Survey, repaired: readonly number[], waited: readonly number[]): readonly UnderReplicatedGroup[] => {
+  const groups = new Map<string, { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }>()
+  for (const row of partitions.known ? partitions.value.rows() : []) {
+    const brokers = listOutOfSync(row).filter((id) => !waited.includes(id))
+    // The partition has no leader because of a broker that this run brings back, so the recovery must repair it.
+    const leaderless = row.leader < 0 && waitsForOtherBrokers(row, repaired)
+    if (brokers.length === 0 && !leaderless) continue
+    const key = `${[...brokers].sort((a, b) => a - b).join(',')} ${leaderless}`
+    const group = groups.get(key) ?? { brokers, leaderless, partitions: {} }
+    groups.set(key, group)
+    const named = group.partitions[row.topic]
+    if (named === undefined) group.partitions[row.topic] = [row.partition]
+    else named.push(row.partition)
+  }
+  return [...groups.values()]
+}
+
+/**
+ * `repaired`: brokers that the run brings back. What they lack, or what lacks them, does not count as an earlier problem. Only the
+ * `restarted` ones can get a log directory or an address back. Values that could not be read do not count as problems.
+ */
+export const findPreexistingProblems = (before: Survey, repaired: readonly number[], restarted: readonly number[] = repaired): PreexistingProblems => {
+  const all = before.brokers.known ? before.brokers.value : []
+  const running = all.filter(({ id }) => !restarted.includes(id))
+  const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
+  return {
+    brokers: all.map(({ id }) => id).filter((id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status)),
+    directories: running.flatMap(({ id }) => listFailedLogDirs(before, id).map(({ path }) => `${id} ${path}`)),
+    misadvertised: running.filter(({ advertised }) => advertised?.known === true && !advertised.value).map(({ id }) => id),
+    lacking: groupUnderReplicated(
+      before,
+      repaired,
+      repaired.filter((id) => !broken.includes(id)),
+    ),
+  }
+}
+
+/** Whether a partition is as healthy as before the run, with the repaired brokers back. */
+export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProblems): ((row: PartitionRow) => boolean) => {
+  const known = new Map<string, Map<number, UnderReplicatedGroup>>()
+  for (const group of lacking)
+    for (const [topic, partitions] of Object.entries(group.partitions)) {
+      const groups = known.get(topic) ?? new Map<number, UnderReplicatedGroup>()
+      known.set(topic, groups)
+      for (const partition of partitions) groups.set(partition, group)
+    }
+  return (row) => {
+    const group = known.get(row.topic)?.get(row.partition)
+    const excused = [...brokers, ...(group?.brokers ?? [])]
+    return row.leader < 0 ? group?.leaderless === true : listOutOfSync(row).every((id) => excused.includes(id))
+  }
+}
+
+/** A text for the start of a run; null: there was no other problem. */
+export const describePreexisting = ({ brokers, directories, misadvertised, lacking }: PreexistingProblems): string | null => {
+  const count = lacking.reduce((sum, { partitions }) => sum + Object.values(partitions).reduce((all, each) => all + each.length, 0), 0)
+  const text = [
+    ...(brokers.length > 0 ? [`broker ${brokers.join(', ')} is not up`] : []),
+    ...(directories.length > 0 ? [`log directory ${directories.join(', ')} has failed`] : []),
+    ...(misadvertised.length > 0 ? [`broker ${misadvertised.join(', ')} does not answer at its advertised address`] : []),
+    ...(count > 0 ? [`${count} partitions lack replicas of other brokers, or a leader`] : []),
+  ]
+  return text.length === 0 ? null : text.join('; ')
+}
+
+const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
+  if (!survey.brokers.known) return withSource(survey.brokers.by, unknownCheck(survey.brokers.why))
+  const ids = survey.brokers.value.map((broker) => broker.id)
+  if (ids.length === 0) return withSource(survey.brokers.by, unknownCheck('kdr found no broker'))
+  const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter((seen) => seen.status !== 'up')
+  const newlyDown = out.filter(({ id }) => !before.brokers.includes(id))
+  if (newlyDown.length === 0)
+    return withPreexisting(
+      checkNodesMatched(survey, ids.length - out.length, ids.length),
+      out.map(({ because }) => because),
+      3,
+    )
+  const unreadable = newlyDown.every((seen) => seen.status === 'unknown')
+  const detail = joinTruncated(
+    newlyDown.map((seen) => seen.because),
+    3,
+  )
+  return withSource(survey.brokers.by, unreadable ? unknownCheck(detail) : failCheck(detail))
+}
+
+/** A node whose broker id is not known may run a broker that counts as missing. */
+const checkNodesMatched = (survey: Survey, up: number, total: number): SourcedOutcome => {
+  if (!survey.members.known) return withSource(survey.members.by, unknownCheck(survey.members.why))
+  const matched = new Set(survey.brokers.known ? survey.brokers.value.flatMap((broker) => (broker.member.known ? [broker.member.value] : [])) : [])
+  const unmatched = survey.members.value.filter((node) => node.roles.includes('broker') && !matched.has(node.name)).map((node) => node.name)
+  return unmatched.length > 0
+    ? withSource(survey.members.by, unknownCheck(`which broker ${joinTruncated(unmatched)} runs`))
+    : withSource(survey.brokers.by, passCheck(toEvidence(up, 'broker'), `${up} of ${total} registered and answering`, failCheck('no broker is up')))
+}
+
+interface LogDirHealth {
+  readonly name: string
+  /** The name in `PreexistingProblems.directories`. */
+  readonly key: string
+  readonly error: string | null
+  readonly used: number | null
+}
+
+const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; readonly blind: readonly string[] } => {
+  const seen: LogDirHealth[] = []
+  const unreadable: string[] = []
+  for (const broker of survey.brokers.known ? survey.brokers.value : []) {
+    if (!broker.logDirs.known || broker.logDirs.value.length === 0) {
+      unreadable.push(`broker ${broker.id}${broker.logDirs.known ? '' : ` (${broker.logDirs.why})`}`)
+      continue
+    }
+    for (const { path, error, usableBytes, totalBytes } of broker.logDirs.value) {
+      const used = usableBytes === null || totalBytes === null || totalBytes <= 0 ? null : 1 - usableBytes / totalBytes
+      seen.push({ name: `broker ${broker.id} ${path}`, key: `${broker.id} ${path}`, error, used })
+    }
+  }
+  return { seen, blind: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
+}
+
+const LOG_DIRS_SOURCE = 'DescribeLogDirs'
+
+const checkDiskUsage = (survey: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
+  const { seen, blind: unreadable } = listLogDirs(survey)
+  const full = seen.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
+  if (full.length > 0)
+    return withSource(LOG_DIRS_SOURCE, failCheck(joinTruncated(full.map((dir) => `${dir.name} is ${Math.round((dir.used ?? 0) * 100)} % full`))))
+  const sizeless = seen.filter((dir) => dir.used === null && dir.error === null).map((dir) => dir.name)
+  if (unreadable.length + sizeless.length > 0) return withSource(LOG_DIRS_SOURCE, unknownCheck(`disk usage of ${joinTruncated([...unreadable, ...sizeless])}`))
+  const shares = seen.flatMap(({ used }) => used ?? [])
+  const text = `at most ${Math.round(Math.max(0, ...shares) * 100)} % used`
+  return withSource(LOG_DIRS_SOURCE, passCheck(toEvidence(shares.length, 'log directory'), text, unknownCheck('disk usage: no log directory is online')))
+}
+
+/** A known problem comes before missing information, and both before PASS. */
+const pickWorstOutcome = (problems: readonly string[], unknown: string | null, otherwise: CheckOutcome): CheckOutcome => {
+  if (problems.length > 0) return failCheck(joinTruncated(problems))
+  return unknown === null ? otherwise : unknownCheck(unknown)
+}
+
+const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
+  const { seen, blind: all } = listLogDirs(survey)
+  // A broker that was already down before the run cannot report its directories.
+  const unreadable = all.filter((name) => !before.brokers.some((id) => name === `broker ${id}` || name.startsWith(`broker ${id} (`)))
+  const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
+  const offline = seen.filter((dir) => dir.error !== null)
+  const earlier = offline.filter((dir) => before.directories.includes(dir.key))
+  const now = offline.filter((dir) => !earlier.includes(dir))
+  const online = seen.length - offline.length
+  const unknown = unreadable.length > 0 ? `log directories of ${joinTruncated(unreadable)}` : null
+  return withPreexisting(
+    withSource(LOG_DIRS_SOURCE, pickWorstOutcome(describe(now), unknown, passCheck(toEvidence(online, 'log directory'), `${online} online`))),
+    describe(earlier),
+  )
+}
+
+/** A broker that does not answer at its advertised address serves no client. */
+const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
+  if (!survey.brokers.known) return withSource(survey.brokers.by, unknownCheck(survey.brokers.why))
+  const reported = survey.brokers.value.flatMap(({ id, endpoint, advertised: answer }) => (answer === undefined ? [] : [{ id, endpoint, answer }]))
+  const describe = (brokers: typeof reported) => brokers.map(({ id, endpoint }) => `broker ${id} does not answer at its advertised address ${endpoint}`)
+  const lost = reported.filter(({ answer }) => answer.known && !answer.value)
+  const earlier = lost.filter(({ id }) => before.misadvertised.includes(id))
+  const now = lost.filter((each) => !earlier.includes(each))
+  const unreadable = reported.filter(({ answer }) => !answer.known)
+  const unknown = unreadable.length > 0 ? `whether broker ${joinTruncated(unreadable.map(({ id }) => id))} answers at its advertised address` : null
+  const answering = reported.length - lost.length
+  const passing = passCheck(
+    toEvidence(answering, 'broker'),
+    `${answering} answer at their advertised address`,
+    unknownCheck('kdr reached no advertised address'),
+  )
+  return withPreexisting(withSource('ApiVersions', pickWorstOutcome(describe(now), unknown, passing)), describe(earlier))
+}
+
+// Checks of the nodes themselves. A cluster may serve although a node of its quorum or a Connect worker is down.
+
+/** Applications may end on purpose, and have checks of their own. */
+const INFRASTRUCTURE_ROLES: ReadonlySet<NodeRole> = new Set(['broker', 'controller', 'zookeeper', 'schema-registry', 'connect'])
+
+const listInfrastructureNodes = (all: readonly ClusterNode[]): readonly ClusterNode[] =>
+  all.filter((node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node))
+
+const checkNodesRun = (nodes: readonly ClusterNode[]): CheckOutcome => {
+  const down = nodes.flatMap(({ name, state }) => (state.known && state.value !== 'running' ? [`${name} is ${state.value}`] : []))
+  if (down.length > 0) return failCheck(joinTruncated(down))
+  const unreadable = nodes.flatMap(({ name, state }) => (state.known ? [] : [`${name} (${state.why})`]))
+  if (unreadable.length > 0) return unknownCheck(`the state of ${joinTruncated(unreadable)}`)
+  return passCheck(toEvidence(nodes.length, 'node'), `${nodes.length} of ${nodes.length} run`, unknownCheck('the state of any node'))
+}
+
+/** A node that has just started may fail again. Only time can tell, so this is no failure. */
+const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Millis): Pick<GradedCheck, 'result' | 'detail'> => {
+  const ages = nodes.flatMap(({ name, startedAt }) => (startedAt.known && startedAt.value !== null ? [{ name, age: now.takenAt - startedAt.value }] : []))
+  const young = ages.filter(({ age }) => age < minUptime).sort((a, b) => a.age - b.age)
+  const [youngest] = young
+  if (youngest !== undefined) {
+    const names = joinTruncatedBy(young, ({ name, age }) => `${name} started ${formatDuration(Math.max(0, age))} ago`, 3)
+    return { result: 'INCONCLUSIVE', detail: `${names}; check again in ${formatDuration(minUptime - Math.max(0, youngest.age))}` }
+  }
+  const unreadable = nodes.filter(({ startedAt }) => !startedAt.known).map(({ name }) => name)
+  if (unreadable.length > 0) return unknownCheck(`when ${joinTruncated(unreadable)} started`)
+  return passCheck(toEvidence(ages.length, 'node'), `no node has started within ${formatDuration(minUptime)}`, unknownCheck('when any node started'))
+}
+
+/** `uptime`: how long a node must have run without a restart. */
+export const checkNodeHealth = (now: Survey, uptime: Millis): readonly GradedCheck[] => {
+  const { members } = now
+  const rows = [
+    { id: 'nodes', title: 'Every node runs', source: members.by },
+    { id: 'uptime', title: 'No node has started recently', source: members.by },
+  ] as const
+  if (!members.known) return rows.map((row) => ({ ...row, ...unknownCheck(members.why) }))
+  const nodes = listInfrastructureNodes(members.value)
+  return [
+    { ...rows[0], ...checkNodesRun(nodes) },
+    { ...rows[1], ...checkUptime(now, nodes, uptime) },
+  ]
+}
+
+/** The ids of ZooKeeper and Metadata match. A broker whose disk belongs to another cluster does not start (InconsistentClusterIdException). */
+const checkOneClusterId = ({ clusterId }: Survey): SourcedOutcome =>
+  withSource(clusterId.by, clusterId.known ? passCheck(toEvidence(1, 'cluster id'), clusterId.value) : unknownCheck(clusterId.why))
+
+const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
+  const { coordination } = survey
+  if (!coordination.known) return withSource(coordination.by, unknownCheck(coordination.why))
+  const view = coordination.value
+  if (!view.quorum.known) return withSource(view.quorum.by, unknownCheck(view.quorum.why))
+  if (!view.quorum.value) return withSource(view.quorum.by, failCheck('the quorum is lost'))
+  const controller = view.kind === 'zookeeper' ? view.controller : view.leaderId
+  if (!controller.known) return withSource(controller.by, unknownCheck(`the controller: ${controller.why}`))
+  if (controller.value === null) return withSource(controller.by, failCheck('there is no controller'))
+  const lossProof = findMetadataLossProof(survey)
+  if (lossProof !== null) return withSource(coordination.by, failCheck(lossProof))
+  const doubt = findMetadataDoubt(survey)
+  if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
+  const { length } = listServingBrokers(survey)
+  const text = `there is a quorum, controller ${controller.value}; it knows ${plural(length, 'serving broker')}`
+  return withSource(controller.by, passCheck(toEvidence(length, 'broker'), text, unknownCheck('whether the quorum knows this cluster: no broker serves')))
+}
+
+type PartitionPredicate<T> = (row: PartitionRow, table: PartitionTable) => T
+
+const NO_PARTITIONS_OUTCOME = skipCheck('the cluster has no partitions')
+
+/** No partition `among` these may be `bad`, except those that were bad before the run; `bad` returns null if it cannot tell. */
+const buildPartitionCheck =
+  (what: string, bad: PartitionPredicate<boolean | null>, among: PartitionPredicate<boolean> = () => true, none = NO_PARTITIONS_OUTCOME) =>
+  ({ partitions }: Survey, criteria: HealthCriteria): SourcedOutcome => {
+    if (!partitions.known) return withSource(partitions.by, unknownCheck(partitions.why))
+    const table = partitions.value
+    const wrong: PartitionRow[] = []
+    const before: PartitionRow[] = []
+    const unreadable: PartitionRow[] = []
+    let count = 0
+    for (const row of table.rows()) {
+      if (!among(row, table)) continue
+      count += 1
+      const judged = bad(row, table)
+      if (judged === null) unreadable.push(row)
+      else if (judged) (criteria.asBefore(row) ? before : wrong).push(row)
+    }
+    const names = (rows: readonly PartitionRow[]) => joinTruncatedBy(rows, formatPartition)
+    const text = before.length === 0 ? [] : [`${before.length} ${what}: ${names(before)}`]
+    if (wrong.length > 0) return withPreexisting(withSource(partitions.by, failCheck(`${wrong.length} ${what}: ${names(wrong)}`)), text)
+    if (unreadable.length > 0) return withPreexisting(withSource(partitions.by, unknownCheck(`min.insync.replicas of ${names(unreadable)}`)), text)
+    return withPreexisting(withSource(partitions.by, passCheck(toEvidence(count, 'partition'), `${before.length} of ${count} ${what}`, none)), text)
+  }
+
+const isUnderReplicated = (row: PartitionRow): boolean => row.replicas.some((id) => !row.isr.includes(id))
+
+const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null => {
+  const minIsr = getEffectiveMinIsr(table, row)
+  return minIsr.known ? row.isr.length < minIsr.value : null
+}
+
+const INTERNAL_TOPICS = new Set(['__consumer_offsets', '__transaction_state', '_schemas'])
+const isInternal = (row: PartitionRow, table: PartitionTable): boolean => INTERNAL_TOPICS.has(row.topic) || table.topic(row.topic)?.internal === true
+
+const checkInternalTopics = buildPartitionCheck(
+  'internal and under-replicated',
+  isUnderReplicated,
+  isInternal,
+  skipCheck('the cluster has no internal topics yet'),
+)
+
+const checkLeaderBalance = ({ partitions }: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
+  if (!partitions.known) return withSource(partitions.by, unknownCheck(partitions.why))
+  const skew = computeLeaderImbalance(partitions.value.rows())
+  const text = `${Math.round(skew * 100)} % of the partitions are not led by their preferred leader`
+  return withSource(
+    partitions.by,
+    passOrFailCheck(skew <= thresholds.leaderImbalance, toEvidence(partitions.value.size, 'partition'), text, NO_PARTITIONS_OUTCOME),
+  )
+}
+
+const checkCanary = ({ canary: result }: Survey): SourcedOutcome => {
+  if (!result.known) return withSource(result.by, unknownCheck(result.why))
+  const { sent, received, lost, problem, ledBy } = result.value
+  if (problem !== null) return withSource(result.by, failCheck(problem))
+  const whole = sent > 0 && received >= sent && lost === 0 && ledBy.length > 0
+  return withSource(
+    result.by,
+    passOrFailCheck(whole, toEvidence(received, 'record'), `${received} of ${sent} records came back through broker ${joinTruncated(ledBy)}`),
+  )
+}
+
+/** Busy brokers are slow and lose nothing, so this is a check of its own. */
+const checkCanaryLatency = ({ canary: result }: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
+  if (!result.known) return withSource(result.by, unknownCheck(result.why))
+  const { p99, received } = result.value
+  if (received === 0) return withSource(result.by, unknownCheck('no record came back'))
+  const text = `p99 ${formatDuration(p99)}, limit ${formatDuration(thresholds.roundTripP99)}`
+  return withSource(result.by, passOrFailCheck(p99 < thresholds.roundTripP99, toEvidence(received, 'record'), text))
+}
+
+const HEALTH_CHECKS: readonly (readonly [id: string, title: string, check: (survey: Survey, criteria: HealthCriteria) => SourcedOutcome])[] = [
+  ['brokers-registered', 'Every expected broker is registered and answers', checkBrokersUp],
+  ['cluster-id', 'One cluster id', checkOneClusterId],
+  ['quorum', 'There is a quorum and one controller', checkQuorumAndController],
+  ['leaderless', 'No partition without a leader', buildPartitionCheck('without a leader', (row) => row.leader < 0)],
+  ['under-min-isr', 'No partition under min ISR', buildPartitionCheck('under min ISR', isUnderMinIsr)],
+  ['under-replicated', 'No under-replicated partition', buildPartitionCheck('under-replicated', isUnderReplicated)],
+  ['internal-topics', 'Internal topics at full ISR', checkInternalTopics],
+  ['leader-balance', 'Leaders balanced', checkLeaderBalance],
+  ['disk', 'Disks have free space', checkDiskUsage],
+  ['log-dirs', 'No offline log directory', checkOfflineLogDirs],
+  ['advertised', 'Every broker answers at its advertised address', checkAdvertised],
+  ['canary', 'Round trip of a canary record', checkCanary],
+  ['canary-time', 'Canary records come back in time', checkCanaryLatency],
+]
+
+/** `before`: problems that existed before the run and do not fail a check. If omitted, every problem counts. */
+export const checkClusterHealth = (
+  survey: Survey,
+  thresholds: HealthThresholds = DEFAULT_HEALTH_THRESHOLDS,
+  before: PreexistingProblems | null = null,
+): readonly HealthCheck[] => {
+  const criteria = { thresholds, before: before ?? NO_PREEXISTING_PROBLEMS, asBefore: before === null ? () => false : buildIsNoWorseThanBefore(before) }
+  return HEALTH_CHECKS.map(([id, title, check]) => ({ id, title, ...check(survey, criteria) }))
+}

@@ -1,0 +1,95 @@
+// Advice for Kubernetes: the Role that grants missing permissions, and warnings about operators that manage topics.
+import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
+import { isKnownTrue } from '../model/known.ts'
+import type { ManagingTool } from '../model/node.ts'
+import type { Survey } from '../model/survey.ts'
+import type { PlatformPermission } from '../ports/platform.ts'
+
+// Permissions that a principal lacks, as a Kubernetes Role that grants them. Pure text: an administrator applies it.
+
+/** Permissions that kdr could not check count as missing too, because the Role then grants them for certain. */
+export const listMissingPermissions = (permissions: readonly PlatformPermission[]): readonly PlatformPermission[] =>
+  permissions.filter(({ allowed }) => !isKnownTrue(allowed))
+
+/** `statefulsets.apps/scale` → API group `apps`, resource `statefulsets/scale`. */
+const parseResource = (text: string): { readonly group: string; readonly resource: string } => {
+  const [whole = '', subresource] = text.split('/')
+  const [name = '', ...group] = whole.split('.')
+  return { group: group.join('.'), resource: subresource === undefined ? name : `${name}/${subresource}` }
+}
+
+const formatYamlList = (values: Iterable<string>): string => `[${[...values].map((value) => JSON.stringify(value)).join(', ')}]`
+
+const renderRules = (permissions: readonly PlatformPermission[]): readonly string[] => {
+  const verbs = new Map<string, Set<string>>()
+  for (const { resource, verb } of permissions) verbs.set(resource, (verbs.get(resource) ?? new Set()).add(verb))
+  return [...verbs].flatMap(([text, needed]) => {
+    const { group, resource } = parseResource(text)
+    return [`  - apiGroups: [${JSON.stringify(group)}]`, `    resources: [${JSON.stringify(resource)}]`, `    verbs: ${formatYamlList(needed)}`]
+  })
+}
+
+const ROLE_NAME = 'kdr-missing'
+
+const renderRole = (kind: 'Role' | 'ClusterRole', namespace: string | null, permissions: readonly PlatformPermission[]): readonly string[] => [
+  'apiVersion: rbac.authorization.k8s.io/v1',
+  `kind: ${kind}`,
+  'metadata:',
+  `  name: ${ROLE_NAME}`,
+  ...(namespace === null ? [] : [`  namespace: ${namespace}`]),
+  'rules:',
+  ...renderRules(permissions),
+]
+
+/** YAML with a Role for each namespace and a ClusterRole for cluster-wide permissions, with only the missing ones; empty: none is missing. */
+export const renderMissingRoles = (permissions: readonly PlatformPermission[]): string => {
+  const missing = listMissingPermissions(permissions)
+  const namespaces = [...new Set(missing.map(({ namespace }) => namespace))].sort((a, b) => (b ?? '').localeCompare(a ?? ''))
+  const documents = namespaces.map((namespace) =>
+    renderRole(
+      namespace === null ? 'ClusterRole' : 'Role',
+      namespace,
+      missing.filter((permission) => permission.namespace === namespace),
+    ).join('\n'),
+  )
+  return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`
+}
+
+// Operators that manage topics would undo a restore, because they enforce their own resources (Strimzi's Topic Operator,
+// strimzi-kafka-operator#2775; Confluent for Kubernetes). Pure.
+
+const MATCH_RESOURCES_NOTE = 'its KafkaTopic resources must match the restored topics before the operator runs again'
+
+const describeOperatorRisk = ({ name, freeTopics }: ManagingTool): string =>
+  `${name} runs these brokers. During a restore it may recreate, reset or delete topics to match its KafkaTopic resources. First: ${freeTopics}; ${MATCH_RESOURCES_NOTE}`
+
+const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[] => {
+  if (target.platform !== 'kubernetes') return []
+  const prefix = 'kdr cannot tell whether an operator manages the topics'
+  const advice = 'if one does (kubectl get kafkatopics), pause it first'
+  if (!nodes.known) return [`${prefix}: ${nodes.why}; ${advice}`]
+  const brokers = nodes.value.filter(({ roles }) => roles.includes('broker'))
+  const owners = new Map<string, ManagingTool>()
+  for (const { owner } of brokers) if (owner.known && owner.value?.freeTopics !== undefined) owners.set(owner.value.freeTopics, owner.value)
+  const unreadable = brokers.find(({ owner }) => !owner.known)
+  if (owners.size === 0 && unreadable !== undefined && !unreadable.owner.known) return [`${prefix}: ${unreadable.owner.why}; ${advice}`]
+  return [...owners.values()].map(describeOperatorRisk)
+}
+
+const filterOperatorTopics = (topics: Iterable<string>): readonly string[] => [...topics].filter((name) => STRIMZI_OPERATOR_TOPICS.has(name))
+
+/** Warnings before topics are created, one a line. `source`: all topics of the cluster that was backed up. */
+export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]): readonly string[] => {
+  const here = now.contents.known ? filterOperatorTopics(now.contents.value.topics.keys()) : []
+  const there = filterOperatorTopics(source)
+  const stop = "stop Strimzi's Topic Operator (the entity operator) until the restore is over"
+  return [
+    ...listOwnerWarnings(now),
+    ...(here.length > 0 ? [`this cluster has ${here.join(' and ')}: its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`] : []),
+    ...(here.length === 0 && there.length > 0
+      ? [
+          `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, and create its KafkaTopic resources before it runs again`,
+        ]
+      : []),
+  ]
+}

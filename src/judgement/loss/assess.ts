@@ -1,0 +1,272 @@
+// What a whole cluster has lost (`kdr assess`): it judges every earlier partition, adds up the losses, and finds when
+// the lost records were written.
+import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedOffset, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
+import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
+import { formatDuration, type Instant, type Millis, minutes, plural } from '../../units.ts'
+import { type AssessBaseline, assessPartition, type LossWindow, type PartitionAssessment, type RestoredPartitionReport } from './partition.ts'
+
+// Consumer groups whose committed offset does not lead to their next record: it is outside the log, or after new unread records.
+
+/**
+ * `beyond-end`: the consumers use their reset policy, or skip new records once the log has grown past the offset. `skips`: the log has
+ * grown past it. `before-start`: records were deleted unread. `missing`: the group has lost its offset.
+ */
+type GroupOffsetProblem = 'beyond-end' | 'skips' | 'before-start' | 'missing'
+
+export interface GroupAssessment {
+  readonly group: string
+  readonly topic: string
+  readonly partition: number
+  readonly offset: bigint
+  readonly state: GroupOffsetProblem
+  /** The offset from which the group misses no record; null: not known. */
+  readonly next: bigint | null
+}
+
+const classifyGroupOffset = (offset: bigint, partition: SavedPartition, stale: boolean, cut: bigint | null): GroupOffsetProblem | null => {
+  if (partition.highWatermark !== null && offset > partition.highWatermark) return 'beyond-end'
+  if (partition.logStart !== null && offset < partition.logStart) return 'before-start'
+  // The offset was committed before the loss, so the records up to it are different ones now.
+  return stale && cut !== null && offset > cut ? 'skips' : null
+}
+
+const toOffsetKey = (group: string, at: SavedOffset): string => `${group} ${formatPartition(at)}`
+
+const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readonly group: string })[] =>
+  (survey.groups ?? []).flatMap(({ group, offsets }) => offsets.map((offset) => ({ group, ...offset })))
+
+/** null: the groups could not be read. */
+const assessGroups = (against: AssessBaseline, now: SavedSurvey, judged: readonly PartitionAssessment[]): readonly GroupAssessment[] | null => {
+  if (now.groups === null) return null
+  const partitions = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatPartition({ topic: row.topic.name, partition: row.partition }), row]))
+  const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
+  const before = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
+  const earlier = new Map(before.map((row) => [toOffsetKey(row.group, row), row.offset]))
+  const current = listGroupOffsets(now)
+  const outside = current.flatMap((row): GroupAssessment[] => {
+    const partition = partitions.get(formatPartition(row))
+    if (partition === undefined) return []
+    const cut = cuts.get(formatPartition(row)) ?? null
+    const state = classifyGroupOffset(row.offset, partition, earlier.get(toOffsetKey(row.group, row)) === row.offset, cut)
+    if (state === null) return []
+    return [{ ...row, state, next: state === 'before-start' ? partition.logStart : (cut ?? partition.highWatermark) }]
+  })
+  const committed = new Set(current.map((row) => toOffsetKey(row.group, row)))
+  const missing = before.filter((row) => partitions.has(formatPartition(row)) && !committed.has(toOffsetKey(row.group, row)))
+  return [...outside, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
+}
+
+/** Topics that kdr creates to test brokers and then deletes. */
+const CANARY_TOPIC_PREFIX = '__kdr_canary_'
+/** Topics that MirrorMaker 2 creates in the cluster that it fills. */
+const MIRROR_TOPIC_PATTERN = /^(?:.+\.)?heartbeats$|^mm2-.+\.internal$|\.checkpoints\.internal$/
+
+interface AssessmentInput {
+  readonly against: AssessBaseline
+  readonly now: SavedSurvey
+  readonly traces: ReadonlyMap<string, DivergencePoint>
+  readonly restored: readonly RestoredPartitionReport[]
+}
+
+export interface BaselineLabel {
+  readonly kind: AssessBaseline['kind']
+  readonly name: string
+  readonly takenAt: Instant
+}
+
+/** What the comparison with one or more baselines has found. */
+interface LossFindings {
+  readonly cluster: string
+  readonly against: BaselineLabel
+  /** The baselines before the other runs of the same recovery. */
+  readonly alsoAgainst: readonly BaselineLabel[]
+  readonly partitions: readonly PartitionAssessment[]
+  /** Partitions that are new, or have had another leader or topic since: they may have lost records that are younger than the baseline. */
+  readonly changed: number
+  /** Only groups whose offset does not lead to their next record; null: the groups could not be read. */
+  readonly groups: readonly GroupAssessment[] | null
+  /** Why kdr cannot tell whether groups have lost their offsets; null: it can, or the baseline is no survey. */
+  readonly groupsUnchecked: string | null
+  /** Why records may be lost that no partition shows. */
+  readonly doubts: readonly string[]
+}
+
+export interface LossAssessment extends LossFindings {
+  readonly verdict: GoodNews<'nothing lost'> | 'lost' | 'unknown'
+  /** The partitions that had records, and whose loss kdr could count. */
+  readonly examined: Evidence | null
+  /** The longest period in which the lost records can have been written; null: no loss, or a time is not known. */
+  readonly window: LossWindow | null
+  /** `lost` null: not known. `sure`: the number is exact for the records that existed at `takenAt`. */
+  readonly records: { readonly lost: number | null; readonly sure: boolean }
+}
+
+const isAffected = ({ lost }: PartitionAssessment): boolean => lost !== 0
+
+/** The period that covers all; null if one is not known. */
+const mergeWindows = (spans: readonly (LossWindow | null)[]): LossWindow | null => {
+  const [first = null, ...others] = spans
+  return others.reduce((all, span) => (all === null || span === null ? null : { from: Math.min(all.from, span.from), to: Math.max(all.to, span.to) }), first)
+}
+
+/** A partition that could not be read says nothing about the time. */
+const computeOverallWindow = (partitions: readonly PartitionAssessment[]): LossWindow | null =>
+  mergeWindows(partitions.filter((row) => isAffected(row) && (row.lost !== null || row.span !== null)).map(({ span }) => span))
+
+/** The earlier partitions. If topics were hidden then, this adds current topics that are missing in the old survey: they may have lost records too. */
+function* listBaselinePartitions(then: SavedSurvey, now: SavedSurvey): IterableIterator<SavedPartition> {
+  yield* iterateSavedPartitions(then)
+  if (then.complete) return
+  const seen = new Set(then.topics.map(({ name }) => name))
+  for (const row of iterateSavedPartitions(now))
+    if (!seen.has(row.topic.name)) yield { ...row, logStart: null, highWatermark: null, lastStable: null, leaderEpoch: null, lastTimestamp: null }
+}
+
+/** An incomplete sum is a lower bound. Without any part it is unknown, never 0. */
+export const concludeAssessment = (findings: LossFindings): LossAssessment => {
+  const { partitions, doubts, groupsUnchecked } = findings
+  const lost = partitions.reduce((sum, row) => sum + (row.lost ?? 0), 0)
+  const evidence = toEvidence(partitions.filter((row) => row.lost !== null && row.offsets > 0).length, 'partition')
+  const isWhole = doubts.length === 0 && partitions.every((row) => row.lost !== null)
+  const sure = isWhole && partitions.every((row) => row.sure)
+  const found = { ...findings, examined: evidence, window: computeOverallWindow(partitions) }
+  if (lost > 0) return { ...found, verdict: 'lost', records: { lost, sure } }
+  if (!isWhole || evidence === null) return { ...found, verdict: 'unknown', records: { lost: null, sure: false } }
+  return { ...found, verdict: groupsUnchecked === null ? claimGoodNews('nothing lost', evidence) : 'unknown', records: { lost, sure } }
+}
+
+const formatSavedPartition = ({ topic, partition }: SavedPartition): string => formatPartition({ topic: topic.name, partition })
+
+const isDataPartition = ({ topic: { name } }: SavedPartition): boolean => !KAFKA_STATE_TOPICS.has(name) && !name.startsWith(CANARY_TOPIC_PREFIX)
+
+/** A rebuilt cluster also has a new id. But it keeps its name, and kdr has restored its topics. */
+const mayBeMirror = ({ against: { kind, survey }, now, restored }: AssessmentInput): boolean => {
+  if (survey.clusterId !== null && survey.clusterId === now.clusterId) return false
+  if (kind === 'cluster') return true
+  const ids = new Set(now.topics.map(({ id }) => id))
+  if (restored.some(({ topicId }) => ids.has(topicId))) return false
+  return survey.cluster !== now.cluster || now.topics.some(({ name }) => MIRROR_TOPIC_PATTERN.test(name))
+}
+
+const findGroupsUncheckedReason = ({ against, now }: AssessmentInput): string | null => {
+  if (now.groups === null) return 'kdr could not read the consumer groups'
+  return against.kind === 'survey' && against.survey.groups === null ? `${against.name} lacks the consumer groups` : null
+}
+
+export const assessLoss = (input: AssessmentInput): LossAssessment => {
+  const { against, now, traces, restored } = input
+  const { kind, name, survey } = against
+  const current = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatSavedPartition(row), row]))
+  const before = new Map(Array.from(listBaselinePartitions(survey, now), (row) => [formatSavedPartition(row), row]))
+  // The newest report of a partition counts. It comes last.
+  const reports = new Map(restored.map((row) => [`${row.topicId} ${row.sourceTopicId} ${row.partition}`, row]))
+  const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input), lookedAt: now.takenAt }
+  const partitions = [...before.values()].filter(isDataPartition).map((was) => {
+    const found = current.get(formatSavedPartition(was)) ?? null
+    const report = reports.get(`${found?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
+    return assessPartition({ ...shared, was, now: found, trace: traces.get(formatSavedPartition(was)) ?? null, restored: report })
+  })
+  const hasChanged = (row: SavedPartition): boolean => {
+    const was = before.get(formatSavedPartition(row))
+    return was === undefined || was.topic.id !== row.topic.id || !isLogUnbroken({ was, now: row })
+  }
+  return concludeAssessment({
+    cluster: now.cluster,
+    against: { kind, name, takenAt: survey.takenAt },
+    alsoAgainst: [],
+    partitions,
+    changed: [...current.values()].filter((row) => isDataPartition(row) && hasChanged(row)).length,
+    groups: assessGroups(against, now, partitions),
+    groupsUnchecked: findGroupsUncheckedReason(input),
+    doubts: survey.complete ? [] : [`${name} does not have every topic`],
+  })
+}
+
+// A baseline says nothing about records that were written after it. So one failure after another needs a baseline before each run, and a
+// baseline that is much older than a failure cannot show that nothing was lost.
+
+/** Surveys are saved every minute until the failure. The rest is the time that people need to begin a recovery. */
+const MAX_BASELINE_AGE_MS: Millis = minutes(10)
+
+/** A run that has changed the cluster, by its journal. */
+export interface PastRecovery {
+  readonly run: string
+  readonly began: Instant
+  /** The cluster was seen to work at its end. */
+  readonly verified: boolean
+  /** The lost records that it has counted; null: it has not. */
+  readonly lost: number | null
+  /** It has reported a lost period, an accepted loss, or that it cannot tell. */
+  readonly mayHaveLost: boolean
+  /** When the newest backup was made that it restored; null: it restored none. */
+  readonly backedUpAt: Instant | null
+}
+
+export const hasLostNothing = ({ lost, mayHaveLost }: PastRecovery): boolean => lost === 0 && !mayHaveLost
+
+/** The doubt about a baseline that should reach up to `until`. A partition that has kept its leader and topic since has lost nothing. */
+export const listStaleBaselineDoubts = ({ against, changed }: LossAssessment, until: Instant, what: string): readonly string[] => {
+  const age = until - against.takenAt
+  return age > MAX_BASELINE_AGE_MS && changed > 0
+    ? [`${against.name} is ${formatDuration(age)} older than ${what}, and says nothing about the records of that time`]
+    : []
+}
+
+/** Why the comparison with this baseline may not show what `recovery` has lost. `all` are the runs of the cluster, oldest first. */
+export const listBaselineDoubts = (assessment: LossAssessment, recovery: PastRecovery, all: readonly PastRecovery[]): readonly string[] => {
+  const { against, records } = assessment
+  const { run, began, lost, backedUpAt } = recovery
+  if (lost !== null && lost > (records.lost ?? 0)) return [`run ${run} has reported the loss of ${plural(lost, 'record')}, more than ${against.name} shows`]
+  const between = all.filter((other) => other.began > against.takenAt && other.began < began)
+  if (!hasLostNothing(recovery)) {
+    const earlier = between.find(({ verified }) => verified)
+    if (earlier !== undefined) return [`${against.name} is from before the earlier run ${earlier.run}, and says nothing about what run ${run} has lost`]
+    if (recovery.mayHaveLost && backedUpAt !== null && backedUpAt > against.takenAt)
+      return [`${against.name} is older than the backup that run ${run} restored, and says nothing about the records after that backup`]
+  }
+  // Until a run is verified, the failure goes on, and the next run belongs to it.
+  const first = between.slice(between.findLastIndex(({ verified }) => verified) + 1)[0] ?? recovery
+  return listStaleBaselineDoubts(assessment, first.began, `run ${first.run}`)
+}
+
+/** Baselines that see a log end at the same offset count the same records, so the greatest number counts. Other cuts are other losses. */
+const mergePartitions = (latest: PartitionAssessment, earlier: readonly PartitionAssessment[]): PartitionAssessment => {
+  const rows = [latest, ...earlier]
+  const offsets = Math.max(...rows.map((row) => row.offsets))
+  const unknown = rows.find(({ lost }) => lost === null)
+  const losses = rows.filter(({ lost }) => (lost ?? 0) > 0).sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
+  const [worst] = losses
+  if (worst === undefined) return { ...(unknown ?? latest), offsets }
+  const distinct = losses.filter((row, at) => losses.findIndex(({ cut }) => cut === row.cut) === at)
+  return {
+    ...worst,
+    offsets,
+    lost: distinct.reduce((sum, { lost }) => sum + (lost ?? 0), 0),
+    sure: worst.sure && losses.length === 1 && unknown === undefined,
+    because: distinct.map(({ because }) => because).join('; '),
+    span: mergeWindows(losses.map(({ span }) => span)),
+  }
+}
+
+/** One assessment from those against several baselines. It is named after the one that shows the greatest loss, else after the newest. */
+export const mergeAssessments = (first: LossAssessment, others: readonly LossAssessment[], doubts: readonly string[]): LossAssessment => {
+  const all = [first, ...others].sort((a, b) => (b.records.lost ?? 0) - (a.records.lost ?? 0) || b.against.takenAt - a.against.takenAt)
+  const [main = first, ...rest] = all
+  const rows = new Map<string, [PartitionAssessment, ...PartitionAssessment[]]>()
+  for (const row of all.flatMap(({ partitions }) => partitions)) {
+    const known = rows.get(formatPartition(row))
+    if (known === undefined) rows.set(formatPartition(row), [row])
+    else known.push(row)
+  }
+  const groups = new Map([...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [`${row.group} ${formatPartition(row)}`, row] as const)))
+  return concludeAssessment({
+    ...main,
+    alsoAgainst: rest.map(({ against }) => against),
+    partitions: Array.from(rows.values(), ([row, ...more]) => mergePartitions(row, more)),
+    groups: main.groups === null ? null : [...groups.values()],
+    groupsUnchecked: all.find(({ groupsUnchecked }) => groupsUnchecked !== null)?.groupsUnchecked ?? null,
+    doubts: [...new Set([...all.flatMap((each) => each.doubts), ...doubts])],
+  })
+}

@@ -1,0 +1,258 @@
+// Judges what happened to the earlier records of one partition, from a baseline, the current state, and the reports of
+// restores in between. Offsets can be subtracted only within one log, and a recreated topic has another log. There the
+// report of the restore counts, or else the timestamps of the records.
+import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
+import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
+import { formatInstant, type Instant, plural } from '../../units.ts'
+
+type AssessBaselineKind = 'backup' | 'survey' | 'cluster'
+
+export interface AssessBaseline {
+  readonly kind: AssessBaselineKind
+  readonly name: string
+  readonly survey: SavedSurvey
+}
+
+/** One partition as `kdr backup restore` reported it. */
+export interface RestoredPartitionReport {
+  readonly topic: string
+  readonly partition: number
+  /** The id of the restored topic, and of the topic that was backed up. */
+  readonly topicId: string
+  readonly sourceTopicId: string
+  /** The next source offset after everything that the backup covers. */
+  readonly through: bigint
+  /** The number of records before that offset that were not restored. */
+  readonly lacking: number
+  /** Next offset after the restored records. */
+  readonly end: bigint
+  /** Timestamp of the latest restored record; null: none. */
+  readonly until: Instant | null
+  readonly backup: string
+  /** The start times of the backup and of the restore. */
+  readonly backedUpAt: Instant
+  readonly restoredAt: Instant
+}
+
+/**
+ * `missing`: the topic does not exist. `recreated`: it is a new topic with the same name. `expired`: retention or kafka-delete-records
+ * removed the oldest records, which is no loss. `compacted`: complete, except for older values of the same keys.
+ */
+export type PartitionLossState = GoodNews<'intact'> | 'truncated' | 'recreated' | 'missing' | 'expired' | 'compacted' | 'offline' | 'not-comparable'
+
+/** The longest period in which the lost records can have been written. */
+export interface LossWindow {
+  readonly from: Instant
+  readonly to: Instant
+}
+
+export interface PartitionAssessment {
+  readonly topic: string
+  readonly partition: number
+  readonly state: PartitionLossState
+  /** How many offsets the partition had; 0 also if that is not known. */
+  readonly offsets: number
+  /** null: not known. */
+  readonly lost: number | null
+  /** `lost` is exact, neither a bound nor an estimate. */
+  readonly sure: boolean
+  readonly because: string
+  /** null: no loss, or its time is not known. */
+  readonly span: LossWindow | null
+  /** The offset in the current log where the earlier records end; null: all are there, or it is not known. */
+  readonly cut: bigint | null
+}
+
+/** One earlier partition with everything that kdr knows about it. */
+interface PartitionHistory {
+  readonly against: AssessBaseline
+  readonly was: SavedPartition
+  /** null: the partition does not exist. */
+  readonly now: SavedPartition | null
+  /** This principal may not see all topics, so a topic that is not visible may exist. */
+  readonly hidden: boolean
+  /** The baseline is of another cluster, which this one may mirror. */
+  readonly mirrored: boolean
+  readonly lookedAt: Instant
+  readonly trace: DivergencePoint | null
+  readonly restored: RestoredPartitionReport | null
+}
+
+type PartitionLossFinding = Omit<PartitionAssessment, 'topic' | 'partition' | 'offsets'>
+
+type BaselinePartition = PartitionHistory['was']
+
+const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
+
+/** The end of the committed records: records of an open transaction do not count as lost. */
+const getCommittedEnd = ({ lastStable, highWatermark }: BaselinePartition): bigint =>
+  lastStable !== null && lastStable < (highWatermark ?? 0n) ? lastStable : (highWatermark ?? 0n)
+
+/** The number of earlier offsets from `from` on. */
+const countFrom = (was: BaselinePartition, from: bigint): number => Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
+
+const countOffsets = ({ logStart, highWatermark }: BaselinePartition): number => Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
+
+const isCompacted = ({ was, now }: Pick<PartitionHistory, 'was' | 'now'>): boolean =>
+  (was.topic.cleanupPolicy ?? now?.topic.cleanupPolicy ?? '').includes('compact')
+
+/** Every offset has a record: the log has no transaction markers and no gaps from compaction. */
+const isExact = ({ against, was }: PartitionHistory): boolean =>
+  against.kind === 'survey' && against.survey.transactions === false && was.topic.cleanupPolicy === 'delete' && was.logStart !== null
+
+const buildFinding = (state: PartitionLossState, because: string, more: Partial<PartitionLossFinding> = {}): PartitionLossFinding => ({
+  state,
+  because,
+  lost: 0,
+  sure: true,
+  span: null,
+  cut: null,
+  ...more,
+})
+
+const buildUnknownFinding = (state: PartitionLossState, because: string, more: Partial<PartitionLossFinding> = {}): PartitionLossFinding =>
+  buildFinding(state, because, { lost: null, sure: false, ...more })
+
+const computeLossWindow = (from: Instant | null, { was, against }: PartitionHistory): LossWindow | null => {
+  const to = was.lastTimestamp ?? against.survey.takenAt
+  return from === null ? null : { from: Math.min(from, to), to }
+}
+
+const formatTime = (at: Instant): string => formatInstant(at).replace(/\.\d+Z$/, 'Z')
+
+/** After a backup, records may have been written that nothing describes. */
+const computeWindowSinceBackup = (history: PartitionHistory, until: Instant): Pick<PartitionLossFinding, 'span'> => ({
+  span: { from: history.against.survey.takenAt, to: Math.max(until, history.against.survey.takenAt) },
+})
+
+const formatLostCount = (history: PartitionHistory, lost: number): string => `${isExact(history) ? '' : 'up to '}${plural(lost, 'record')}`
+
+const assessMissing = (history: PartitionHistory): PartitionLossFinding => {
+  if (history.hidden) return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
+  const lost = countFrom(history.was, 0n)
+  return buildFinding('missing', `the topic does not exist; it had ${formatLostCount(history, lost)}`, { lost, sure: lost === 0 || isExact(history) })
+}
+
+const assessRestored = (
+  history: PartitionHistory,
+  now: NonNullable<PartitionHistory['now']>,
+  restored: NonNullable<PartitionHistory['restored']>,
+): PartitionLossFinding => {
+  // The report says what kdr wrote, not what is there.
+  if ((now.highWatermark ?? 0n) < restored.end)
+    return buildUnknownFinding('recreated', `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`)
+  const after = countFrom(history.was, restored.through)
+  const lost = after + restored.lacking
+  const from = Math.max(restored.until ?? 0, restored.backedUpAt)
+  const cut = restored.end
+  const source = `restored from ${restored.backup}`
+  if (history.against.kind !== 'backup')
+    return buildFinding('recreated', lost === 0 ? `${source}, which has all records` : `${source}, which lacks ${formatLostCount(history, lost)}`, {
+      lost,
+      sure: lost === 0 || isExact(history),
+      span: lost === 0 ? null : computeLossWindow(from, history),
+      cut,
+    })
+  const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
+  const because = `${source}; records written after ${formatTime(restored.backedUpAt)} are lost; the backup cannot tell how many`
+  return lost === 0 ? buildUnknownFinding('recreated', because, { span, cut }) : buildFinding('recreated', because, { lost, sure: false, span, cut })
+}
+
+/** Without a report of a restore, timestamps give an estimate of a loss. They never show that the records are the same. */
+const assessRecreated = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+  const { was, trace, against } = history
+  if (trace?.end == null || now.logStart === null)
+    return buildUnknownFinding('recreated', `the topic was recreated; its records could not be read: ${trace?.why ?? 'kdr did not read them'}`)
+  const kept = Number(maxOffset(trace.end - now.logStart, 0n))
+  const had = countFrom(was, now.logStart)
+  const cut = trace.end
+  if (kept === 0 || countFrom(was, 0n) === 0) {
+    const lost = countFrom(was, 0n)
+    return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, {
+      lost,
+      sure: lost === 0 || isExact(history),
+      cut,
+    })
+  }
+  const lost = isCompacted(history) ? 0 : had - kept
+  const because = `the topic was recreated; by their timestamps, it has ${plural(kept, 'record')} from before`
+  if (lost > 0) return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
+  return buildUnknownFinding('recreated', `${because}; without the report of a restore, kdr cannot tell whether they are the same records`, {
+    ...(against.kind === 'backup' ? computeWindowSinceBackup(history, history.lookedAt) : {}),
+    cut,
+  })
+}
+
+/** For a log that has every earlier offset, or has removed some by its own policy. */
+const assessComplete = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+  const { was } = history
+  if (isCompacted(history)) return buildFinding('compacted', 'the log has every offset; compaction may have removed older values of a key')
+  if (now.logStart !== null && was.logStart !== null && now.logStart > was.logStart)
+    return buildFinding('expired', `retention or kafka-delete-records removed offsets ${was.logStart} to ${now.logStart - 1n}`)
+  const bounds = [was.logStart, was.highWatermark, now.logStart, now.highWatermark]
+  const compared = bounds.includes(null) ? null : toEvidence(bounds.length, 'log start and end offset')
+  if (compared === null) return buildUnknownFinding('not-comparable', 'the log start offset could not be read')
+  return buildFinding(claimGoodNews('intact', compared), countOffsets(was) === 0 ? 'the partition had no records' : 'the log has every offset')
+}
+
+/** Where the earlier log ends in the current one, or why that is not known. */
+const findEarlierEnd = ({ was, trace }: PartitionHistory, now: NonNullable<PartitionHistory['now']>): bigint | string => {
+  const high = was.highWatermark ?? 0n
+  // An empty partition has lost nothing, whichever brokers led it since.
+  if (countFrom(was, 0n) === 0) return high
+  if (was.topic.id === null || now.topic.id === null) return 'without topic ids, kdr cannot tell whether the topic was recreated'
+  if (trace === null && isLogUnbroken({ was, now })) return high
+  return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
+}
+
+const assessSameTopic = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+  const { was, trace, against } = history
+  const high = was.highWatermark ?? 0n
+  const end = findEarlierEnd(history, now)
+  if (typeof end === 'string') return buildUnknownFinding('not-comparable', end)
+  if (end < high) {
+    const lost = countFrom(was, end)
+    const because = `the log ended at ${high}, but a later leader had records only up to ${end}`
+    return buildFinding('truncated', because, {
+      lost,
+      sure: lost === 0 || isExact(history),
+      span: lost === 0 ? null : computeLossWindow(trace?.until ?? null, history),
+      cut: end,
+    })
+  }
+  const whole = assessComplete(history, now)
+  // Nothing shows which of the records written since the backup a later leader lacked.
+  if (against.kind !== 'backup' || trace === null) return whole
+  return {
+    ...whole,
+    because: `${whole.because}; the leader changed since the backup, so later records may be lost`,
+    lost: null,
+    sure: false,
+    ...computeWindowSinceBackup(history, history.lookedAt),
+  }
+}
+
+/** A mirror has other offsets, may have other topic names, and may have a record twice. Equal numbers prove nothing, and neither do different ones. */
+const assessMirrored = ({ was, now, against }: PartitionHistory): PartitionLossFinding => {
+  const here = now === null ? 'no topic of this name' : plural(countOffsets(now), 'offset')
+  return buildUnknownFinding('not-comparable', `${here} here, ${countOffsets(was)} in ${against.name}; the offsets of two clusters cannot be compared`)
+}
+
+const classifyLoss = (history: PartitionHistory): PartitionLossFinding => {
+  const { was, now, against, restored } = history
+  if (was.highWatermark === null)
+    return buildUnknownFinding('not-comparable', `the partition could not be read when ${against.name} was ${against.kind === 'backup' ? 'made' : 'saved'}`)
+  if (history.mirrored && restored === null) return assessMirrored(history)
+  if (now === null) return assessMissing(history)
+  if (now.highWatermark === null) return buildUnknownFinding('offline', 'the partition has no leader that answers')
+  if (!isLogRecreated(was, now)) return assessSameTopic(history, now)
+  return restored === null ? assessRecreated(history, now) : assessRestored(history, now, restored)
+}
+
+export const assessPartition = (history: PartitionHistory): PartitionAssessment => ({
+  topic: history.was.topic.name,
+  partition: history.was.partition,
+  offsets: countOffsets(history.was),
+  ...classifyLoss(history),
+})

@@ -1,0 +1,229 @@
+// Checks of speed: consumer lag, a load test against its baseline, and the metrics of Prometheus against last week.
+import type { GroupProgress } from '../model/contents.ts'
+import { toEvidence } from '../model/evidence.ts'
+import type { Known } from '../model/known.ts'
+import { formatPartition } from '../model/partitions.ts'
+import { formatBytes, formatDuration, type Instant, type Millis, plural } from '../units.ts'
+import { type CheckOutcome, failCheck, type GradedCheck, joinTruncated, passCheck, passOrFailCheck, skipCheck, unknownCheck } from './findings.ts'
+
+// Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a busy group always has
+// some records ahead of it.
+
+export interface LagSample {
+  readonly at: Instant
+  readonly groups: readonly GroupProgress[]
+}
+
+export interface GroupLag {
+  readonly group: string
+  readonly state: string
+  /** Records that the group has not read yet; null: an end could not be read. */
+  readonly behind: number | null
+  /** `current`: it has read everything that was there at the first sample. `still`: the lag does not change. */
+  readonly trend: 'current' | 'shrinks' | 'still' | 'grows'
+  /** The time until it has caught up, if it goes on like this; null: not known, or never. */
+  readonly caughtUpIn: Millis | null
+}
+
+const LAG_SOURCE = 'OffsetFetch, ListOffsets'
+/** States of the classic and of the newer protocol (KIP-848) in which no consumer reads. */
+const REBALANCING_STATES: ReadonlySet<string> = new Set(['PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'])
+
+const countLag = ({ partitions }: GroupProgress): number | null => {
+  let behind = 0
+  for (const { committed, end } of partitions) {
+    if (end === null) return null
+    behind += Math.max(0, Number(end - committed))
+  }
+  return behind
+}
+
+/** Whether the group has read every record that existed at the first sample. */
+const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean => {
+  const ends = new Map(first.partitions.map((each) => [formatPartition(each), each.end]))
+  return last.partitions.every((each) => each.committed >= (ends.get(formatPartition(each)) ?? each.end ?? each.committed + 1n))
+}
+
+const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): GroupLag => {
+  const { group, state } = last
+  const seen = samples.flatMap(({ at, groups }) => {
+    const then = groups.find((each) => each.group === group)
+    const behind = then === undefined ? null : countLag(then)
+    return then === undefined || behind === null ? [] : [{ at, then, behind }]
+  })
+  const [start, end] = [seen[0], seen.at(-1)]
+  const behind = countLag(last)
+  if (start === undefined || end === undefined || behind === null) return { group, state, behind, trend: 'still', caughtUpIn: null }
+  if (hasReadFirstSample(start.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
+  const gained = start.behind - end.behind
+  const grows = gained < 0 && seen.every((each, at) => at === 0 || each.behind >= (seen[at - 1]?.behind ?? 0))
+  if (gained <= 0) return { group, state, behind, trend: grows ? 'grows' : 'still', caughtUpIn: null }
+  return { group, state, behind, trend: 'shrinks', caughtUpIn: (behind * (end.at - start.at)) / gained }
+}
+
+/** Groups without an offset are left out. */
+export const computeGroupLags = (samples: readonly LagSample[]): readonly GroupLag[] =>
+  (samples.at(-1)?.groups ?? []).filter(({ partitions }) => partitions.length > 0).map((last) => computeGroupLag(samples, last))
+
+const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
+  const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
+  if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no running consumer' : ''}`
+  return caughtUpIn === null ? `${has}${trend === 'still' ? ', and stands still' : ''}` : `${has}, caught up in about ${formatDuration(caughtUpIn)}`
+}
+
+const NO_OFFSETS_OUTCOME = skipCheck('no consumer group has committed an offset')
+
+/** Whether the group has committed anything between the first and the last sample. */
+const hasCommitted = (samples: readonly LagSample[], group: string): boolean => {
+  const [first, last] = [samples[0], samples.at(-1)].map((sample) =>
+    sample?.groups.find((each) => each.group === group)?.partitions.reduce((sum, { committed }) => sum + committed, 0n),
+  )
+  return first !== last
+}
+
+const checkLagTrend = (samples: readonly LagSample[]): Pick<GradedCheck, 'result' | 'detail'> => {
+  const lags = computeGroupLags(samples)
+  const growing = lags.filter(({ trend }) => trend === 'grows')
+  if (growing.length > 0) return failCheck(joinTruncated(growing.map(describeLag), 3))
+  const unreadable = lags.filter(({ behind }) => behind === null).map(({ group }) => group)
+  if (unreadable.length > 0) return unknownCheck(`the lag of ${joinTruncated(unreadable)}`)
+  const late = lags.filter(({ trend, behind }) => trend !== 'current' && behind !== 0).sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
+  // Such a group may be stuck, or no longer in use.
+  const still = late.filter(({ group }) => !hasCommitted(samples, group))
+  if (still.length > 0)
+    return { result: 'INCONCLUSIVE', detail: joinTruncated([...still, ...late.filter((each) => !still.includes(each))].map(describeLag), 3) }
+  const text = late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(late.map(describeLag), 3)
+  return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)
+}
+
+/** Such a group skips new records up to its offset, or starts again at an end of the log. */
+const checkOffsetsInRange = ({ groups }: LagSample): CheckOutcome => {
+  const rows = groups.flatMap(({ group, partitions }) => partitions.map((each) => ({ group, ...each })))
+  const beyond = rows.filter(({ committed, end }) => end !== null && committed > end)
+  const text = beyond.map((row) => `${row.group} is at ${row.committed} of ${formatPartition(row)}, which ends at ${row.end}`)
+  if (beyond.length > 0) return failCheck(joinTruncated(text, 3))
+  const unreadable = rows.filter(({ end }) => end === null).map(formatPartition)
+  if (unreadable.length > 0) return unknownCheck(`the end of ${joinTruncated([...new Set(unreadable)])}`)
+  return passCheck(toEvidence(rows.length, 'offset'), `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}`, NO_OFFSETS_OUTCOME)
+}
+
+const checkRebalances = (samples: readonly LagSample[]): CheckOutcome => {
+  const all = samples.at(-1)?.groups ?? []
+  const stuck = all.filter(({ group }) => samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCING_STATES.has(each.state))))
+  return stuck.length > 0
+    ? failCheck(`${joinTruncated(stuck.map(({ group, state }) => `${group} (${state})`))} in each of ${samples.length} samples`)
+    : passCheck(
+        toEvidence(all.length, 'consumer group'),
+        `${plural(all.length, 'group')}, and none rebalances all the time`,
+        skipCheck('the cluster has no consumer groups'),
+      )
+}
+
+/** `samples`: oldest first, or the reason why there are none. */
+export const checkConsumerLag = (samples: readonly LagSample[] | { readonly why: string }): readonly GradedCheck[] => {
+  const rows = [
+    { id: 'group-offsets', title: 'No committed offset is beyond the end of its partition', source: LAG_SOURCE },
+    { id: 'group-state', title: 'No consumer group is stuck in a rebalance', source: 'DescribeGroups' },
+    { id: 'lag', title: 'Consumer groups keep up, or catch up', source: LAG_SOURCE },
+  ] as const
+  const last = 'why' in samples ? undefined : samples.at(-1)
+  if ('why' in samples || last === undefined) return rows.map((row) => ({ ...row, ...unknownCheck('why' in samples ? samples.why : 'no sample') }))
+  return [
+    { ...rows[0], ...checkOffsetsInRange(last) },
+    { ...rows[1], ...checkRebalances(samples) },
+    { ...rows[2], ...checkLagTrend(samples) },
+  ]
+}
+
+/** The result of a bounded load of kdr's own records. */
+export interface LoadTestResult {
+  readonly at: Instant
+  readonly bytesPerSecond: number
+  /** The 99th percentile of the time that a broker took to store a batch on every replica in sync. */
+  readonly p99: Millis
+}
+
+export interface SpeedThresholds {
+  /** Throughput must reach this share of the baseline, 0 to 1. */
+  readonly throughput: number
+  /** Latency and lag may grow to this multiple of the baseline. */
+  readonly slowdown: number
+}
+
+type GradedOutcome = Pick<GradedCheck, 'result' | 'detail'>
+
+const formatRatio = (now: number, then: number): string => `${Math.round((now / then) * 100)} %`
+const formatRate = (bytes: number): string => `${formatBytes(bytes)}/s`
+
+const NO_BASELINE = 'no baseline to compare with'
+const SAVE_BASELINE_HINT = `${NO_BASELINE}: on a healthy day, kdr verify --save-baseline keeps one`
+
+/** `now` is a reason if no load was sent; undefined: none was wanted. */
+export const checkLoadTest = (
+  now: Known<LoadTestResult> | undefined,
+  baseline: LoadTestResult | null,
+  { throughput, slowdown }: SpeedThresholds,
+): readonly GradedCheck[] => {
+  const [speed, latency] = [
+    { id: 'throughput', title: 'Throughput of test records', source: 'load test' },
+    { id: 'latency', title: 'Latency of test records', source: 'load test' },
+  ] as const
+  const both = (finding: GradedOutcome): readonly GradedCheck[] => [
+    { ...speed, ...finding },
+    { ...latency, ...finding },
+  ]
+  if (now === undefined) return both({ result: 'INCONCLUSIVE', detail: baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does' })
+  if (!now.known) return both({ result: 'UNKNOWN', detail: `not known: ${now.why}` })
+  const { bytesPerSecond, p99 } = now.value
+  if (baseline === null)
+    return [
+      { ...speed, result: 'INCONCLUSIVE', detail: `${formatRate(bytesPerSecond)}; ${NO_BASELINE}` },
+      { ...latency, result: 'INCONCLUSIVE', detail: `p99 ${formatDuration(p99)}; ${NO_BASELINE}` },
+    ]
+  // A load without throughput has stored nothing, and a baseline without one makes every speed look good.
+  const loads = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
+  const fast = `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; at least ${formatRatio(throughput, 1)} is needed`
+  const quick = `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`
+  return [
+    { ...speed, ...passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast) },
+    { ...latency, ...passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, quick) },
+  ]
+}
+
+/** A value now, and in the same hour of last week; null: Prometheus has no such value. */
+export interface MetricTrend {
+  readonly metric: 'bytes-in' | 'produce-time' | 'group-lag'
+  readonly now: number | null
+  readonly lastWeek: number | null
+}
+
+/** Below this many records, a lag means nothing. */
+const NEGLIGIBLE_LAG_RECORDS = 1000
+
+const METRIC_LABELS: Readonly<Record<MetricTrend['metric'], { readonly title: string; readonly words: (value: number) => string }>> = {
+  'bytes-in': { title: 'Incoming data, against last week', words: formatRate },
+  'produce-time': { title: 'Time of produce requests, against last week', words: formatDuration },
+  'group-lag': { title: 'Lag of all consumer groups, against last week', words: (value) => `${Math.round(value)} records` },
+}
+
+const checkTrend = ({ metric, now, lastWeek }: MetricTrend, { throughput, slowdown }: SpeedThresholds): GradedOutcome => {
+  const { words: format } = METRIC_LABELS[metric]
+  if (now === null) return { result: 'INCONCLUSIVE', detail: 'Prometheus has no such metric of this cluster' }
+  if (lastWeek === null) return { result: 'INCONCLUSIVE', detail: `${format(now)}; Prometheus has no value of last week` }
+  if (metric === 'bytes-in' && lastWeek === 0) return { result: 'INCONCLUSIVE', detail: `${format(now)}; no data came in the same hour of last week` }
+  const isNormal =
+    metric === 'bytes-in'
+      ? now >= lastWeek * throughput
+      : now <= (metric === 'group-lag' ? Math.max(NEGLIGIBLE_LAG_RECORDS, lastWeek * slowdown) : lastWeek * slowdown)
+  return passOrFailCheck(
+    isNormal,
+    toEvidence([now, lastWeek].filter(Number.isFinite).length, 'value'),
+    `${format(now)}, in the same hour of last week ${format(lastWeek)}`,
+  )
+}
+
+export const checkMetricTrends = (trends: Known<readonly MetricTrend[]>, thresholds: SpeedThresholds): readonly GradedCheck[] => {
+  const { by: source } = trends
+  if (!trends.known) return [{ id: 'last-week', title: 'Metrics, against last week', source, result: 'UNKNOWN', detail: `not known: ${trends.why}` }]
+  return trends.value.map((each) => ({ id: each.metric, title: METRIC_LABELS[each.metric].title, source, ...checkTrend(each, thresholds) }))
+}

@@ -1,0 +1,230 @@
+// Partitions that no broker can lead cleanly: which brokers could lead, why they are missing, and what an unclean election would lose. kdr
+// permits such an election only if every broker of the last known ISR has provably lost its disk or was given up.
+import { isKnownTrue } from '../../model/known.ts'
+import {
+  findCrashedLastLeader,
+  formatPartition,
+  getEffectiveMinIsr,
+  listElectableReplicas,
+  type PartitionRow,
+  type PartitionTable,
+} from '../../model/partitions.ts'
+import { findBrokerById, findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
+import { classifyFailure } from '../brokers/classify-failure.ts'
+import { getBrokerStatus } from '../brokers/status.ts'
+
+/** A number of records; `atMost` null: there is no upper limit. */
+export interface RecordCountRange {
+  readonly atLeast: number
+  readonly atMost: number | null
+}
+
+interface ElectionCandidate {
+  readonly broker: number
+  /** null: not known yet, in a projected survey. */
+  readonly end: number | null
+  readonly epoch: number | null
+}
+
+export interface UncleanElection {
+  readonly topic: string
+  readonly partition: number
+  readonly name: string
+  /** The leader epoch at the time of the judgement: a later one means that a leader was elected since. */
+  readonly leaderEpoch: number
+  /** The replica with the most records. */
+  readonly candidate: ElectionCandidate
+  /** The current replica assignment. */
+  readonly assigned: readonly number[]
+  /** The same replicas with the candidate first, if the controller would otherwise elect a worse one (the first live replica); else null. */
+  readonly reordered: readonly number[] | null
+  /** The other replicas, best first. */
+  readonly others: readonly ElectionCandidate[]
+  /** Replicas with a longer log that rank lower only because of their epoch. If that epoch was read too low, they have the most records. */
+  readonly longer: readonly number[]
+  /** The last known ISR, of which every disk is lost. */
+  readonly record: readonly number[]
+  /** Records acknowledged with acks=all that the candidate may lack. */
+  readonly acknowledged: RecordCountRange
+  /** Other records that the candidate may lack: written with acks 0 or 1, or never acknowledged. */
+  readonly unacknowledged: RecordCountRange
+}
+
+export type LeaderlessVerdict =
+  | { readonly can: 'wait'; readonly name: string; readonly because: string }
+  | { readonly can: 'nobody'; readonly name: string; readonly because: string }
+  | { readonly can: 'unclean'; readonly election: UncleanElection }
+
+/**
+ * The broker's data is proven lost: each volume no longer exists or is an empty file system (adapters report `gone` and `blank` only for
+ * these), or the operator has given the broker up with `--gone`. A released volume can still be given back, and data that kdr has seen
+ * counts more than what the operator typed.
+ */
+export const isDataProvenLost = (now: Survey, id: number, given: readonly number[] = []): boolean => {
+  const volumes = findBrokerNode(now, id)?.volumes ?? []
+  if (volumes.some(({ state }) => state.known && state.value === 'intact')) return false
+  if (given.includes(id)) return true
+  return volumes.length > 0 && volumes.every(({ state, backing }) => state.known && backing?.phase !== 'Released')
+}
+
+const describeUnreadDisk = (now: Survey, id: number): string => {
+  const unreadable = findBrokerNode(now, id)?.volumes.find(({ state }) => !state.known)?.state
+  return unreadable?.known === false ? `, its disk could not be read: ${unreadable.why}` : ''
+}
+
+/** The brokers that could lead but do not, each with the reason. */
+const describeMissingBrokers = (now: Survey, lastKnownIsr: readonly number[], given: readonly number[]): string =>
+  lastKnownIsr
+    .map((id) => {
+      if (isDataProvenLost(now, id, given)) return given.includes(id) ? `broker ${id} (given up)` : `broker ${id} (its disk is lost)`
+      const { status, because } = getBrokerStatus(now, id)
+      const { restart, kind, because: cause } = classifyFailure(now, id)
+      // The repair that the broker needs before it can start is what brings a leader back.
+      if (status !== 'up' && status !== 'unknown' && restart === 'no') return `broker ${id} (${kind}: ${cause}${describeUnreadDisk(now, id)})`
+      return status === 'up' ? `broker ${id} (up but not leading: check its log directories)` : `broker ${id} (${because}${describeUnreadDisk(now, id)})`
+    })
+    .join(', ')
+
+/** Best first: the later epoch, then the longer log. An epoch that could not be read counts as the earliest. */
+export const rankCandidates = (candidates: readonly ElectionCandidate[]): readonly ElectionCandidate[] =>
+  [...candidates].sort((a, b) => (b.epoch ?? -1) - (a.epoch ?? -1) || (b.end ?? -1) - (a.end ?? -1) || a.broker - b.broker)
+
+const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean => (a.epoch ?? -1) === (b.epoch ?? -1) && a.end === b.end
+
+/**
+ * An empty log next to one with records proves nothing: that replica never had records, or came back on another disk. If all logs are
+ * empty, a broker whose disk has no records at all counts as one on another disk.
+ */
+const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate[]): number => {
+  const most = Math.max(0, ...seen.map(({ end }) => end ?? 0))
+  if (most > 0) return seen.filter(({ end }) => (end ?? 0) > 0).length
+  const all = logs.known ? [...logs.value.values()] : []
+  const holding = new Set(all.flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)))
+  return seen.filter(({ broker }) => holding.has(broker)).length
+}
+
+/**
+ * A record acknowledged with acks=all was on at least min.insync.replicas replicas. If fewer replicas than that are unread, one of the read
+ * ones has the record. The best of them then has every acknowledged record, because logs of one epoch are prefixes of each other, and a
+ * later epoch begins with everything that was committed before.
+ */
+const estimateAcknowledgedLoss = (
+  table: PartitionTable,
+  row: PartitionRow,
+  candidate: ElectionCandidate,
+  seen: number,
+  known: number,
+  sure: boolean,
+): RecordCountRange => {
+  const minIsr = getEffectiveMinIsr(table, row)
+  const unreadable = row.replicas.length - seen
+  // A missing committed record contradicts that: min.insync.replicas was lower once, or a replica lost unflushed records.
+  const bounded = sure && minIsr.known && unreadable < minIsr.value && known <= (candidate.end ?? -1)
+  return bounded ? { atLeast: 0, atMost: 0 } : { atLeast: candidate.end === null ? 0 : Math.max(0, known - candidate.end), atMost: null }
+}
+
+export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): readonly number[] =>
+  replicas.filter((id) => {
+    const registered = findBrokerById(now, id)?.registered
+    return registered !== undefined && isKnownTrue(registered)
+  })
+
+type LeaderlessFacts = {
+  readonly now: Survey
+  readonly table: PartitionTable
+  readonly row: PartitionRow
+  readonly ends: LogEndOffsets | undefined
+  readonly before: LogEndOffsets | undefined
+  readonly given: readonly number[]
+}
+
+/** Brokers that are not live and whose disks may have the most records: an election before they are back would lose those. */
+const listAbsentReplicas = ({ now, row, given }: LeaderlessFacts, live: readonly number[]): readonly number[] =>
+  row.replicas.filter((id) => !live.includes(id) && !isDataProvenLost(now, id, given) && !given.includes(id))
+
+const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
+  const { now, row, given } = facts
+  const name = formatPartition(row)
+  const lastKnownIsr = listElectableReplicas(row)
+  if (lastKnownIsr === null) return { can: 'nobody', name, because: 'its last known ISR could not be read: until then no broker may be elected' }
+  if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given)))
+    return {
+      can: 'wait',
+      name,
+      because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'}`,
+    }
+  const live = listLiveReplicas(now, row)
+  const first = live[0]
+  if (first === undefined) return { can: 'nobody', name, because: `none of its replicas (${row.replicas.join(', ')}) is live` }
+  const away = listAbsentReplicas(facts, live)
+  if (away.length > 0) {
+    const text = describeMissingBrokers(now, away, given)
+    return {
+      can: 'nobody',
+      name,
+      because: `the log end offset of ${text} could not be read, and it may have the most records: bring it back first, or name it with --gone`,
+    }
+  }
+  const seen = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
+  const unreadable = live.filter((id) => !seen.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)))
+  const isProjected = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
+  if (unreadable.length > 0 && unreadable.every(isProjected)) return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
+  if (unreadable.length > 0)
+    return {
+      can: 'nobody',
+      name,
+      because: `the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: it may have the most records`,
+    }
+  const best = seen[0] as ElectionCandidate
+  return planUncleanElection(facts, seen.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best, seen, lastKnownIsr)
+}
+
+const planUncleanElection = (
+  { now, table, row, ends, before }: LeaderlessFacts,
+  candidate: ElectionCandidate,
+  seen: readonly ElectionCandidate[],
+  lastKnownIsr: readonly number[],
+): LeaderlessVerdict => {
+  const highest = Math.max(0, ...[before, ends].flatMap((logs) => (logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)])))
+  const others = seen.filter(({ broker }) => broker !== candidate.broker)
+  // The epoch is that of the record with the latest timestamp. If the clocks of producers differ, the real epoch may be later.
+  const longer = others.filter(({ end }) => (end ?? 0) > (candidate.end ?? 0)).map(({ broker }) => broker)
+  const election: UncleanElection = {
+    topic: row.topic,
+    partition: row.partition,
+    name: formatPartition(row),
+    leaderEpoch: row.leaderEpoch,
+    candidate,
+    assigned: row.replicas,
+    reordered: listLiveReplicas(now, row)[0] === candidate.broker ? null : [candidate.broker, ...row.replicas.filter((id) => id !== candidate.broker)],
+    others,
+    longer,
+    record: lastKnownIsr,
+    acknowledged: estimateAcknowledgedLoss(table, row, candidate, countInformativeLogs(now, seen), before?.highWatermark ?? 0, longer.length === 0),
+    unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highest - candidate.end), atMost: null },
+  }
+  return { can: 'unclean', election }
+}
+
+/**
+ * Judges every partition without a leader. `before`: log end offsets when the run began; `given`: brokers that were given up. Also empty
+ * if the partitions could not be read: check `partitions.known` first.
+ */
+export const assessLeaderless = (
+  now: Survey,
+  before: (name: string) => LogEndOffsets | undefined,
+  given: readonly number[] = [],
+): readonly LeaderlessVerdict[] => {
+  if (!now.partitions.known) return []
+  const table = now.partitions.value
+  const ends = now.logs.known ? now.logs.value : new Map<string, LogEndOffsets>()
+  return [...table.rows()]
+    .filter(({ leader }) => leader < 0)
+    .map((row) => {
+      const name = formatPartition(row)
+      return classifyLeaderless({ now, table, row, ends: ends.get(name), before: before(name), given })
+    })
+}
+
+export const formatRecordRange = ({ atLeast, atMost }: RecordCountRange): string =>
+  atMost === null ? `at least ${atLeast}, possibly more` : atLeast === atMost ? `${atLeast}` : `${atLeast} to ${atMost}`

@@ -1,0 +1,246 @@
+// Whether older metadata may be used next to the brokers' disks: what a snapshot lacks, what has changed since, which
+// stale replicas it would let become leaders, and in which start order none of them does.
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { parsePodOrdinal } from '../../model/node.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
+import { joinTruncated } from '../findings.ts'
+
+interface SnapshotPartition {
+  readonly replicas: readonly number[]
+  /** The replicas that may be elected by this metadata. */
+  readonly isr: readonly number[]
+  readonly leaderEpoch: number
+}
+
+/** ZooKeeper's metadata of Kafka, as far as it can be compared with disks. */
+export interface ZooKeeperMetadata {
+  readonly clusterId: string | null
+  /** Topics by name. */
+  readonly topics: ReadonlyMap<string, { readonly id: string | null; readonly partitions: ReadonlyMap<number, SnapshotPartition> }>
+  /** The last producer id of the newest allocated block; null: none was allocated. */
+  readonly producerIds: bigint | null
+}
+
+const parseZnodeJson = (data: Buffer | undefined): Record<string, unknown> => {
+  if (data === undefined || data.length === 0) return {}
+  const value: unknown = JSON.parse(data.toString('utf8'))
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {}
+}
+
+const toNumbers = (value: unknown): readonly number[] => (Array.isArray(value) ? value.map(Number) : [])
+
+const TOPIC_PATH_PATTERN = /^\/brokers\/topics\/([^/]+)$/
+
+/** Paths and JSON as in kafka.zk.ZkData. Throws SyntaxError for invalid JSON. */
+export const parseZooKeeperMetadata = (data: ReadonlyMap<string, Buffer>): ZooKeeperMetadata => {
+  const topics = [...data].flatMap(([path, own]) => {
+    const name = TOPIC_PATH_PATTERN.exec(path)?.[1]
+    if (name === undefined) return []
+    const { partitions, topic_id: id } = parseZnodeJson(own)
+    const rows = Object.entries((partitions ?? {}) as Record<string, unknown>).map(([index, replicas]): [number, SnapshotPartition] => {
+      const { isr, leader_epoch: epoch } = parseZnodeJson(data.get(`${path}/partitions/${index}/state`))
+      return [Number(index), { replicas: toNumbers(replicas), isr: toNumbers(isr), leaderEpoch: typeof epoch === 'number' ? epoch : -1 }]
+    })
+    return [[name, { id: typeof id === 'string' ? id : null, partitions: new Map(rows) }] as const]
+  })
+  const clusterId = parseZnodeJson(data.get('/cluster/id'))['id']
+  const block = parseZnodeJson(data.get('/latest_producer_id_block'))['block_end']
+  return {
+    clusterId: typeof clusterId === 'string' ? clusterId : null,
+    topics: new Map(topics),
+    producerIds: block === undefined ? null : BigInt(String(block)),
+  }
+}
+
+/** Replicas by broker id. */
+export type ReplicasByBroker = ReadonlyMap<number, readonly ReplicaOnDisk[]>
+
+export interface SnapshotRestorePlan {
+  /** Reasons against the restore, one a line; empty: it is allowed. */
+  readonly problems: readonly string[]
+  /** A start order in which no broker is elected that has fewer records than another. */
+  readonly order: readonly number[]
+  /** Brokers in an ISR of the snapshot that lack records: they start after the brokers that have them. */
+  readonly late: readonly number[]
+  /** Topics of the snapshot that no disk has: they come back empty. */
+  readonly revived: readonly string[]
+}
+
+interface PartitionOnDisks {
+  readonly topic: string
+  readonly partition: number
+  readonly committed: number
+  readonly epoch: number
+  readonly topicId: string | null
+  readonly ends: ReadonlyMap<number, number>
+}
+
+const groupByPartition = (disks: ReplicasByBroker): ReadonlyMap<string, PartitionOnDisks> => {
+  const found = new Map<string, PartitionOnDisks>()
+  for (const [broker, replicas] of disks)
+    for (const replica of replicas) {
+      const before = found.get(formatPartition(replica))
+      found.set(formatPartition(replica), {
+        topic: replica.topic,
+        partition: replica.partition,
+        committed: Math.max(before?.committed ?? 0, replica.highWatermark ?? 0),
+        epoch: Math.max(before?.epoch ?? -1, replica.epoch ?? -1),
+        topicId: before?.topicId ?? replica.topicId,
+        ends: new Map([...(before?.ends ?? []), [broker, replica.end]]),
+      })
+    }
+  return found
+}
+
+/** One line for all partitions with the same problem, with some of their names. */
+const describeProblem = (names: readonly string[], what: string): readonly string[] => (names.length === 0 ? [] : [`${joinTruncated(names)}: ${what}`])
+
+const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<string, PartitionOnDisks>, disks: ReplicasByBroker): readonly string[] => {
+  const lacking: string[] = []
+  const other: string[] = []
+  const older: string[] = []
+  for (const [name, { topic, partition, epoch, topicId }] of copies) {
+    const recorded = metadata.topics.get(topic)
+    const row = recorded?.partitions.get(partition)
+    if (row === undefined) lacking.push(name)
+    else if (topicId !== null && recorded?.id !== null && recorded?.id !== topicId) other.push(name)
+    else if (row.leaderEpoch < epoch) older.push(name)
+  }
+  const highest = [...disks.values()].flat().reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
+  return [
+    ...describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
+    ...describeProblem(other, 'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)'),
+    ...describeProblem(
+      older,
+      'leaders were elected after the snapshot: its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
+    ),
+    ...(highest > (metadata.producerIds ?? -1n)
+      ? [`producer id ${highest} was allocated after the snapshot. If it is allocated again, brokers may drop new records as duplicates (KIP-98)`]
+      : []),
+  ]
+}
+
+interface SnapshotElection {
+  readonly name: string
+  /** Replicas in the ISR of the snapshot that have every committed record. */
+  readonly fit: readonly number[]
+  /** Replicas in the ISR of the snapshot that lack committed records. */
+  readonly behind: readonly number[]
+}
+
+/** A follower in sync always has the high watermark, and a checkpoint is never ahead of it. */
+const predictElections = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<string, PartitionOnDisks>): readonly SnapshotElection[] =>
+  [...copies].flatMap(([name, { topic, partition, committed, ends }]) => {
+    const isr = metadata.topics.get(topic)?.partitions.get(partition)?.isr ?? []
+    const reaches = (broker: number) => (ends.get(broker) ?? 0) >= committed
+    return [{ name, fit: isr.filter(reaches), behind: isr.filter((broker) => !reaches(broker)) }]
+  })
+
+/** Whether the platform can start this broker next, after those that it has started. */
+export type StartConstraint = (started: readonly number[], next: number) => boolean
+
+/** A broker that lacks records waits until a complete replica leads. Of the others, first the one for which most partitions wait, then the one in sync most often. */
+const buildOrderFrom = (
+  first: number | null,
+  brokers: readonly number[],
+  elections: readonly SnapshotElection[],
+  canStartNext: StartConstraint,
+): readonly number[] => {
+  const order: number[] = []
+  const waits = (broker: number) => elections.some(({ fit, behind }) => behind.includes(broker) && !fit.some((id) => order.includes(id)))
+  const unlocks = (broker: number) => elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
+  const fits = (broker: number) => elections.filter(({ fit }) => fit.includes(broker)).length
+  for (let left = [...brokers].sort((a, b) => a - b); left.length > 0; ) {
+    const [next] = left
+      .filter((broker) => !waits(broker) && canStartNext(order, broker) && (order.length > 0 || broker === (first ?? broker)))
+      .sort((a, b) => unlocks(b) - unlocks(a) || fits(b) - fits(a))
+    if (next === undefined) return order
+    order.push(next)
+    left = left.filter((broker) => broker !== next)
+  }
+  return order
+}
+
+const allowAnyOrder: StartConstraint = () => true
+
+/** The first broker decides which ones can follow: if the best one leads to no complete order, another one may. Returns all brokers, or as many as can be ordered. */
+const findStartOrder = (brokers: readonly number[], elections: readonly SnapshotElection[], canStartNext: StartConstraint): readonly number[] => {
+  const best = buildOrderFrom(null, brokers, elections, canStartNext)
+  if (best.length === brokers.length || canStartNext === allowAnyOrder) return best
+  for (const first of brokers) {
+    const order = buildOrderFrom(first, brokers, elections, canStartNext)
+    if (order.length === brokers.length) return order
+  }
+  return best
+}
+
+/** Pure. Source of the risks: kafka-operations.md §1.4 (4c), KIP-101, KIP-98, KIP-516. */
+export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: ReplicasByBroker, canStartNext = allowAnyOrder): SnapshotRestorePlan => {
+  const copies = groupByPartition(disks)
+  const elections = predictElections(metadata, copies)
+  const brokers = [...disks.keys()]
+  const safe = findStartOrder(brokers, elections, allowAnyOrder)
+  const order = findStartOrder(brokers, elections, canStartNext)
+  const left = brokers.filter((broker) => !safe.includes(broker))
+  const hasOrdinalGap = left.length === 0 && order.length < brokers.length
+  const withoutFitReplica = elections.filter(({ fit, behind }) => fit.length === 0 && behind.length > 0).map(({ name }) => name)
+  const crossed = left.length > 0 && withoutFitReplica.length === 0
+  const topics = new Set([...copies.values()].map(({ topic }) => topic))
+  return {
+    problems: [
+      ...listStalenessProblems(metadata, copies, disks),
+      ...describeProblem(withoutFitReplica, 'no replica that the snapshot would elect has the records that were committed since'),
+      ...(hasOrdinalGap ? [`the only safe start order is broker ${safe.join(', then ')}, but a StatefulSet can only start an unbroken range of ordinals`] : []),
+      ...(crossed ? [`broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`] : []),
+    ],
+    order,
+    late: brokers.filter((broker) => elections.some(({ behind }) => behind.includes(broker))),
+    revived: [...metadata.topics.keys()].filter((topic) => !topics.has(topic)),
+  }
+}
+
+// The pods that a StatefulSet can create next: its ordinals are an unbroken range, given by its first ordinal and its replicas (KEP-3335).
+
+interface PodOrdinal {
+  readonly statefulSet: string
+  readonly ordinal: number
+}
+
+const findPodOrdinal = (now: Survey, broker: number): PodOrdinal | null => {
+  const node = findBrokerNode(now, broker)
+  if (node?.workload.known !== true || node.workload.value?.kind !== 'StatefulSet') return null
+  return { statefulSet: node.workload.value.name, ordinal: parsePodOrdinal(node.name) }
+}
+
+/** A StatefulSet without pods may begin at any ordinal, and then grows at both ends. Brokers without a StatefulSet can start in any order. */
+export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
+  const ordinals = new Map((now.brokers.known ? now.brokers.value : []).map(({ id }) => [id, findPodOrdinal(now, id)]))
+  return (started, next) => {
+    const own = ordinals.get(next) ?? null
+    if (own === null) return true
+    const startedOrdinals = started.flatMap((id) => {
+      const pod = ordinals.get(id) ?? null
+      return pod?.statefulSet === own.statefulSet ? [pod.ordinal] : []
+    })
+    return startedOrdinals.length === 0 || startedOrdinals.includes(own.ordinal - 1) || startedOrdinals.includes(own.ordinal + 1)
+  }
+}
+
+// Whether the metadata that came back is as recent as what the brokers last knew. A node that had fallen behind before the others lost
+// their disks brings back older metadata. A replica that it elects may lack records.
+
+/** The highest leader epoch known to brokers or their logs, by partition name. */
+export const getHighestLeaderEpochs = (ends: ReadonlyMap<string, LogEndOffsets>): Readonly<Record<string, number>> =>
+  Object.fromEntries([...ends].map(([name, { leaderEpoch, local }]) => [name, Math.max(leaderEpoch, ...local.map(({ epoch }) => epoch ?? -1))]))
+
+/** Partitions that have elected a leader since. The comparison is then too late to show whether their metadata was old. */
+export const listRaisedEpochs = (before: Readonly<Record<string, number>>, storedEpochs: ReadonlyMap<string, number>): readonly string[] =>
+  Object.entries(before).flatMap(([name, epoch]) => ((storedEpochs.get(name) ?? -1) > epoch ? [name] : []))
+
+/**
+ * Partitions whose metadata is older than what the brokers knew, or missing. A leader epoch only rises (KIP-101). A new election can hide
+ * that it was one behind, so kdr compares as soon as a node serves the metadata.
+ */
+export const listStaleEpochs = (before: Readonly<Record<string, number>>, storedEpochs: ReadonlyMap<string, number>): readonly string[] =>
+  Object.entries(before).flatMap(([name, epoch]) => ((storedEpochs.get(name) ?? -1) < epoch ? [name] : []))

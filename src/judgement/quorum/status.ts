@@ -1,0 +1,269 @@
+// The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's
+// metadata on their disks, and which recovery follows from that.
+import type { StepResolution } from '../../engine/step.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
+import type { ClusterNode, NodeState } from '../../model/node.ts'
+import { isEnsembleInSync, isVoterActive, type KraftView, MAX_VOTER_SILENCE_MS, type ZooKeeperView } from '../../model/quorum.ts'
+import type { Survey } from '../../model/survey.ts'
+import { type CheckOutcome, failCheck, type HealthCheck, joinTruncated, passCheck, unknownCheck } from '../findings.ts'
+import { type ForeignEnsemble, findClusterMismatch, findForeignEnsemble, getClusterMismatchAdvice, listScaledAwayVoters } from './identity.ts'
+
+/** `unknown`: the disk could not be read, which does not mean empty. */
+type QuorumDiskState = 'intact' | 'unknown' | 'blank'
+
+export interface QuorumNode {
+  readonly name: string
+  readonly disk: QuorumDiskState
+  readonly state: NodeState | 'unknown'
+  /** The node leads or follows; null: not known. */
+  readonly serves: boolean | null
+  /** ZooKeeper: the disk has at least this transaction; null: not known. */
+  readonly zxid: bigint | null
+  /** Broker and controller in one process: they start together. */
+  readonly combined?: true
+  /** KIP-853: the node runs on another disk than the one that has its vote, and follows without a vote. */
+  readonly voteless?: true
+}
+
+export interface QuorumStatus {
+  readonly kind: 'zookeeper' | 'kraft'
+  /** null: not known. */
+  readonly held: boolean | null
+  /** Every node that should exist, by name. */
+  readonly members: readonly QuorumNode[]
+  readonly majority: number
+  /** Every serving node has all data of the leader. */
+  readonly synced: boolean
+}
+
+export const getQuorumRole = ({ kind }: Pick<QuorumStatus, 'kind'>): 'zookeeper' | 'controller' => (kind === 'zookeeper' ? 'zookeeper' : 'controller')
+export const formatQuorumName = ({ kind }: Pick<QuorumStatus, 'kind'>): string => (kind === 'zookeeper' ? 'ZooKeeper ensemble' : 'KRaft controller quorum')
+
+const isCombined = ({ roles }: ClusterNode): boolean => roles.includes('controller') && roles.includes('broker')
+
+/** If the platform knows which directory has the metadata log, that directory decides. The others belong to a broker, or are only formatted. */
+const getMetadataDirState = ({ volumes }: ClusterNode): QuorumDiskState | null => {
+  const reported = volumes.flatMap(({ metadata }) => (metadata === undefined ? [] : [metadata]))
+  return reported.length === 0 ? null : reported.includes(true) ? 'intact' : 'blank'
+}
+
+const getQuorumDiskState = (node: ClusterNode): QuorumDiskState => {
+  const vote = node.roles.includes('controller') ? getMetadataDirState(node) : null
+  if (vote !== null) return vote
+  const states = node.volumes.map(({ state }) => (state.known ? state.value : 'unknown'))
+  if (states.length === 0 || states.includes('unknown')) return 'unknown'
+  if (states.every((state) => state === 'intact')) return 'intact'
+  if (!states.includes('intact')) return 'blank'
+  // The controller's log is in one of its directories, and one of them is intact. For other nodes one of several disks is lost: neither complete nor empty.
+  return node.roles.includes('controller') && !isCombined(node) ? 'intact' : 'unknown'
+}
+
+/** Snapshots and logs may be on separate disks, and either shows a zxid. */
+const findLastZxid = ({ volumes }: ClusterNode): bigint | null =>
+  volumes.reduce<bigint | null>((last, { zxid }) => (zxid !== undefined && zxid > (last ?? -1n) ? zxid : last), null)
+
+const isZooKeeperServing = (view: ZooKeeperView, { name, state }: ClusterNode): boolean | null => {
+  const mode = view.servers.find(({ member: node }) => node === name)?.mode
+  if (mode?.known) return mode.value !== 'not-serving'
+  return state.known && state.value !== 'running' ? false : null
+}
+
+const isControllerServing = (view: KraftView, { id, state }: ClusterNode): boolean | null => {
+  if (state.known && state.value !== 'running') return false
+  if (isKnownFalse(view.quorum)) return false
+  if (!view.voters.known || !id.known) return null
+  const voter = view.voters.value.find((each) => each.id === id.value)
+  return voter === undefined ? null : isVoterActive(view, voter)
+}
+
+/** Servers and controllers without a vote. They count in no majority, and no recovery of the quorum waits for them. */
+const isObserver = (view: ZooKeeperView | KraftView, { name, id }: ClusterNode): boolean => {
+  if (view.kind === 'zookeeper') {
+    const mode = view.servers.find(({ member: node }) => node === name)?.mode
+    return mode?.known === true && mode.value === 'observer'
+  }
+  return id.known && isVoteless(view, id.value) && view.voters.known && !view.voters.value.some((voter) => voter.id === id.value)
+}
+
+const isVoteless = ({ observers = [] }: KraftView, id: number): boolean =>
+  observers.some((observer) => observer.id === id && observer.lastFetchAgo !== null && observer.lastFetchAgo <= MAX_VOTER_SILENCE_MS)
+
+const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): QuorumNode => {
+  const serves = view.kind === 'zookeeper' ? isZooKeeperServing(view, node) : isControllerServing(view, node)
+  const voteless = view.kind === 'kraft' && serves === false && node.id.known && isVoteless(view, node.id.value)
+  return {
+    name: node.name,
+    disk: getQuorumDiskState(node),
+    state: node.state.known ? node.state.value : 'unknown',
+    serves,
+    zxid: findLastZxid(node),
+    ...(isCombined(node) ? { combined: true } : {}),
+    ...(voteless ? { voteless } : {}),
+  }
+}
+
+/** The majority from the ensemble's configuration, if known: observers that are down look like voting nodes. */
+const computeMajority = (view: ZooKeeperView | KraftView, nodeCount: number): number => {
+  if (view.kind === 'zookeeper' && view.majority?.known === true) return view.majority.value
+  const voters = view.kind === 'kraft' && view.voters.known ? view.voters.value.length : view.kind === 'zookeeper' ? view.servers.length : 0
+  return Math.floor(Math.max(nodeCount, voters) / 2) + 1
+}
+
+/** Every node of the quorum that the platform knows, with its own state and what the other nodes report. */
+export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
+  if (!now.members.known) return now.members
+  if (!now.coordination.known) return now.coordination
+  const view = now.coordination.value
+  const role = getQuorumRole({ kind: view.kind })
+  const left = listScaledAwayVoters(now)
+  const own = now.members.value.filter((node) => node.roles.includes(role) && !isObserver(view, node) && !left.has(node.name))
+  if (own.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
+  const nodes = own.map((node) => toQuorumNode(view, node)).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  return known(
+    {
+      kind: view.kind,
+      held: view.quorum.known ? view.quorum.value : null,
+      members: nodes,
+      majority: computeMajority(view, nodes.length),
+      synced: view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null),
+    },
+    `${now.coordination.by}, ${now.members.by}`,
+  )
+}
+
+/** The node is back: it serves, or it waits for other nodes that are not up yet. */
+export const isQuorumNodeBack = (quorum: QuorumStatus, name: string): boolean => {
+  const node = quorum.members.find((each) => each.name === name)
+  if (node === undefined || node.state !== 'running') return false
+  if (node.voteless === true) return true
+  if (node.serves === true) return quorum.kind === 'kraft' || (quorum.synced && node.disk !== 'blank')
+  const running = quorum.members.filter(({ state }) => state === 'running').length
+  return running < quorum.majority && node.serves === false
+}
+
+const checkAllServe = ({ members: nodes, held, synced }: QuorumStatus): CheckOutcome => {
+  const named = (serves: boolean | null) => nodes.filter((node) => node.serves === serves).map(({ name }) => name)
+  if (held === false) return failCheck('no majority has a leader')
+  if (named(false).length > 0) return failCheck(`${joinTruncated(named(false))} does not serve`)
+  if (named(null).length > 0) return unknownCheck(joinTruncated(named(null)))
+  if (held === null) return unknownCheck('whether there is a quorum')
+  if (!synced) return { result: 'UNKNOWN', detail: 'not every follower is known to be in sync' }
+  return passCheck(toEvidence(nodes.length, 'node'), `${nodes.length} of ${nodes.length}`)
+}
+
+/** Every node serves, one leads, and the others have all its data. `imok` from each node would prove none of this. */
+export const checkQuorumHealth = (now: Survey): readonly HealthCheck[] => {
+  const status = getQuorumStatus(now)
+  const outcome = status.known ? checkAllServe(status.value) : unknownCheck(status.why)
+  return [{ id: 'quorum-members', title: 'Every node of the quorum serves, in sync with one leader', ...outcome, source: status.by }]
+}
+
+// Decides which recovery a metadata quorum needs, by the disks that still have the cluster's metadata: a majority of empty nodes elects
+// one of its own, and all metadata is lost.
+
+export type QuorumRecoveryCase = 'held' | '4a' | '4b' | '4c' | 'kraft' | 'kraft-lost'
+
+interface QuorumFailure {
+  readonly kind: QuorumStatus['kind']
+  readonly case: QuorumRecoveryCase
+  readonly because: string
+  /** Nodes to repair, in a safe order: those with their data first. */
+  readonly broken: readonly QuorumNode[]
+  /** The ensemble serves but has no data of this cluster. The value is the cluster.id on the brokers' disks. Set only if a copy can replace the data. */
+  readonly foreign?: string
+}
+
+const DISK_START_ORDER: readonly QuorumDiskState[] = ['intact', 'unknown', 'blank']
+
+/** Later data first, as in an election (FastLeaderElection.totalOrderPredicate); 0 if they do not differ or are not known. */
+const compareZxids = (a: QuorumNode, b: QuorumNode): number => Number((b.zxid ?? -1n) - (a.zxid ?? -1n))
+
+/** First the nodes that have data, then those that may have some, then the empty ones. */
+const sortForStart = (nodes: readonly QuorumNode[]): readonly QuorumNode[] =>
+  [...nodes].sort(
+    (a, b) =>
+      DISK_START_ORDER.indexOf(a.disk) - DISK_START_ORDER.indexOf(b.disk) ||
+      Number(b.state === 'running') - Number(a.state === 'running') ||
+      compareZxids(a, b),
+  )
+
+/** The latest known transaction on the disks that have data. */
+const formatZxids = (nodes: readonly QuorumNode[]): string => {
+  const reported = nodes.flatMap(({ name, zxid }) => (zxid === null ? [] : [`${name} to zxid 0x${zxid.toString(16)}`]))
+  return reported.length === 0 ? '' : ` (at least ${reported.join(', ')})`
+}
+
+const formatNames = (nodes: readonly QuorumNode[]): string => joinTruncated(nodes.map(({ name }) => name))
+
+/** The state of their disks. Disks that could not be read are counted separately. */
+const describeDisks = (nodes: readonly QuorumNode[]): string => {
+  const of = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
+  const [intact, blank, unreadable] = [of('intact'), of('blank'), of('unknown')]
+  const text = [
+    ...(intact.length > 0 || unreadable.length === 0 ? [`${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`] : []),
+    ...(blank.length > 0 ? [`the disk of ${formatNames(blank)} is empty`] : []),
+    ...(unreadable.length > 0 ? [`the disk of ${formatNames(unreadable)} could not be read yet`] : []),
+  ]
+  return text.join(', ')
+}
+
+const classifyLostQuorum = ({ kind, members: nodes, majority }: QuorumStatus): Omit<QuorumFailure, 'kind' | 'broken'> => {
+  const blank = nodes.filter(({ disk }) => disk === 'blank')
+  if (kind === 'kraft') {
+    const enough = nodes.length - blank.length >= majority
+    return { case: enough ? 'kraft' : 'kraft-lost', because: `the controller quorum is lost; ${describeDisks(nodes)}` }
+  }
+  if (blank.length === nodes.length) return { case: '4c', because: 'the ZooKeeper quorum is lost, and no node has its data' }
+  return { case: blank.length >= majority ? '4b' : '4a', because: `the ZooKeeper quorum is lost; ${describeDisks(nodes)}` }
+}
+
+/** A platform that restarts every stopped node would start it empty. */
+const classifyForeignEnsemble = (now: Survey, quorum: QuorumStatus, { own, because }: ForeignEnsemble): StepResolution<QuorumFailure> => {
+  const revived = (now.members.known ? now.members.value : []).filter(({ roles, revives }) => roles.includes('zookeeper') && revives === 'always')
+  const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
+  if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
+  const statefulSets = [...new Set(revived.flatMap(({ workload }) => (workload.known && workload.value !== null ? [workload.value.name] : [])))]
+  return {
+    blocked: `${because}: ${formatNames(quorum.members)} must not run while kdr replaces the data with a copy`,
+    hint: `stop ZooKeeper (${statefulSets.map((set) => `kubectl scale statefulset ${shellQuote(set)} --replicas=0`).join(' && ') || 'with the tools of its platform'}), move version-2 aside on each of its volumes so that the disk is empty, then run this again`,
+  }
+}
+
+/** There is a quorum and only brokers are down: their own recoveries decide what may start. */
+const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): StepResolution<never> => {
+  const nodes = now.members.known ? now.members.value : []
+  const ids = broken.flatMap(({ name }) => nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])))
+  const one = broken.length === 1
+  return {
+    blocked: `there is a quorum without ${formatNames(broken)}, which ${one ? 'is' : 'are'} both broker and controller`,
+    hint: one && ids[0] !== undefined ? `kdr recover single-broker --broker ${ids[0]}` : one ? 'kdr diagnose' : 'kdr recover multi-broker',
+  }
+}
+
+/** The recovery that the quorum needs, or why none can begin; `copy`: there is a copy to restore from. Source of the cases: kafka-operations.md §1.4. */
+export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
+  const status = getQuorumStatus(now)
+  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: 'kdr doctor' }
+  const quorum = status.value
+  const view = now.coordination.known ? now.coordination.value : null
+  if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))
+    return { blocked: 'the cluster is being migrated from ZooKeeper to KRaft', hint: 'finish or roll back the migration first' }
+  const foreign = copy ? findForeignEnsemble(now) : null
+  if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
+  const mismatch = findClusterMismatch(now, null)
+  if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
+  if (quorum.held === null) return { unknown: `kdr cannot tell whether there is a quorum: ${view === null || view.quorum.known ? '' : view.quorum.why}` }
+  const unreadable = quorum.members.filter(({ serves, state }) => serves === null && state !== 'running')
+  if (unreadable.length > 0) return { unknown: `kdr cannot tell whether ${formatNames(unreadable)} runs`, hint: 'try again in a few seconds' }
+  const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
+  if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
+  if (broken.length === 0)
+    return { blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`, hint: 'kdr diagnose' }
+  if (broken.every(({ serves }) => serves === null))
+    return { unknown: `kdr cannot tell whether ${formatNames(broken)} serves`, hint: 'try again in a few seconds' }
+  const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
+  if (own.length === 0) return deferToBrokerRecovery(now, broken)
+  return { target: { kind: quorum.kind, case: 'held', because: `there is a quorum, but ${formatNames(own)} does not serve`, broken: own } }
+}

@@ -1,0 +1,329 @@
+// What a lab needs to run Kafka on this machine: Java, Maven, Kafka's jars, and a class archive for faster starts.
+import { type ChildProcess, spawn } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { createServer } from 'node:net'
+import { delimiter, join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { generateClusterId } from '../adapters/system/cluster-id.ts'
+import { errorMessage, KdrError } from '../errors.ts'
+import { probeBrokerIds } from './probe.ts'
+import { LAB_LOOPBACK, renderLabProperties } from './properties.ts'
+import type { KafkaRelease } from './versions.ts'
+
+/** Brokers of Kafka 4 need Java 17. */
+export const MIN_JAVA_VERSION = 17
+
+const isExecutable = (path: string): boolean => {
+  try {
+    accessSync(path, constants.X_OK)
+    return true
+  } catch {
+    return false
+  }
+}
+
+const findOnPath = (program: string, first: readonly string[]): string | null => {
+  const folders = [...first, ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/'))]
+  return folders.map((folder) => join(folder, program)).find(isExecutable) ?? null
+}
+
+/** `17` from `openjdk version "17.0.15"`, `8` from `"1.8.0_392"`; null for other texts. */
+export const parseJavaVersion = (text: string): number | null => {
+  const [, major, minor] = /version "(\d+)(?:\.(\d+))?/.exec(text) ?? []
+  if (major === undefined) return null
+  return major === '1' ? Number(minor ?? 0) : Number(major)
+}
+
+/** `$JAVA_HOME/bin/java`, else the one on the PATH; null when none runs. */
+export const findJava = async (): Promise<{ readonly path: string; readonly major: number } | null> => {
+  const { JAVA_HOME } = process.env
+  const path = findOnPath('java', JAVA_HOME ? [join(JAVA_HOME, 'bin')] : [])
+  if (path === null) return null
+  // macOS has a /usr/bin/java that only reports that Java is missing.
+  const { execa } = await import('execa')
+  const result = await execa(path, ['-version'], { reject: false })
+  const major = result.failed ? null : parseJavaVersion(result.stderr + result.stdout)
+  return major === null ? null : { path, major }
+}
+
+export const findMaven = (): string | null => findOnPath('mvn', [])
+
+const INSTALL_JAVA_HINT = 'Install one: apt-get install openjdk-17-jre-headless, brew install openjdk@17, or https://adoptium.net; then set JAVA_HOME'
+
+/** Path of a Java that runs Kafka. Throws `java-missing`. */
+export const requireJava = async (): Promise<string> => {
+  const java = await findJava()
+  if (java === null)
+    throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer, and there is none`, { code: 'java-missing', hint: INSTALL_JAVA_HINT })
+  if (java.major >= MIN_JAVA_VERSION) return java.path
+  throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer; ${java.path} is ${java.major}`, {
+    code: 'java-missing',
+    hint: INSTALL_JAVA_HINT,
+  })
+}
+
+/** Throws `maven-missing`. */
+const requireMaven = (): string => {
+  const maven = findMaven()
+  if (maven !== null) return maven
+  throw new KdrError('kdr fetches Kafka with Maven, and there is no mvn on the PATH', {
+    code: 'maven-missing',
+    hint: 'Install it (apt-get install maven, brew install maven), or set KAFKA_HOME to an unpacked Kafka of the wanted version',
+  })
+}
+
+// Kafka's jars: from KAFKA_HOME, from the cache, or fetched once by Maven. The cache counts only while
+// every fetched file still exists, so that an interrupted download never counts as complete.
+
+const COMPLETE_MARKER_FILE = 'complete.json'
+const STALE_DOWNLOAD_MS = 86_400_000
+const PROGRESS_INTERVAL_MS = 3000
+
+export interface LabTask {
+  readonly progress: (line: string) => void
+  readonly signal: AbortSignal
+}
+
+const listJars = (folder: string): readonly string[] => (existsSync(folder) ? readdirSync(folder).filter((name) => name.endsWith('.jar')) : [])
+
+/** Whether every fetched jar still exists, with its size. */
+const isCacheComplete = (folder: string): boolean => {
+  try {
+    const sizes = Object.entries(JSON.parse(readFileSync(join(folder, COMPLETE_MARKER_FILE), 'utf8')) as Record<string, number>)
+    // A cache without Connect is from an earlier kdr.
+    return sizes.some(([name]) => name.startsWith('connect-file-')) && sizes.every(([name, size]) => statSync(join(folder, name)).size === size)
+  } catch {
+    return false
+  }
+}
+
+const renderDependency = (coordinates: string): string => {
+  const [group, artifact, version] = coordinates.split(':')
+  return `<dependency><groupId>${group}</groupId><artifactId>${artifact}</artifactId><version>${version}</version></dependency>`
+}
+
+const renderPom = (release: KafkaRelease): string => {
+  const kafka = ['kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file'].map((artifact) => `org.apache.kafka:${artifact}:${release.version}`)
+  const dependencies = [...kafka, release.logging]
+  return `<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>kdr.lab</groupId><artifactId>kafka</artifactId><version>${release.version}</version><packaging>pom</packaging>
+  <dependencies>${dependencies.map(renderDependency).join('')}</dependencies>
+  <build><plugins><plugin>
+    <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version>
+    <configuration><outputDirectory>\${project.basedir}</outputDirectory><includeScope>runtime</includeScope></configuration>
+  </plugin></plugins></build>
+</project>
+`
+}
+
+/** Runs Maven in `folder` and reports its progress. Throws `download-failed`, or the signal's reason. */
+const runMaven = async (folder: string, release: KafkaRelease, { progress, signal }: LabTask): Promise<void> => {
+  const started = performance.now()
+  const child = spawn(requireMaven(), ['-B', 'dependency:copy-dependencies'], { cwd: folder, stdio: ['ignore', 'pipe', 'pipe'], signal })
+  const errors: string[] = []
+  let fetched = 0
+  const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
+  const reportProgress = () => progress(`Kafka ${release.version}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
+  const timer = setInterval(reportProgress, PROGRESS_INTERVAL_MS)
+  createInterface({ input: child.stdout }).on('line', (line) => {
+    if (/Downloaded from .*\.jar( |$)/.test(line)) fetched += 1
+    if (line.includes('[ERROR]') && errors.length < 3) errors.push(line.replace(/^.*\[ERROR\]\s*/, ''))
+  })
+  createInterface({ input: child.stderr }).on('line', (line) => {
+    if (errors.length < 3) errors.push(line)
+  })
+  const [code, error] = await new Promise<[number | null, Error | null]>((resolve) => {
+    child.once('error', (error) => resolve([null, error]))
+    child.once('close', (status) => resolve([status, null]))
+  }).finally(() => clearInterval(timer))
+  signal.throwIfAborted()
+  if (code === 0) return
+  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${errors.join(' ') || (error?.message ?? `it ended with ${code}`)}`, {
+    code: 'download-failed',
+    hint: 'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; or set KAFKA_HOME to an unpacked Kafka',
+    cause: error ?? undefined,
+  })
+}
+
+/** Removes folders of killed downloads after a day; before that, the download may still run. */
+const removeStaleDownloads = (root: string): void => {
+  for (const name of readdirSync(root).filter((each) => each.startsWith('.'))) {
+    const folder = join(root, name)
+    if (Date.now() - (statSync(folder, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()) > STALE_DOWNLOAD_MS) rmSync(folder, { recursive: true, force: true })
+  }
+}
+
+/** Moves a finished download to its place. If another kdr was faster, this download is thrown away. */
+const commitDownload = (temporary: string, folder: string): void => {
+  const sizes = Object.fromEntries(listJars(temporary).map((name) => [name, statSync(join(temporary, name)).size]))
+  writeFileSync(join(temporary, COMPLETE_MARKER_FILE), JSON.stringify(sizes))
+  if (existsSync(folder) && !isCacheComplete(folder)) rmSync(folder, { recursive: true, force: true })
+  try {
+    renameSync(temporary, folder)
+  } catch (cause) {
+    if (!isCacheComplete(folder)) throw cause
+  }
+}
+
+const fetchJars = async (folder: string, root: string, release: KafkaRelease, task: LabTask): Promise<void> => {
+  requireMaven()
+  mkdirSync(root, { recursive: true })
+  removeStaleDownloads(root)
+  const temporary = join(root, `.${release.version}-${process.pid}-${Date.now()}`)
+  mkdirSync(temporary)
+  try {
+    writeFileSync(join(temporary, 'pom.xml'), renderPom(release))
+    task.progress(`Kafka ${release.version}: fetching its jars with Maven into ${folder} (about 50 MB, once)`)
+    await runMaven(temporary, release, task)
+    commitDownload(temporary, folder)
+    task.progress(`Kafka ${release.version}: ${listJars(folder).length} jars in the cache`)
+  } finally {
+    rmSync(temporary, { recursive: true, force: true })
+  }
+}
+
+const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string => {
+  const folder = join(kafkaHome, 'libs')
+  const found = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
+  const expected = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)
+  if (found?.startsWith(`${expected.join('.')}.`)) return folder
+  throw new KdrError(
+    `KAFKA_HOME (${kafkaHome}) holds ${found === undefined ? 'no Kafka (libs/kafka-clients-*.jar)' : `Kafka ${found}`}, not ${expected.join('.')}`,
+    {
+      code: 'kafka-home-unfit',
+      exit: 'usage',
+      hint: 'Set KAFKA_HOME to an unpacked Kafka of that version, or unset it: then Maven fetches one',
+    },
+  )
+}
+
+/**
+ * Folder of the jars. `cache` is kdr's own cache folder; jars are in `<cache>/kafka/<version>`.
+ * Throws `maven-missing`, `download-failed`, `kafka-home-unfit`.
+ */
+export const ensureKafkaJars = async (release: KafkaRelease, cache: string, kafkaHome: string | null, task: LabTask): Promise<string> => {
+  if (kafkaHome !== null) return resolveKafkaHomeJars(kafkaHome, release)
+  const root = join(cache, 'kafka')
+  const folder = join(root, release.version)
+  if (!isCacheComplete(folder)) await fetchJars(folder, root, release, task)
+  return folder
+}
+
+// Keeps the classes that Kafka loads at its start as an archive for the JVM (JEP 350). A lab's node then needs little more
+// than half of the processor time to start, and a drill starts dozens. It is optional: without an archive, a start is slower.
+
+interface ClassArchiveInput {
+  readonly release: KafkaRelease
+  readonly java: string
+  /** The jars in kdr's own cache. */
+  readonly jars: string
+}
+
+/** For one broker to start, answer and stop. */
+const TRAINING_TIMEOUT_MS = 120_000
+
+/** The JVM silently ignores an archive of another Java or of newer jars, so the name covers both. */
+const computeArchiveName = ({ release, java, jars }: ClassArchiveInput): string => {
+  const path = realpathSync(java)
+  const parts = [path, statSync(path).mtimeMs, ...readdirSync(jars).map((name) => `${name} ${statSync(join(jars, name)).mtimeMs}`)]
+  return `${release.version}-${createHash('sha256').update(parts.join('\n')).digest('hex').slice(0, 12)}.jsa`
+}
+
+const findFreePort = (): Promise<number> =>
+  new Promise((resolve, reject) => {
+    const server = createServer()
+    server.once('error', reject)
+    server.listen({ port: 0, host: LAB_LOOPBACK }, () => {
+      const address = server.address()
+      server.close(() => resolve(typeof address === 'object' && address !== null ? address.port : 0))
+    })
+  })
+
+/** Runs a program and resolves after it has ended; `whileRunning` may end it earlier. */
+const runUntilExit = async (
+  argv: readonly string[],
+  signal: AbortSignal,
+  whileRunning: (child: ChildProcess) => Promise<void> = async () => {},
+): Promise<void> => {
+  const [program = '', ...args] = argv
+  const env = { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' }
+  const child = spawn(program, args, { stdio: 'ignore', signal, killSignal: 'SIGKILL', env })
+  const ended = new Promise<void>((resolve) => {
+    child.once('error', () => resolve())
+    child.once('close', () => resolve())
+  })
+  try {
+    await whileRunning(child)
+  } finally {
+    await ended
+  }
+  signal.throwIfAborted()
+}
+
+/** Starts a combined broker and controller in any mode: most of a broker's classes are the same with ZooKeeper. */
+const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: string, signal: AbortSignal): Promise<string> => {
+  const [client, quorum] = [await findFreePort(), await findFreePort()]
+  const [properties, archive] = [join(folder, 'node.properties'), join(folder, 'classes.jsa')]
+  writeFileSync(
+    properties,
+    renderLabProperties({
+      'node.id': 1,
+      'process.roles': 'broker,controller',
+      listeners: `PLAINTEXT://${LAB_LOOPBACK}:${client},CONTROLLER://${LAB_LOOPBACK}:${quorum}`,
+      'controller.listener.names': 'CONTROLLER',
+      'controller.quorum.voters': `1@${LAB_LOOPBACK}:${quorum}`,
+      'log.dirs': join(folder, 'data'),
+      'log.cleaner.dedupe.buffer.size': 4_194_304,
+    }),
+  )
+  const jvm = [java, '-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
+  const kafka = ['-cp', `${jars}/*`]
+  await runUntilExit([...jvm, ...kafka, 'kafka.tools.StorageTool', 'format', '--cluster-id', generateClusterId(), '--config', properties], signal)
+  await runUntilExit([...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties], signal, async (child) => {
+    while (child.exitCode === null && (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length !== 1) await sleep(200, undefined, { signal })
+    child.kill('SIGTERM')
+  })
+  if (!existsSync(archive)) throw new KdrError('the broker started for this wrote no archive', { code: 'start-failed' })
+  return archive
+}
+
+/**
+ * Path of the archive below kdr's own cache folder. Creates the archive where it is missing (about 10 s,
+ * once). null where that fails; the progress line then says why. Throws only the signal's reason.
+ */
+export const ensureClassArchive = async (input: ClassArchiveInput, cache: string, { progress, signal }: LabTask): Promise<string | null> => {
+  const { version } = input.release
+  let folder: string | null = null
+  try {
+    const root = join(cache, 'kafka-classes')
+    const file = join(root, computeArchiveName(input))
+    if (existsSync(file)) return file
+    progress(`Kafka ${version}: saving its classes for faster starts (once)`)
+    mkdirSync(root, { recursive: true })
+    folder = mkdtempSync(join(root, `.${version}-`))
+    renameSync(await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(TRAINING_TIMEOUT_MS)])), file)
+    return file
+  } catch (error) {
+    signal.throwIfAborted()
+    progress(`Kafka ${version}: classes not saved, so starts stay slower: ${errorMessage(error)}`)
+    return null
+  } finally {
+    if (folder !== null) rmSync(folder, { recursive: true, force: true })
+  }
+}

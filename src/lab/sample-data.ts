@@ -1,0 +1,60 @@
+// Fills a new lab, so that there is data to lose: records and, for the messy profile, a consumer group
+// whose offsets have one replica.
+import { connect } from 'node:net'
+import { openKafka } from '../adapters/kafka/open-kafka.ts'
+import { KdrError } from '../errors.ts'
+import { LAB_SAMPLE_TOPIC, type LabProfile } from '../model/lab.ts'
+import { seconds } from '../units.ts'
+import type { LabTask } from './kafka-runtime.ts'
+import { capsMinIsrAtReplicas, type KafkaRelease } from './versions.ts'
+
+interface SampleTopic {
+  readonly name: string
+  readonly partitions: number
+  readonly replicas: number
+}
+
+const ORDERS_TOPIC: SampleTopic = { name: LAB_SAMPLE_TOPIC, partitions: 3, replicas: 3 }
+/** One replica but min ISR 2, which was set later: old topics in production often look so. */
+const CLICKS_TOPIC: SampleTopic = { name: 'sample-clicks', partitions: 5, replicas: 1 }
+const TOPICS_BY_PROFILE: Readonly<Record<LabProfile, readonly SampleTopic[]>> = {
+  tidy: [ORDERS_TOPIC],
+  messy: [{ ...ORDERS_TOPIC, partitions: 10 }, CLICKS_TOPIC],
+}
+const SAMPLE_GROUP = 'sample-billing'
+const RECORDS_PER_PARTITION = 100
+const MIN_ISR = 2
+
+const buildRecords = (topic: string, partition: number) =>
+  Array.from({ length: RECORDS_PER_PARTITION }, (_, at) => ({
+    key: Buffer.from(`${partition}-${at}`),
+    value: Buffer.from(JSON.stringify({ topic, partition, number: at })),
+  }))
+
+/** Throws Kafka's own errors by name. */
+export const writeLabSampleData = async (
+  bootstrap: readonly string[],
+  { profile, release }: { readonly profile: LabProfile; readonly release: KafkaRelease },
+  { progress, signal }: LabTask,
+): Promise<void> => {
+  const dial = (host: string, port: number) => connect({ host, port })
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
+  const topics = TOPICS_BY_PROFILE[profile]
+  const partitions = topics.flatMap(({ name, partitions: count }) => Array.from({ length: count }, (_, partition) => ({ topic: name, partition })))
+  try {
+    const newTopics = topics.map(({ name, partitions: count, replicas }) => ({ name, partitions: count, replicationFactor: replicas, configs: {} }))
+    const [refused] = await kafka.createTopics(newTopics, signal)
+    if (refused !== undefined) throw new KdrError(`topic ${refused[0]} was not created: ${refused[1]}`, { code: 'lab-not-filled' })
+    for (const at of partitions) await kafka.append(at, buildRecords(at.topic, at.partition), signal)
+    const offsets = partitions.map((at) => ({ ...at, offset: BigInt(RECORDS_PER_PARTITION / 2), leaderEpoch: -1, metadata: '' }))
+    if (profile === 'messy') await kafka.commitOffsets(SAMPLE_GROUP, offsets, signal)
+    for (const { name, replicas } of topics) {
+      // Above the number of replicas only where Kafka accepts it: otherwise no producer could write.
+      if (replicas < MIN_ISR && !capsMinIsrAtReplicas(release)) continue
+      await kafka.alterConfigs({ type: 'topic', name }, { 'min.insync.replicas': String(MIN_ISR) }, signal)
+    }
+    progress(`${partitions.length * RECORDS_PER_PARTITION} records in ${topics.map(({ name }) => name).join(', ')}`)
+  } finally {
+    await kafka.close()
+  }
+}

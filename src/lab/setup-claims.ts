@@ -1,0 +1,112 @@
+// What a kdr claims while it sets a lab up, on every platform: the lab itself, and a block of ports.
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir, userInfo } from 'node:os'
+import { join } from 'node:path'
+import { readProcessTable } from '../adapters/process/process-table.ts'
+import { KdrError } from '../errors.ts'
+
+/** The kdr process that sets a lab up. Its start time is needed, too, because process ids are reused. */
+interface LabSetupOwner {
+  readonly pid: number
+  readonly start: string
+}
+
+export const getOwnSetupOwner = async (): Promise<LabSetupOwner> => {
+  const row = (await readProcessTable()).find((each) => each.pid === process.pid)
+  return { pid: process.pid, start: row?.start ?? '' }
+}
+
+export const isSetupOwnerAlive = async ({ pid, start }: LabSetupOwner): Promise<boolean> =>
+  (await readProcessTable()).some((row) => row.pid === pid && row.start === start)
+
+export const labBusyError = (name: string, owner: LabSetupOwner | null, cause?: unknown): KdrError =>
+  new KdrError(`lab ${name} is being set up by another kdr${owner === null ? '' : ` (process ${owner.pid})`}`, { code: 'lab-busy', exit: 'locked', cause })
+
+export const labExistsError = (name: string, actual: string, requested: string): KdrError =>
+  new KdrError(`lab ${name} exists and runs ${actual}, not ${requested}`, {
+    code: 'lab-exists',
+    exit: 'usage',
+    hint: `Choose another name, or remove it first: kdr lab down --name ${name}`,
+  })
+
+// Finds a block of free ports for a lab and claims it for this user on this machine, so that two labs
+// that start at the same time choose different ports, even with different homes.
+
+/** Below the range from which systems assign ports (32768 and up on Linux, 49152 on macOS). */
+const FIRST_PORT = 19_000
+const LAST_PORT = 29_000
+const PORTS_PER_BLOCK = 50
+
+const getClaimsFolder = (): string => join(tmpdir(), `kdr-ports-${userInfo().uid}`)
+
+const isPortFree = (port: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    const server = createServer()
+    server.once('error', () => resolve(false))
+    server.listen({ port, host: '127.0.0.1', exclusive: true }, () => server.close(() => resolve(true)))
+  })
+
+const arePortsFree = async (ports: readonly number[]): Promise<boolean> => {
+  for (const port of ports) if (!(await isPortFree(port))) return false
+  return true
+}
+
+const isPidAlive = (pid: number): boolean => {
+  try {
+    return process.kill(pid, 0)
+  } catch (error) {
+    return error instanceof Error && 'code' in error && error.code === 'EPERM'
+  }
+}
+
+const readClaim = (claim: string): { lab: string; pid: number } | null => {
+  try {
+    return JSON.parse(readFileSync(claim, 'utf8')) as { lab: string; pid: number }
+  } catch {
+    return null
+  }
+}
+
+const readClaimOwner = (claim: string): string | null => readClaim(claim)?.lab ?? null
+
+/** A claim is valid while its lab's folder exists, or while the kdr that wrote it runs. */
+const isClaimStale = (claim: string): boolean => {
+  const content = readClaim(claim)
+  return content !== null && !existsSync(content.lab) && !isPidAlive(content.pid)
+}
+
+const tryClaim = (file: string, lab: string): boolean => {
+  if (existsSync(file) && isClaimStale(file)) rmSync(file, { force: true })
+  try {
+    writeFileSync(file, JSON.stringify({ lab, pid: process.pid }), { flag: 'wx', mode: 0o600 })
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** First port of a block in which every port at `offsets` is free. Claims it for the lab at `lab`. Throws `no-free-ports`. */
+export const claimLabPorts = async (lab: string, offsets: readonly number[]): Promise<number> => {
+  mkdirSync(getClaimsFolder(), { recursive: true, mode: 0o700 })
+  for (let base = FIRST_PORT; base < LAST_PORT; base += PORTS_PER_BLOCK) {
+    if (!tryClaim(join(getClaimsFolder(), String(base)), lab)) continue
+    if (await arePortsFree(offsets.map((offset) => base + offset))) return base
+    rmSync(join(getClaimsFolder(), String(base)), { force: true })
+  }
+  throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, {
+    code: 'no-free-ports',
+    hint: 'Take a lab down: kdr lab status, kdr lab down --name NAME',
+  })
+}
+
+/** Releases all ports that the lab at `lab` has claimed. */
+export const releaseLabPorts = (lab: string): void => {
+  if (!existsSync(getClaimsFolder())) return
+  for (const name of readdirSync(getClaimsFolder())) {
+    const file = join(getClaimsFolder(), name)
+    if (readClaimOwner(file) === lab) rmSync(file, { force: true })
+  }
+  // Removes the folder when no claims are left.
+  if (readdirSync(getClaimsFolder()).length === 0) rmSync(getClaimsFolder(), { recursive: true, force: true })
+}

@@ -1,0 +1,248 @@
+// The four codecs of record batches. Only gzip is always part of Node; the others are loaded on first use. A few bytes
+// may claim to contain gigabytes, so the output is limited. If the format has a length, kdr checks it before it
+// allocates any memory.
+import { createRequire } from 'node:module'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { errorMessage, KdrError } from '../../errors.ts'
+
+/** In snappy, 3 bytes can copy 64 bytes: blocks never expand more than this. */
+const MAX_SNAPPY_RATIO = 22
+
+/** The length at the beginning of a raw snappy block. Throws RangeError if the block cannot contain that much. */
+const readSnappyLength = (block: Buffer): number => {
+  let length = 0
+  for (let at = 0; at < 5; at += 1) {
+    const byte = block[at]
+    if (byte === undefined) throw new RangeError('a block is incomplete')
+    length += (byte & 0x7f) * 2 ** (7 * at)
+    if (byte >= 0x80) continue
+    if (length > block.length * MAX_SNAPPY_RATIO) throw new RangeError(`a block of ${block.length} bytes claims to contain ${length}`)
+    return length
+  }
+  throw new RangeError('a block has no valid length')
+}
+
+const LZ4_MAGIC = 0x184d2204
+/** Every byte in the length of a match stands for 255 bytes. */
+const MAX_LZ4_RATIO = 255
+/** Flags of a frame (LZ4 Frame Format 1.6): fields in its header and after each block. */
+const LZ4_FLAG = { contentSize: 0x08, contentSum: 0x04, dictionary: 0x01, blockSums: 0x10 } as const
+/** A block with this bit in its length is not compressed. */
+const LZ4_UNCOMPRESSED_BIT = 0x80000000
+
+const computeLz4HeaderBytes = (flags: number): number => 7 + ((flags & LZ4_FLAG.contentSize) === 0 ? 0 : 8) + ((flags & LZ4_FLAG.dictionary) === 0 ? 0 : 4)
+
+/** The largest possible content of an LZ4 frame, from the lengths of its blocks and the frame's limit for each. Throws RangeError. */
+const computeLz4MaxSize = (frame: Buffer): number => {
+  if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) throw new RangeError('this is not an LZ4 frame')
+  const flags = frame.readUInt8(4)
+  const largest = 2 ** (8 + 2 * ((frame.readUInt8(5) >> 4) & 7))
+  const blockSumBytes = (flags & LZ4_FLAG.blockSums) === 0 ? 0 : 4
+  let maxSize = 0
+  for (let at = computeLz4HeaderBytes(flags); at + 4 <= frame.length; ) {
+    const size = frame.readUInt32LE(at)
+    if (size === 0) break
+    const length = size % LZ4_UNCOMPRESSED_BIT
+    maxSize += size >= LZ4_UNCOMPRESSED_BIT ? length : Math.min(largest, length * MAX_LZ4_RATIO)
+    at += 4 + length + blockSumBytes
+  }
+  return maxSize
+}
+
+/** The content of an LZ4 frame whose only block is not compressed, as a view of the frame; null for any other frame. */
+const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
+  if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) return null
+  const flags = frame.readUInt8(4)
+  if ((flags & (LZ4_FLAG.blockSums | LZ4_FLAG.contentSum | LZ4_FLAG.contentSize)) !== 0) return null
+  const from = computeLz4HeaderBytes(flags) + 4
+  const size = from <= frame.length ? frame.readUInt32LE(from - 4) : 0
+  const to = from + (size % LZ4_UNCOMPRESSED_BIT)
+  return size >= LZ4_UNCOMPRESSED_BIT && to + 4 === frame.length && frame.readUInt32LE(to) === 0 ? frame.subarray(from, to) : null
+}
+
+// Zstandard for Node before 22.15, which has none: fzstd decompresses in pieces, so that kdr can stop at a limit. fzstd allocates any window size
+// that a frame asks for and moves all of it with every block, so kdr checks the frame first.
+
+const requireModule = createRequire(import.meta.url)
+
+const ZSTD_MAGIC = 0xfd2fb528
+/** The limit of zstd itself without other options (ZSTD_WINDOWLOG_LIMIT_DEFAULT). */
+const MAX_ZSTD_WINDOW_BYTES = 2 ** 27
+
+const zstdFrameError = (what: string): Error => new Error(`the zstd frame ${what}`)
+
+/** RFC 8878, 3.1.1.1: flags, window descriptor, id of a dictionary, size of the content. */
+const parseZstdHeader = (frame: Buffer): { readonly window: number; readonly end: number; readonly summed: boolean } => {
+  if (frame.length < 6) throw zstdFrameError('is incomplete')
+  if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
+  const flags = frame.readUInt8(4)
+  const single = (flags & 0x20) !== 0
+  const idBytes = [0, 1, 2, 4][flags & 3] ?? 0
+  const sizeBytes = [single ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
+  const sizeAt = (single ? 5 : 6) + idBytes
+  if (sizeAt + sizeBytes > frame.length) throw zstdFrameError('is incomplete')
+  const size = sizeBytes === 8 ? Number(frame.readBigUInt64LE(sizeAt)) : sizeBytes === 0 ? 0 : frame.readUIntLE(sizeAt, sizeBytes)
+  const exponent = frame.readUInt8(5)
+  return { window: single ? size : 2 ** (10 + (exponent >> 3)), end: sizeAt + sizeBytes, summed: (flags & 4) !== 0 }
+}
+
+/** The end of the frame, from the lengths of its blocks. */
+const findZstdFrameEnd = (frame: Buffer, from: number, summed: boolean): number => {
+  let at = from
+  for (let last = false; !last; ) {
+    if (at + 3 > frame.length) throw zstdFrameError('is incomplete')
+    const head = frame.readUIntLE(at, 3)
+    last = (head & 1) === 1
+    // A block that repeats one byte has only that byte.
+    at += 3 + (((head >> 1) & 3) === 1 ? 1 : head >> 3)
+  }
+  return at + (summed ? 4 : 0)
+}
+
+/** The content of a single frame. Throws RangeError if it is larger than `limit`, and other errors for damage. */
+export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
+  const { window, end, summed } = parseZstdHeader(content)
+  if (window > MAX_ZSTD_WINDOW_BYTES) throw zstdFrameError(`asks for a window of ${window} bytes`)
+  if (findZstdFrameEnd(content, end, summed) !== content.length) throw zstdFrameError('does not end at the end of the data')
+  const { Decompress } = requireModule('fzstd') as typeof import('fzstd')
+  const parts: Uint8Array[] = []
+  let length = 0
+  const stream = new Decompress((part) => {
+    length += part.length
+    if (length > limit) throw new RangeError(`the content is larger than ${limit} bytes`)
+    parts.push(part)
+  })
+  stream.push(content, true)
+  return Buffer.concat(parts)
+}
+
+/**
+ * The limit for the records of one batch. Producers apply batch.size and max.request.size (16 KiB and 1 MiB by default) before compression, so
+ * a batch exceeds them by one record at most.
+ */
+export const MAX_UNCOMPRESSED_BYTES = 256 << 20
+
+type BufferTransform = (data: Buffer) => Buffer
+
+interface BatchCodec {
+  readonly decompress: BufferTransform
+  /** null: this Node version cannot compress with it. */
+  readonly compress: BufferTransform | null
+}
+
+export const CODEC_GZIP = 1
+const CODEC_LZ4 = 3
+export const CODEC_ZSTD = 4
+
+const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
+const XERIAL_HEADER_BYTES = 16
+/** The block size of snappy-java. */
+const XERIAL_BLOCK_BYTES = 32 * 1024
+
+/** Java clients write frames of snappy-java: a header with two version numbers, then blocks with their lengths. Other clients write one raw block. */
+const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
+  if (!data.subarray(0, XERIAL_MAGIC.length).equals(XERIAL_MAGIC)) return [data]
+  const blocks: Buffer[] = []
+  for (let at = XERIAL_HEADER_BYTES; at < data.length; ) {
+    const length = data.readInt32BE(at)
+    if (length <= 0 || at + 4 + length > data.length) throw new RangeError(`a block claims ${length} bytes, but only ${data.length - at - 4} are left`)
+    blocks.push(data.subarray(at + 4, at + 4 + length))
+    at += 4 + length
+  }
+  return blocks
+}
+
+const checkClaimedSize = (claimed: number): void => {
+  if (claimed > MAX_UNCOMPRESSED_BYTES) throw new RangeError(`the content is larger than ${MAX_UNCOMPRESSED_BYTES} bytes`)
+}
+
+const encodeInt32 = (value: number): Buffer => {
+  const bytes = Buffer.alloc(4)
+  bytes.writeInt32BE(value)
+  return bytes
+}
+
+const wrapXerial = (data: Buffer, block: BufferTransform): Buffer => {
+  const parts = [XERIAL_MAGIC, encodeInt32(1), encodeInt32(1)]
+  for (let at = 0; at < data.length; at += XERIAL_BLOCK_BYTES) {
+    const packed = block(data.subarray(at, at + XERIAL_BLOCK_BYTES))
+    parts.push(encodeInt32(packed.length), packed)
+  }
+  return Buffer.concat(parts)
+}
+
+const loadSnappy = (require: NodeJS.Require): BatchCodec => {
+  const snappy = require('snappy') as { uncompressSync: BufferTransform; compressSync: BufferTransform }
+  return {
+    decompress: (data) => {
+      const blocks = splitSnappyBlocks(data)
+      checkClaimedSize(blocks.reduce((sum, block) => sum + readSnappyLength(block), 0))
+      return blocks.length === 1 ? snappy.uncompressSync(blocks[0] as Buffer) : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
+    },
+    compress: (data) => wrapXerial(data, (block) => snappy.compressSync(block)),
+  }
+}
+
+const loadLz4 = (require: NodeJS.Require): BatchCodec => {
+  const lz4 = require('lz4-napi') as { decompressFrameSync: BufferTransform; compressFrameSync: BufferTransform }
+  const decompress = (data: Buffer): Buffer => {
+    checkClaimedSize(computeLz4MaxSize(data))
+    return lz4.decompressFrameSync(data)
+  }
+  return { decompress, compress: (data) => lz4.compressFrameSync(data) }
+}
+
+const ZLIB_LIMITS = { maxOutputLength: MAX_UNCOMPRESSED_BYTES }
+
+const loadZstd = (require: NodeJS.Require): BatchCodec => {
+  // Part of node:zlib since 22.15 and 23.8.
+  const zlib = require('node:zlib') as { zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer; zstdCompressSync?: BufferTransform }
+  const { zstdDecompressSync, zstdCompressSync } = zlib
+  if (zstdDecompressSync === undefined) return { decompress: (data) => decompressZstdInJs(data, MAX_UNCOMPRESSED_BYTES), compress: null }
+  return { decompress: (data) => zstdDecompressSync(data, ZLIB_LIMITS), compress: zstdCompressSync ?? null }
+}
+
+const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: (require: NodeJS.Require) => BatchCodec }>> = {
+  [CODEC_GZIP]: { name: 'gzip', load: () => ({ decompress: (data) => gunzipSync(data, ZLIB_LIMITS), compress: (data) => gzipSync(data) }) },
+  2: { name: 'snappy', load: loadSnappy },
+  [CODEC_LZ4]: { name: 'lz4', load: loadLz4 },
+  [CODEC_ZSTD]: { name: 'zstd', load: loadZstd },
+}
+
+const loadedCodecs = new Map<number, BatchCodec>()
+
+const getCodec = (number: number): BatchCodec & { readonly name: string } => {
+  const entry = CODEC_LOADERS[number]
+  if (entry === undefined) throw new KdrError(`a record batch is compressed with codec ${number}, which kdr does not support`, { code: 'codec-unknown' })
+  const codec = loadedCodecs.get(number) ?? entry.load(createRequire(import.meta.url))
+  loadedCodecs.set(number, codec)
+  return { ...codec, name: entry.name }
+}
+
+/** The content as a view if it is not compressed, also if LZ4 could not make it smaller; null for compressed data. */
+export const viewIfUncompressed = (codec: number, data: Buffer): Buffer | null => {
+  if (codec === 0) return data
+  return codec === CODEC_LZ4 ? viewUncompressedLz4(data) : null
+}
+
+/** `codec` is the lowest three bits of a batch's attributes; 0 means none. Errors: `codec-unknown`, `corrupt-batch`. */
+export const decompressRecords = (codec: number, data: Buffer): Buffer => {
+  if (codec === 0) return data
+  const { decompress: run, name } = getCodec(codec)
+  try {
+    return run(data)
+  } catch (error) {
+    throw new KdrError(`a record batch compressed with ${name} could not be read: ${errorMessage(error)}`, { code: 'corrupt-batch', cause: error })
+  }
+}
+
+/** True for all codecs, except zstd before Node 22.15. */
+export const canCompressWith = (codec: number): boolean => codec === 0 || getCodec(codec).compress !== null
+
+/** Errors: `codec-unknown`, `codec-unavailable`. */
+export const compressRecords = (codec: number, data: Buffer): Buffer => {
+  if (codec === 0) return data
+  const { compress: run, name } = getCodec(codec)
+  if (run !== null) return run(data)
+  throw new KdrError(`this version of Node.js cannot compress with ${name}`, { code: 'codec-unavailable', exit: 'usage', hint: 'Use Node.js 22.15 or later.' })
+}

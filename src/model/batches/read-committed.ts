@@ -1,0 +1,68 @@
+// Selects the records that a read_committed reader sees: no transaction markers and no records of aborted transactions.
+import { errorMessage, KdrError } from '../../errors.ts'
+import { type BatchView, hasOffsetGaps } from './batch.ts'
+import { decodeRecords } from './records.ts'
+
+/** An aborted transaction from the answer to a fetch. It lasts from its first offset to its marker. */
+interface AbortedRange {
+  readonly producerId: bigint
+  readonly firstOffset: bigint
+}
+
+const ABORT_MARKER_TYPE = 0
+
+const isAbortMarker = (marker: BatchView): boolean => {
+  const key = decodeRecords(marker)[0]?.key
+  return key != null && key.length >= 4 && key.readInt16BE(2) === ABORT_MARKER_TYPE
+}
+
+/** Tracks aborted transactions in the same way as Kafka's consumer: from the first offset of one to its abort marker. */
+export const createCommittedFilter = (aborted: readonly AbortedRange[]): ((batch: BatchView) => boolean) => {
+  const waiting = [...aborted].sort((a, b) => (a.firstOffset < b.firstOffset ? -1 : 1))
+  const open = new Set<bigint>()
+  let at = 0
+  return (batch) => {
+    for (let next = waiting[at]; next !== undefined && next.firstOffset <= batch.lastOffset; next = waiting[at]) {
+      open.add(next.producerId)
+      at += 1
+    }
+    if (batch.control) {
+      if (open.has(batch.producerId) && isAbortMarker(batch)) open.delete(batch.producerId)
+      return false
+    }
+    return !batch.transactional || !open.has(batch.producerId)
+  }
+}
+
+export interface CommittedBatches {
+  readonly batches: BatchView[]
+  readonly next: bigint
+  readonly holed: boolean
+  /** An unreadable marker before `next`. The records after it need another fetch from there. */
+  readonly unreadable: { readonly next: bigint; readonly why: string } | null
+}
+
+/**
+ * Batches with records at `from` or later, without control batches, aborted and empty ones. The first may begin before `from`. `next` is the
+ * offset after every complete batch, visible or not. `holed`: some offsets before it have no record, because compaction removed it. Stops
+ * before a marker that cannot be read.
+ */
+export const selectCommittedBatches = (validBatches: Iterable<BatchView>, aborted: readonly AbortedRange[], from: bigint): CommittedBatches => {
+  const isCommitted = createCommittedFilter(aborted)
+  const batches: BatchView[] = []
+  let next = from
+  let holed = false
+  for (const batch of validBatches) {
+    let kept: boolean
+    try {
+      kept = isCommitted(batch)
+    } catch (error) {
+      if (!(error instanceof KdrError)) throw error
+      return { batches, next, holed, unreadable: { next: batch.lastOffset + 1n, why: errorMessage(error) } }
+    }
+    if (batch.baseOffset > next || hasOffsetGaps(batch)) holed = true
+    if (kept && batch.lastOffset >= from && batch.count > 0) batches.push(batch)
+    if (batch.lastOffset >= next) next = batch.lastOffset + 1n
+  }
+  return { batches, next, holed, unreadable: null }
+}

@@ -1,0 +1,194 @@
+// What the disks of a node hold: whether they have data, whether they are full, and which replicas are on them.
+import type { Instant } from '../units.ts'
+import { type Known, known, unknown } from './known.ts'
+import type { NodeRole, NodeVolume } from './node.ts'
+import { isProbeTopic } from './partitions.ts'
+
+// Decides by file names whether a node's data directories have data: a server that starts on an empty disk also writes files, and none of them
+// is data. An empty or missing directory proves a loss only if it is a separate disk.
+
+/** Contents of ZooKeeper's `version-2`. `begun`: the files of a server that started empty (db.autocreate, ZOOKEEPER-3644). */
+export type ZooKeeperContent = 'data' | 'begun' | 'nothing'
+
+/** Only a server that took part writes a transaction log, or a snapshot later than transaction 0 (FileTxnSnapLog). */
+const ZOOKEEPER_DATA_PATTERN = /^(?:log\.[0-9a-f]+|snapshot\.0*[1-9a-f][0-9a-f]*(?:\.\w+)?)$/
+
+/** `names`: the files in `version-2`; null: there is no such folder. */
+export const classifyZooKeeperFiles = (names: readonly string[] | null): ZooKeeperContent => {
+  if (names === null) return 'nothing'
+  if (names.some((name) => ZOOKEEPER_DATA_PATTERN.test(name))) return 'data'
+  return names.some((name) => name.startsWith('snapshot.')) ? 'begun' : 'nothing'
+}
+
+/** If snapshots and transaction logs are on separate disks, the first snapshot also counts as data if there are logs after it. */
+export const computeZooKeeperDiskState = (own: ZooKeeperContent, all: readonly ZooKeeperContent[], by: string): Known<'intact' | 'blank'> =>
+  known(own === 'data' || (own === 'begun' && all.includes('data')) ? 'intact' : 'blank', by)
+
+const ZXID_NAME_PATTERN = /^(?:log|snapshot)\.([0-9a-f]+)(?:\.\w+)?$/
+
+/** The highest transaction in a file name: a log has its first, a snapshot its last (FileTxnLog, FileSnap). The disk has at least that one; null: not known. */
+export const findLastZxid = (names: readonly string[]): bigint | null =>
+  names.reduce<bigint | null>((last, name) => {
+    const hex = ZXID_NAME_PATTERN.exec(name)?.[1]
+    const zxid = hex === undefined ? null : BigInt(`0x${hex}`)
+    return zxid !== null && zxid > (last ?? -1n) ? zxid : last
+  }, null)
+
+/** The controller's log. A disk that is only formatted has an identity but no log yet (KafkaRaftManager). */
+export const METADATA_LOG_DIR = '__cluster_metadata-0'
+
+const META_PROPERTIES = 'meta.properties'
+
+/** Files that are no data: from a formatter before it writes meta.properties, from `mkfs`, and from ZooKeeper images at every start. */
+export const NON_DATA_FILES = ['bootstrap.checkpoint', 'meta.properties.tmp', 'lost+found', 'myid'] as const
+
+export const isDataFileName = (name: string): boolean => !NON_DATA_FILES.some((prefix) => name.startsWith(prefix))
+
+type DataDirState = Known<'intact' | 'blank' | 'gone'>
+
+const NOT_MOUNTED_TEXT = 'is its disk not mounted?'
+
+/** For a missing or empty directory that is no separate disk. Kafka creates such directories itself, so they say nothing about the data. */
+export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: string): Known<never> => unknown(`${path} is ${how}: ${NOT_MOUNTED_TEXT}`, by)
+
+export const mayBeUnmounted = (state: Known<unknown>): boolean => !state.known && state.why.includes(NOT_MOUNTED_TEXT)
+
+/** One data directory, as the platform sees it. */
+export interface DataDirListing {
+  readonly path: string
+  /** The relevant names in it: its identity, the controller's log, and any one data file; null: there is no such directory. */
+  readonly names: readonly string[] | null
+  /** If it is missing or empty, this proves a loss: it is the root of a file system, a named volume or a volume claim. */
+  readonly own: boolean
+  /** Why the directory could not be listed. Its state is then unknown. */
+  readonly unread?: string
+}
+
+export interface DataDirStatus {
+  readonly state: DataDirState
+  /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */
+  readonly metadata?: boolean
+  /** The name of any one partition's folder in it. */
+  readonly partitionFolder?: string
+}
+
+/** mkfs creates this folder only in the root of a file system. */
+const isSeparateDisk = ({ own, names }: DataDirListing): boolean => own || names?.includes('lost+found') === true
+
+/** The state of a directory without `markerFile`, which every data directory has. */
+const classifyUnmarkedDir = (dir: DataDirListing, markerFile: string, by: string): DataDirState => {
+  const { path, names, unread } = dir
+  if (unread !== undefined) return unknown(unread, by)
+  if (names === null) return isSeparateDisk(dir) ? known('gone', by) : unknownIfUnmounted(path, 'missing', by)
+  const data = names.find(isDataFileName)
+  if (data !== undefined) return unknown(`it has ${data} but no ${markerFile}`, by)
+  return isSeparateDisk(dir) ? known('blank', by) : unknownIfUnmounted(path, 'empty', by)
+}
+
+/** The state of a ZooKeeper directory without `version-2`. A myid file proves no disk: images and playbooks write it into dataDir in any case. */
+export const classifyUnusedZooKeeperDir = (dir: DataDirListing, by: string): DataDirState => classifyUnmarkedDir(dir, 'version-2', by)
+
+/** Formatted and never used: a new disk, or a directory that was formatted while the real disk was not mounted. */
+const classifyFormattedDir = (dir: DataDirListing, what: string, by: string): DataDirState =>
+  isSeparateDisk(dir) ? known('blank', `${by}: formatted, without ${what}`) : unknown(`${dir.path} is formatted, without ${what}`, by)
+
+const classifyBrokerDir = (dir: DataDirListing, by: string): DataDirState => {
+  if (!dir.names?.includes(META_PROPERTIES)) return classifyUnmarkedDir(dir, META_PROPERTIES, by)
+  return dir.names.some((name) => name !== META_PROPERTIES && isDataFileName(name)) ? known('intact', by) : classifyFormattedDir(dir, 'data', by)
+}
+
+/** `orders-3`, or `orders-3.0f5c…-stray` once a broker has found no such partition in the metadata (LocalLog.StrayDirPattern). */
+const PARTITION_DIR_PATTERN = /^\S+-\d+(?:\.\w+-stray)?$/
+
+const computeBrokerDirStatus = (dir: DataDirListing, by: string): DataDirStatus => {
+  const partitionFolder = dir.names?.find((name) => PARTITION_DIR_PATTERN.test(name) && name !== METADATA_LOG_DIR && !isProbeTopic(name))
+  return { state: classifyBrokerDir(dir, by), ...(partitionFolder === undefined ? {} : { partitionFolder }) }
+}
+
+/** The state of the directory for the controller's log. */
+const classifyControllerDir = (dir: DataDirListing, by: string): DataDirState => {
+  if (!dir.names?.includes(META_PROPERTIES)) return classifyUnmarkedDir(dir, META_PROPERTIES, by)
+  return dir.names.includes(METADATA_LOG_DIR) ? known('intact', by) : classifyFormattedDir(dir, 'a log', by)
+}
+
+/**
+ * A state for each of `dirs`, in the order of log.dirs. `metadataDir`: metadata.log.dir, or null if that is not set. The controller's log is in
+ * metadata.log.dir, otherwise in the first of log.dirs (KRaftConfigs), but every directory is formatted. The other directories of a controller
+ * need no data, so they have the state of that one.
+ */
+export const classifyKafkaDirs = (
+  { roles, metadataDir }: { readonly roles: readonly NodeRole[]; readonly metadataDir: string | null },
+  dirs: readonly DataDirListing[],
+  by: string,
+): readonly DataDirStatus[] => {
+  const logDir = dirs.find(({ path }) => path === metadataDir) ?? dirs[0]
+  if (!roles.includes('controller') || logDir === undefined) return dirs.map((dir) => computeBrokerDirStatus(dir, by))
+  const log = classifyControllerDir(logDir, by)
+  const metadata = log.known ? { metadata: log.value === 'intact' } : {}
+  if (roles.includes('broker')) return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === logDir ? metadata : {}) }))
+  const otherDirState = log.known && log.value === 'gone' ? known('blank' as const, log.by) : log
+  return dirs.map((dir) =>
+    dir === logDir
+      ? { state: log, ...metadata }
+      : { state: dir.names?.includes(META_PROPERTIES) ? otherDirState : classifyUnmarkedDir(dir, META_PROPERTIES, by) },
+  )
+}
+
+/** Enough free space for a broker to start and write for a while, on a disk of any size. */
+export const ENOUGH_FREE_BYTES = 1 << 30
+/**
+ * A broker that starts or writes on a full disk dies. A disk with less than this share free counts as full, unless a segment still fits (log.segment.bytes is 1
+ * GiB): 1 % of 16 TB is a lot.
+ */
+const MIN_FREE_RATIO = 0.01
+
+export const isDiskFull = (usable: number | null, total: number | null): boolean =>
+  usable !== null && total !== null && total > 0 && usable < Math.min(ENOUGH_FREE_BYTES, total * MIN_FREE_RATIO)
+
+export const isFullVolume = ({ usableBytes, totalBytes, readOnly }: Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>): boolean =>
+  readOnly !== true && isDiskFull(usableBytes.known ? usableBytes.value : null, totalBytes.known ? totalBytes.value : null)
+
+// The replica of a partition on the disks of one broker is read from its files, for when the broker does not answer.
+
+export interface ReplicaOnDisk {
+  readonly topic: string
+  readonly partition: number
+  /** From partition.metadata (KIP-516); null: there is none. */
+  readonly topicId: string | null
+  /** The offset after the last record. */
+  readonly end: number
+  /** From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no checkpoint has it. */
+  readonly highWatermark: number | null
+  /** The latest leader epoch that the replica knows (leader-epoch-checkpoint), with or without records; null: it never had a leader, or the log is empty. */
+  readonly epoch: number | null
+  /** The log end offset when that epoch began. On the leader of that epoch, every record committed before is below it. null: as for `epoch`. */
+  readonly epochStart: number | null
+  /** The leader epoch of the last record; null: the last segment has none. */
+  readonly written: number | null
+  /** The latest timestamp of the last records, from the producer's or the broker's clock; null: they have none. */
+  readonly writtenAt: Instant | null
+  /** The last boot time of the machine with the disk. Records that a broker wrote since then survive if it is killed. null: not known. */
+  readonly machineSince: Instant | null
+  /** The highest producer id in the last segment; null: none. */
+  readonly producerId: bigint | null
+  /** When the last segment was last changed. Omitted: not known. */
+  readonly modifiedAt?: Instant
+  /** The high watermark checkpoint names the partition, but the log directory has no folder with a segment of it. */
+  readonly missing?: true
+}
+
+/** A replica of which only the line in the high watermark checkpoint is left. */
+export const buildMissingReplica = (topic: string, partition: number, highWatermark: number | null): ReplicaOnDisk => ({
+  topic,
+  partition,
+  topicId: null,
+  end: 0,
+  highWatermark,
+  epoch: null,
+  epochStart: null,
+  written: null,
+  writtenAt: null,
+  machineSince: null,
+  producerId: null,
+  missing: true,
+})

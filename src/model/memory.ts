@@ -1,0 +1,147 @@
+// Memory for large input: pools of reusable buffers, and limits for the growth of V8's heap.
+import v8 from 'node:v8'
+import { MessageChannel } from 'node:worker_threads'
+
+// Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector costs more than all the
+// copying. The memory is shared, so a worker thread can hash its content without a copy.
+
+export interface Slab {
+  readonly bytes: Buffer
+  /** Gives the memory back; call it once. After that the memory may have other content. */
+  release(): void
+}
+
+const { port1: closedPort, port2: closedPortPeer } = new MessageChannel()
+closedPortPeer.close()
+closedPort.unref()
+
+/** Node cuts small Buffers from a pool, which cannot be moved. In Node 24 this pool has 64 KiB. */
+const NODE_POOL_BYTES = Math.max(64 * 1024, Buffer.poolSize)
+
+/**
+ * Frees memory at once that is no longer used, by moving it to a closed port. A garbage collector would let 64 MiB of it pile up. Every view of
+ * it is empty after that. Shared memory stays.
+ */
+export const freeBuffer = ({ buffer }: Buffer): void => {
+  if (buffer instanceof ArrayBuffer && buffer.byteLength > NODE_POOL_BYTES) closedPort.postMessage(null, [buffer])
+}
+
+/** The same pieces, each valid only until the next one: then its memory is free. */
+export function* freeEachAfterUse(pieces: Iterable<Buffer>): Generator<Buffer> {
+  for (const piece of pieces) {
+    yield piece
+    freeBuffer(piece)
+  }
+}
+
+/** `set` would copy shared memory byte by byte. */
+export const copyIntoShared = (memory: Buffer, at: number, bytes: Uint8Array): void => {
+  if (bytes.length > 0) memory.fill(bytes, at, at + bytes.length)
+}
+
+/** The unit of memory in WebAssembly. Node has WebAssembly, but Node's types do not. */
+const WASM_PAGE_BYTES = 64 * 1024
+const { WebAssembly } = globalThis as unknown as {
+  WebAssembly: { readonly Memory: new (size: { initial: number; maximum: number; shared: true }) => { readonly buffer: SharedArrayBuffer } }
+}
+
+/**
+ * Memory that begins at a page boundary, which disks need to read and write without the page cache. Nothing else in Node guarantees that. Plain
+ * memory if this is not available, for example because the address space is limited.
+ */
+export const allocatePageAligned = (bytes: number): Buffer => {
+  const units = Math.ceil(bytes / WASM_PAGE_BYTES)
+  try {
+    return Buffer.from(new WebAssembly.Memory({ initial: units, maximum: units, shared: true }).buffer, 0, bytes)
+  } catch {
+    return Buffer.from(new SharedArrayBuffer(bytes))
+  }
+}
+
+const MIB = 1024 * 1024
+/** Sizes are rounded up to a multiple of this, so that returned memory fits the next request. */
+const SLAB_STEP_BYTES = MIB
+
+export class SlabPool {
+  readonly #free = new Map<number, Buffer[]>()
+  readonly #keep: number
+  #kept = 0
+
+  /** `maxIdleBytes`: how much to keep for reuse. Memory beyond that is dropped when it is released. */
+  constructor(maxIdleBytes: number) {
+    this.#keep = maxIdleBytes
+  }
+
+  /** At least this many bytes, with their old content. */
+  take(bytes: number): Slab {
+    const size = Math.max(1, Math.ceil(bytes / SLAB_STEP_BYTES)) * SLAB_STEP_BYTES
+    const memory = this.#free.get(size)?.pop()
+    if (memory !== undefined) this.#kept -= size
+    return this.#lend(memory ?? Buffer.from(new SharedArrayBuffer(size)), size)
+  }
+
+  #lend(bytes: Buffer, size: number): Slab {
+    let lent = true
+    const release = (): void => {
+      if (!lent) return
+      lent = false
+      if (this.#kept + size > this.#keep) return
+      this.#kept += size
+      const free = this.#free.get(size)
+      if (free === undefined) this.#free.set(size, [bytes])
+      else free.push(bytes)
+    }
+    return { bytes, release }
+  }
+}
+
+/** A few page-aligned buffers that are reused, because dropped ones may stay allocated for long. */
+export class AlignedBufferPool {
+  readonly #least: number
+  readonly #free: Buffer[] = []
+  readonly #waiting: (() => void)[] = []
+  #left: number
+
+  /** `minBytes`: the size of a buffer. One that is too small is replaced by a larger one. */
+  constructor(count: number, minBytes: number) {
+    this.#left = count
+    this.#least = minBytes
+  }
+
+  /** Calls `work` with at least this much memory, which others may use afterwards. */
+  async withBuffer<T>(bytes: number, work: (memory: Buffer) => Promise<T>): Promise<T> {
+    while (this.#left === 0) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    this.#left -= 1
+    let buffer = this.#free.pop() ?? null
+    try {
+      if (buffer === null || buffer.length < bytes) {
+        buffer = null
+        buffer = allocatePageAligned(Math.max(2 ** Math.ceil(Math.log2(bytes)), this.#least))
+      }
+      return await work(buffer)
+    } finally {
+      if (buffer !== null) this.#free.push(buffer)
+      this.#left += 1
+      this.#waiting.shift()?.()
+    }
+  }
+}
+
+// Keeps V8 from collecting garbage too late. While large input is read, its young generation doubles to 128 MiB on Node 24, and the old one
+// grows to four times what is in use. That is more than kdr needs for a cluster of 50,000 partitions.
+
+/** The old generation may grow by this, in percent of what is in use. Less would cost time: V8 would look through everything too often. */
+const OLD_HEAP_GROWTH_PERCENT = 100
+
+let isHeapLimited = false
+
+/**
+ * From now on, the young generation does not grow, and the old one less. Call it when large input arrives: at the start of kdr, some growth
+ * saves time. V8 reads its size limits only when the process starts, but these factors each time.
+ */
+export const limitHeapGrowth = (): void => {
+  if (isHeapLimited) return
+  isHeapLimited = true
+  v8.setFlagsFromString('--semi-space-growth-factor=1')
+  v8.setFlagsFromString(`--heap-growing-percent=${OLD_HEAP_GROWTH_PERCENT}`)
+}

@@ -1,0 +1,342 @@
+// The nodes that a platform runs (brokers, controllers, ZooKeeper servers and services): the state that only the
+// platform knows, their configuration, and their place in a StatefulSet.
+import type { Instant, Millis } from '../units.ts'
+import { type Known, known, unknown } from './known.ts'
+
+export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
+
+/** The target of a run. If the identity has changed since the plan, the run is refused. */
+export interface TargetIdentity {
+  readonly platform: PlatformKind
+  /** The name that the operator uses: `--confirm` and typed answers need it. */
+  readonly cluster: string
+  /** Lab folder and id, compose project and engine id, API server and namespace UID. */
+  readonly identity: string
+}
+
+/** The configuration of a node by its own keys. A missing key is not set there. */
+export type NodeSettings = Readonly<Record<string, string>>
+
+export type NodeRole = 'broker' | 'controller' | 'zookeeper' | 'schema-registry' | 'connect' | 'service'
+
+/** `paused`: exists but does not run (SIGSTOP, docker pause). `pending`: should run but does not yet. */
+export type NodeState = 'running' | 'stopped' | 'paused' | 'pending'
+
+export interface NodeExitStatus {
+  readonly code: number | null
+  readonly signal: string | null
+  readonly oomKilled: boolean
+}
+
+export interface NodeVolume {
+  readonly name: string
+  /** The path at which the node has it. */
+  readonly path: string
+  /** `intact`: has this node's identity file; `blank`: empty; `gone`: proven to be missing. */
+  readonly state: Known<'intact' | 'blank' | 'gone'>
+  readonly usableBytes: Known<number>
+  readonly totalBytes: Known<number>
+  /** It is mounted read-only: it takes no writes, however much is free. */
+  readonly readOnly?: true
+  /** cluster.id of `meta.properties`; null for a blank volume. */
+  readonly clusterId: Known<string | null>
+  /** ZooKeeper: the disk has at least this transaction (zxid); omitted if reading it was too expensive. */
+  readonly zxid?: bigint
+  /** The platform's storage behind it, if known; null: none that outlasts the node. */
+  readonly backing: VolumeBacking | null
+  /** Set for the directory of the controller's log: whether the log is there. Omitted: the log belongs elsewhere, or the platform does not say. */
+  readonly metadata?: boolean
+  /** The name of any one partition's folder on it; omitted if kdr saw none. */
+  readonly partitionFolder?: string
+}
+
+/** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */
+export interface VolumeBacking {
+  readonly claim: string
+  /** Bound, Pending, Lost. Docker's volumes are always Bound. */
+  readonly phase: string
+  /** null: the claim has no volume yet. */
+  readonly volume: string | null
+  /** `Delete`: the data is deleted together with the claim. */
+  readonly reclaim: string | null
+  /** The Kubernetes node to which the volume is bound; null: it can move, or this is not known. */
+  readonly node: string | null
+}
+
+/** The object that recreates the node: a StatefulSet or similar. */
+export interface NodeWorkload {
+  readonly kind: string
+  readonly name: string
+  /** uid/generation, the version of its spec. A write names it and is refused if it has changed since. */
+  readonly version: string
+  readonly replicas: number
+  /** The lowest ordinal (spec.ordinals.start); 0 if pods have no numbers. */
+  readonly first: number
+  /** podManagementPolicy OrderedReady: a pod that is not ready blocks every later one. */
+  readonly ordered: boolean
+  /** persistentVolumeClaimRetentionPolicy: whether scaling down or deleting it deletes the data. */
+  readonly deletesClaims: { readonly whenScaled: boolean; readonly whenDeleted: boolean }
+}
+
+/** Another tool that manages the node, and that would undo the changes of kdr or conflict with them. */
+export interface ManagingTool {
+  /** Strimzi, Confluent for Kubernetes, Argo CD, Flux, Helm chart bitnami/kafka. */
+  readonly name: string
+  /** `restart`: it restarts nodes in its own way. `spec`: it restores its declared values (replicas, templates). */
+  readonly minds: 'restart' | 'spec'
+  /** How to do the same with this tool: an annotation to set. */
+  readonly instead: string
+  /** How to pause it during a recovery; null: it cannot be paused. */
+  readonly pause: string | null
+  /** If it also manages topics: how to stop that. */
+  readonly freeTopics?: string
+}
+
+/** A relevant log line, recognised by `parseLogSignals` of the survey. */
+export interface LogSignal {
+  readonly kind:
+    | 'out-of-memory'
+    | 'disk-full'
+    | 'inconsistent-cluster-id'
+    | 'inconsistent-broker-id'
+    | 'node-exists'
+    | 'not-formatted'
+    | 'log-dir-failure'
+    | 'corrupt-data'
+    | 'port-in-use'
+    | 'bad-configuration'
+    | 'log-recovery'
+    | 'controlled-shutdown'
+    | 'started'
+    | 'fatal'
+  readonly line: string
+}
+
+/** Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable, PersistentVolumeClaim, ScaledDown, NodeLost, NoNetwork, … */
+interface WaitingReason {
+  readonly reason: string
+  readonly message: string
+}
+
+/** A volume claim that an old scale-down left behind: nothing uses it, and the id of its broker is not known. */
+export const isScaleDownLeftover = ({ state, waiting, id }: ClusterNode): boolean =>
+  !id.known && state.known && state.value === 'stopped' && waiting.known && waiting.value?.reason === 'ScaledDown'
+
+export interface ClusterNode {
+  /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
+  readonly name: string
+  readonly roles: readonly NodeRole[]
+  /** node.id, broker.id or myid as observed (meta.properties, advertised address), never derived from the name. */
+  readonly id: Known<number>
+  /** Identifies this incarnation for preconditions: pod UID, container id and start, pid and start; null: it does not run. */
+  readonly uid: Known<string | null>
+  readonly state: Known<NodeState>
+  readonly startedAt: Known<Instant | null>
+  readonly restarts: Known<number>
+  readonly lastExit: Known<NodeExitStatus | null>
+  readonly waiting: Known<WaitingReason | null>
+  /** When the platform starts it again: `never`; after `crashes`, but not after a stop on purpose (Docker's restart policy); `always`, after every exit (Kubernetes). */
+  readonly revives: 'never' | 'crashes' | 'always'
+  /** The machine on which it runs, or last ran. */
+  readonly node: Known<string | null>
+  /** NotReady, cordoned, deleted … as text; null: the machine has no problem. */
+  readonly nodeTrouble: Known<string | null>
+  /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
+  readonly disruption: Known<string | null>
+  readonly workload: Known<NodeWorkload | null>
+  /** Client listeners as `host:port`, as clients inside the platform use them. */
+  readonly addresses: readonly string[]
+  /** If the stopped node starts now: how long other nodes may still look for another broker at its address. Omitted: they do not. */
+  readonly addressTaken?: Millis
+  readonly volumes: readonly NodeVolume[]
+  /** The settings in its file or environment that judgement needs; omitted if none could be read. */
+  readonly configured?: Known<NodeSettings>
+  /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */
+  readonly zookeeperConnect?: string
+  /** Another tool that manages the node; null: none. */
+  readonly owner: Known<ManagingTool | null>
+  readonly signals: Known<readonly LogSignal[]>
+}
+
+/** The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can read it. */
+export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boolean =>
+  state.known && state.value === 'stopped' && uid.known && uid.value === null && volumes.length > 0 && volumes.every(isUninspectedVolume)
+
+const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
+
+// How a platform runs a node, as far as this decides what a disaster costs, and how to change that.
+
+/** What to change on the platform. */
+export interface PlatformRemedy {
+  readonly words: string
+  /** Each can be copied as it is. Empty: `words` names a setting. */
+  readonly commands: readonly string[]
+}
+
+/** `restart`: the platform starts the node again after a crash or a reboot. */
+type PrecautionKind = 'grace' | 'start' | 'apart' | 'evictions' | 'reclaim' | 'claims' | 'memory' | 'restart'
+
+export interface NodePrecautions {
+  readonly member: string
+  /** How long the node may take to stop until the platform kills it; null: it never does. */
+  readonly grace: Known<Millis | null>
+  /** The largest heap, in bytes; null: the platform does not say. */
+  readonly heap: Known<number | null>
+  /** In bytes; null: it may take all memory of its machine. */
+  readonly memory: Known<number | null>
+  /** Whether the platform starts the node after its machine has booted. Omitted: the platform does so, or does not say. */
+  readonly boots?: boolean
+  /** How long the node may take to start until a liveness probe kills it; null: no probe does. Omitted: the platform has no such probes. */
+  readonly start?: Known<Millis | null>
+  /** Whether the platform puts nodes of this kind on different machines. Omitted: it does not choose machines. */
+  readonly apart?: 'always' | 'preferred' | 'never'
+  /** The zone of its machine; null: the machine names none. Omitted: the platform has no zones. */
+  readonly zone?: Known<string | null>
+  /** How many nodes of this kind maintenance may stop at a time; null: any number. Omitted: the platform has no such limit. */
+  readonly evictions?: Known<{ readonly by: string; readonly atOnce: number } | null>
+  readonly remedies: Readonly<Partial<Record<PrecautionKind, PlatformRemedy>>>
+}
+
+// The configuration of a node, from its file or its environment. It has only the settings that judgement needs, and none that could be a
+// secret.
+
+const KAFKA_SETTING_KEYS = [
+  'unclean.leader.election.enable',
+  'min.insync.replicas',
+  'node.id',
+  'broker.id',
+  // Shows whether the quorum is static or dynamic (KIP-853).
+  'controller.quorum.voters',
+  'controller.quorum.bootstrap.servers',
+  // How long a registration outlasts its broker.
+  'zookeeper.session.timeout.ms',
+  'broker.session.timeout.ms',
+]
+/** kdr's own key for server.1, server.2 … in ZooKeeper's files, which the images have as one variable. */
+const ZOOKEEPER_SETTING_KEYS = ['servers']
+const REGISTRY_SETTING_KEYS = [
+  'host.name',
+  'listeners',
+  'inter.instance.listener.name',
+  'inter.instance.protocol',
+  'kafkastore.topic',
+  'schema.registry.group.id',
+]
+
+const listSettingKeys = (roles: readonly NodeRole[]): readonly string[] =>
+  roles.includes('broker') || roles.includes('controller')
+    ? KAFKA_SETTING_KEYS
+    : roles.includes('schema-registry')
+      ? REGISTRY_SETTING_KEYS
+      : roles.includes('zookeeper')
+        ? ZOOKEEPER_SETTING_KEYS
+        : []
+
+/** Environment variables for a key in the images of Confluent and Apache. Bitnami's begin with KAFKA_CFG_ instead of KAFKA_. */
+const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[] => {
+  const name = key.toUpperCase().replaceAll('.', '_')
+  if (ZOOKEEPER_SETTING_KEYS.includes(key)) return [`ZOOKEEPER_${name}`, `ZOO_${name}`]
+  return roles.includes('schema-registry') ? [`SCHEMA_REGISTRY_${name}`] : [`KAFKA_${name}`, `KAFKA_CFG_${name}`]
+}
+
+export const collectNodeSettings = (roles: readonly NodeRole[], get: (key: string) => string | undefined): NodeSettings =>
+  Object.fromEntries(
+    listSettingKeys(roles).flatMap((key) => {
+      const value = get(key)
+      return value === undefined ? [] : [[key, value]]
+    }),
+  )
+
+/** Sources, in addition to its variables, from which the program in a container may read its configuration. */
+interface ContainerConfigSources {
+  readonly variable: (name: string) => string | undefined
+  /** Paths of files that are mounted into the container. */
+  readonly mounts: readonly string[]
+  /** The command line, as far as it does not come from the image. */
+  readonly args: readonly string[]
+  /** Variables from other sources that were not read. */
+  readonly unread: readonly string[]
+}
+
+const CONFIG_PATH_PATTERN = /\.properties$|zoo\.cfg$|^\/etc\/(?:kafka|schema-registry|confluent)|\/config(?:\/|$)|^\/conf(?:\/|$)/
+
+/** The settings from the environment; unknown if a mounted file or the command line may override them. */
+export const readContainerSettings = (roles: readonly NodeRole[], { variable, mounts, args, unread }: ContainerConfigSources): Known<NodeSettings> => {
+  const by = 'environment of its container'
+  const file = mounts.find((path) => CONFIG_PATH_PATTERN.test(path))
+  if (file !== undefined) return unknown(`${file} is mounted into the container and may have the configuration`, by)
+  const own = args.find((word) => word === '--override' || word.endsWith('.properties'))
+  if (own !== undefined) return unknown(`the command line of the container names ${own}`, by)
+  const envNames = listSettingKeys(roles).flatMap((key) => listEnvNames(key, roles))
+  const hidden = unread.find((name) => name === '*' || envNames.includes(name))
+  if (hidden !== undefined) return unknown('some variables of the container have other sources', by)
+  return known(
+    collectNodeSettings(roles, (key) =>
+      listEnvNames(key, roles)
+        .map(variable)
+        .find((value) => value),
+    ),
+    by,
+  )
+}
+
+/** The common value of all nodes with a role; `fallback` (Kafka's default) if none of them sets it. Unknown if one of them could not be read or differs. */
+export const findCommonSetting = (nodes: Known<readonly ClusterNode[]>, role: NodeRole, key: string, fallback: string): Known<string> => {
+  if (!nodes.known) return unknown(nodes.why, nodes.by)
+  const own = nodes.value.filter(({ roles }) => roles.includes(role))
+  if (own.length === 0) return unknown(`kdr found no ${role}`, nodes.by)
+  const values = new Set<string>()
+  for (const { name, configured } of own) {
+    if (configured?.known !== true)
+      return unknown(`the configuration of ${name} could not be read${configured === undefined ? '' : `: ${configured.why}`}`, nodes.by)
+    values.add((configured.value[key] ?? fallback).trim().toLowerCase())
+  }
+  const [value, ...others] = values
+  if (value === undefined || others.length > 0) return unknown(`${key} is not the same in the configuration of every ${role}`, nodes.by)
+  return known(value, `configuration of ${own.map(({ name }) => name).join(', ')}`)
+}
+
+// Which pods a StatefulSet must create for one node, and which others start or block it. Pods have ordinals and start in their order.
+
+/** `kafka-2`: 2; NaN: the name has no number. */
+export const parsePodOrdinal = (name: string): number => Number(/-(\d+)$/.exec(name)?.[1] ?? Number.NaN)
+
+/**
+ * The pods that a StatefulSet must create so that this node is among them. Of brokers, if none runs yet, only this one: the others may be stale
+ * and must not start before it leads. A quorum starts from its lowest ordinal.
+ */
+export const extendOrdinalRange = (
+  { first, replicas }: Pick<NodeWorkload, 'first' | 'replicas'>,
+  { name, roles }: Pick<ClusterNode, 'name' | 'roles'>,
+): Pick<NodeWorkload, 'first' | 'replicas'> => {
+  const ordinal = parsePodOrdinal(name)
+  if (replicas === 0 && roles.includes('broker')) return { first: ordinal, replicas: 1 }
+  const from = Math.min(first, ordinal)
+  return { first: from, replicas: Math.max(first + replicas, ordinal + 1) - from }
+}
+
+const getNodeStatefulSet = ({ workload }: ClusterNode): NodeWorkload | null =>
+  workload.known && workload.value?.kind === 'StatefulSet' ? workload.value : null
+
+const isSameStatefulSet = (a: ClusterNode, b: ClusterNode): boolean =>
+  getNodeStatefulSet(a) !== null && getNodeStatefulSet(a)?.name === getNodeStatefulSet(b)?.name
+
+/** Nodes that start together with this scaled-down one: those between it and the pods that its StatefulSet already creates. */
+export const listNodesStartedWith = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] => {
+  const statefulSet = getNodeStatefulSet(node)
+  if (statefulSet === null || node.revives !== 'never') return []
+  const { first, replicas } = extendOrdinalRange(statefulSet, node)
+  const isCreated = (ordinal: number) => ordinal >= statefulSet.first && ordinal < statefulSet.first + statefulSet.replicas
+  return all.filter((other) => {
+    const ordinal = parsePodOrdinal(other.name)
+    return other.name !== node.name && isSameStatefulSet(node, other) && ordinal >= first && ordinal < first + replicas && !isCreated(ordinal)
+  })
+}
+
+/** Earlier pods of an ordered StatefulSet that are not healthy. Each one blocks every later pod that does not exist. */
+export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] =>
+  getNodeStatefulSet(node)?.ordered !== true
+    ? []
+    : all
+        .filter((other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name))
+        .filter(({ state, waiting }) => !state.known || state.value !== 'running' || !waiting.known || waiting.value !== null)

@@ -1,0 +1,60 @@
+// The two ways to try again: `poll` until a value is right, and `retry` while a call throws. Both follow one rule. They try at least
+// once, check their limits after each attempt, and never sleep after the last one. So the last attempt is at or after the timeout.
+import type { Millis } from '../units.ts'
+import type { Clock } from './clock.ts'
+
+type RetryClock = Pick<Clock, 'monotonic' | 'sleep'>
+
+/** Without `timeout` and `attempts`, only the signal ends the wait. */
+interface RetrySchedule<Outcome> {
+  /** The pause after an attempt. As a function it can back off, or follow a Retry-After; the first attempt is 1. */
+  readonly every: Millis | ((attempt: number, outcome: Outcome) => Millis)
+  /** Counts from the beginning of the first attempt. It does not cancel an attempt. */
+  readonly timeout?: Millis
+  readonly attempts?: number
+  /** Ends a pause: the call rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined
+  /** Called before each pause, for example to report progress. */
+  readonly onWait?: (outcome: Outcome, elapsed: Millis) => void
+}
+
+export interface PollOptions<T> extends RetrySchedule<T> {
+  /** `previous` is undefined at the first attempt. */
+  readonly until: (value: T, previous: T | undefined) => boolean
+}
+
+interface RetryOptions extends RetrySchedule<unknown> {
+  /** Whether another attempt may help after this error. Default: always. */
+  readonly when?: (error: unknown) => boolean
+}
+
+/** Reads until the value is right or a limit is reached, and returns the last value: the caller says what a timeout means. An error ends it. */
+export const poll = async <T>(clock: RetryClock, read: (attempt: number) => T | Promise<T>, options: PollOptions<T>): Promise<T> => {
+  const { until, every, timeout = Number.POSITIVE_INFINITY, attempts = Number.POSITIVE_INFINITY, signal, onWait } = options
+  const start = clock.monotonic()
+  let previous: T | undefined
+  for (let attempt = 1; ; attempt += 1) {
+    const value = await read(attempt)
+    const elapsed = clock.monotonic() - start
+    if (until(value, previous) || attempt >= attempts || elapsed >= timeout) return value
+    previous = value
+    onWait?.(value, elapsed)
+    await clock.sleep(typeof every === 'number' ? every : every(attempt, value), signal)
+  }
+}
+
+/** Calls `work` until it succeeds. Throws its last error at a limit, or if `when` refuses that error. */
+export const retry = async <T>(clock: RetryClock, work: (attempt: number) => T | Promise<T>, options: RetryOptions): Promise<T> => {
+  const { when, every, timeout = Number.POSITIVE_INFINITY, attempts = Number.POSITIVE_INFINITY, signal, onWait } = options
+  const start = clock.monotonic()
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await work(attempt)
+    } catch (error) {
+      const elapsed = clock.monotonic() - start
+      if (when?.(error) === false || attempt >= attempts || elapsed >= timeout) throw error
+      onWait?.(error, elapsed)
+      await clock.sleep(typeof every === 'number' ? every : every(attempt, error), signal)
+    }
+  }
+}

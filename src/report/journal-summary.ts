@@ -1,0 +1,154 @@
+// What every reader of a journal needs: selecting lines, names of steps and actors, times as text, and the result of
+// the run.
+import type { RunEvent } from '../engine/events.ts'
+import type { JournalLine } from '../engine/journal.ts'
+import { isRunFinal } from '../engine/run-state.ts'
+import { EXIT_CODES } from '../errors.ts'
+import { formatDuration, parseInstant, plural } from '../units.ts'
+
+export type JournalLineOf<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
+
+export const isLineType =
+  <T extends JournalLine['type']>(...types: readonly T[]) =>
+  (line: JournalLine): line is JournalLineOf<T> =>
+    types.some((type) => type === line.type)
+
+export const formatSeconds = (seconds: number): string => formatDuration(seconds * 1000)
+
+/** The time since the start of the run, in whole seconds; before it, with a minus. */
+export const formatElapsed = (seconds: number): string => {
+  const whole = Math.abs(Math.round(seconds))
+  return whole === 0 ? '0 s' : `${seconds < 0 ? '\u2212' : ''}${formatSeconds(whole)}`
+}
+
+/** The result of a step with the time that it took, if that was a second or more. */
+export const formatDetailWithTime = ({ detail, seconds }: JournalLineOf<'step.settled'>): string =>
+  seconds < 1 || detail.includes(formatSeconds(seconds)) ? detail : `${detail} (${formatSeconds(seconds)})`
+
+/** A name such as `kafka3` stays in lower case. */
+export const capitalizeSentence = (text: string): string => (/^[a-z]+[ ,:]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text)
+
+export const secondsBetween = (from: string, to: string): number => Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
+
+const formatActor = ({ actor }: JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'>): string => `${actor.user}@${actor.host}`
+
+/** Who ran kdr when it wrote this line. */
+export const findActorAt = (lines: readonly JournalLine[], line: JournalLine): string => {
+  const last = lines.findLast(
+    (each): each is JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'> => each.seq <= line.seq && isLineType('run.started', 'run.resumed')(each),
+  )
+  return last === undefined ? 'unknown' : formatActor(last)
+}
+
+/** The step as a person reads it. Journals of older versions have only ids, which are words, too. */
+export const formatStepName = (lines: readonly JournalLine[], { step, key }: { readonly step: string; readonly key: string }): string => {
+  const titled = lines.find(
+    (line): line is JournalLineOf<'step.settled' | 'step.failed'> =>
+      isLineType('step.settled', 'step.failed')(line) && line.step === step && line.title !== undefined,
+  )
+  return `${titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()}${key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')}`
+}
+
+/** What went wrong, with the name of the step. Some reasons begin with it already. */
+export const describeStepFailure = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string =>
+  /^[A-Z][^:;.]{3,100}: /.test(line.why) ? line.why : `${formatStepName(lines, line)}: ${line.why}`
+
+type PageRunEvent<T extends 'page.begun' | 'page.ended'> = Extract<RunEvent, { readonly type: T }>
+
+/** An older kdr wrote no keys, and resolved with every message about the end of a run. */
+export const isResolvePage = ({ cause, resolves }: PageRunEvent<'page.begun' | 'page.ended'>): boolean => resolves !== undefined || cause === 'over'
+
+/** What became of a message: `called On call, Slack`, `resolved 2 alerts of On call, PagerDuty`. */
+export const describePageDelivery = (event: PageRunEvent<'page.ended'>): string => {
+  const { role, by, cause, delivered, resolves, why } = event
+  const recipient = `${role}, ${by}`
+  const error = why ?? 'reason unknown'
+  if (!isResolvePage(event))
+    return delivered
+      ? `called ${recipient}${cause === 'unresolved' ? ': the run has ended without a verified recovery' : ''}`
+      : `could not call ${recipient}: ${error}`
+  const alerts = `${resolves === undefined ? 'the alert' : plural(resolves.length, 'alert')} of ${recipient}`
+  return delivered ? `resolved ${alerts}` : `could not resolve ${alerts}: ${error}`
+}
+
+export const describeDrillScore = ({ acknowledged, lost, problems }: JournalLineOf<'drill.scored'>): string =>
+  problems.length > 0
+    ? `The drill failed: ${problems.join('; ')}`
+    : `The drill passed: its ledger lost ${lost} of ${plural(acknowledged, 'acknowledged record')}`
+
+// What a run has achieved, for every command that reads journals. Not every run is a recovery, and an older kdr wrote `recovered` for each
+// one that went well. So the kind of the run decides the word.
+
+export const ESCALATE_RUNBOOK_ID = 'escalate'
+export const PRUNE_RUNBOOK_ID = 'prune-backups'
+
+export type RunKind = 'recovery' | 'restore' | 'verification' | 'call' | 'prune' | 'job'
+
+const RUN_KINDS: ReadonlyMap<string, RunKind> = new Map([
+  ['restore-backup', 'restore'],
+  ['verify', 'verification'],
+  [ESCALATE_RUNBOOK_ID, 'call'],
+  [PRUNE_RUNBOOK_ID, 'prune'],
+])
+
+export const getRunKind = ({ scenario, platform }: Pick<JournalLineOf<'run.started'>, 'scenario' | 'platform'>): RunKind =>
+  RUN_KINDS.get(scenario) ?? (platform === 'store' ? 'job' : 'recovery')
+
+/** Only these have a time target and a loss target. */
+export const hasObjectives = (kind: RunKind | null): boolean => kind === 'recovery' || kind === 'restore'
+
+/** The run did all that it set out to do. */
+export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): boolean => ['recovered', 'delivered', 'finished', 'ended'].includes(outcome)
+
+/** The cluster was seen to work at the end. A run that passed a verification and then failed or stopped has met no target. */
+export const hasVerifiedRecovery = (finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds'> | null): boolean =>
+  finished !== null && finished.rtoSeconds !== null && isRunFinal(finished)
+
+/** Why a drill failed although its run may have recovered: the drill's ledger is the better evidence. null: it passed, or this is no drill. */
+export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'drill.scored'> | null => {
+  const scored = lines.findLast(isLineType('drill.scored', 'run.resumed'))
+  return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
+}
+
+const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
+  const report = lines.filter(isLineType('step.settled')).findLast(({ target }) => typeof target === 'object' && target !== null && 'notRestored' in target)
+  return (report?.target as { readonly status?: unknown } | undefined)?.status === 'incomplete'
+}
+
+/** What spoils the good outcome of a run; empty: nothing. */
+export const listRunCaveats = (
+  lines: readonly JournalLine[],
+  { rpoRecords, rpoSeconds, rtoSeconds, exitCode }: JournalLineOf<'run.finished'>,
+): readonly string[] => {
+  const target = lines.find(isLineType('run.started'))?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY
+  const caveats = [
+    ...(findDrillFailure(lines) === null ? [] : ['the drill failed']),
+    ...(rpoRecords ? [`${plural(rpoRecords, 'record')} lost`] : []),
+    ...(rpoSeconds && !rpoRecords ? [`the records of ${formatSeconds(rpoSeconds)} lost`] : []),
+    ...(isIncompleteRestore(lines) ? ['the restore is incomplete'] : []),
+    ...(rtoSeconds !== null && rtoSeconds > target ? ['time target missed'] : []),
+  ]
+  return caveats.length === 0 && exitCode === EXIT_CODES.breached.code ? ['a target was missed'] : caveats
+}
+
+const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
+  recovery: 'recovered',
+  restore: 'restored',
+  verification: 'passed',
+  call: 'delivered',
+  prune: 'pruned',
+  // The journal does not have the result of the Job, which may be a corrupt backup.
+  job: 'Job ended',
+}
+
+/** `recovered`, `passed`, `test delivered`, `stopped`. */
+export const formatRunOutcome = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string => {
+  const started = lines.find(isLineType('run.started'))
+  if (started === undefined || !hasRunSucceeded(finished)) return finished.outcome
+  const isTest = lines.find(isLineType('page.begun'))?.cause === 'test'
+  return `${isTest ? 'test ' : ''}${SUCCESS_LABELS[getRunKind(started)]}`
+}
+
+/** The outcome with what spoils it: `recovered, 3 records lost`. */
+export const describeRunResult = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string =>
+  [formatRunOutcome(lines, finished), ...(hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : [])].join(', ')

@@ -1,0 +1,91 @@
+// The lessons-learned page of the runbook as data. Markdown, HTML and JSON show the same.
+import type { AchievedObjectives } from '../judgement/run-statistics.ts'
+import type { RunKind } from './journal-summary.ts'
+
+/** Something that happened during the run. `seconds` counts from the start of the run. */
+export interface TimelineEntry {
+  readonly at: string
+  readonly seconds: number
+  readonly text: string
+}
+
+export interface ReportDecision {
+  readonly at: string
+  readonly who: string
+  readonly what: string
+  /** null: the journal has no reason. */
+  readonly why: string | null
+}
+
+/** A part of the run on its time line. A phase that went on after a resume has several spans. */
+export interface PhaseTime {
+  readonly phase: string
+  readonly title: string
+  readonly spans: readonly { readonly from: number; readonly to: number }[]
+}
+
+export interface ReportSample {
+  readonly at: string
+  readonly seconds: number
+  /** How many partitions the run saw; null: none, or an older kdr has not counted them. */
+  readonly partitions: number | null
+  readonly underReplicated: number | null
+  readonly leaderless: number | null
+  readonly consumerLag: number | null
+}
+
+/** The part of the time target that the run has used. */
+export interface RtoUsage {
+  readonly targetSeconds: number
+  /** The RTO; until the recovery is verified, the time so far. */
+  readonly usedSeconds: number
+  readonly verified: boolean
+  /** Time during which kdr waited for answers of the operator, and did not run at all. */
+  readonly answersSeconds: number
+  readonly interruptedSeconds: number
+}
+
+export interface ReportLoss {
+  readonly targetRecords: number | null
+  readonly targetSeconds: number | null
+  readonly records: number | null
+  readonly seconds: number | null
+  readonly accepted: readonly string[]
+}
+
+export interface IncidentReport {
+  readonly schema: 'kdr/report/1'
+  readonly run: string
+  readonly title: string
+  readonly scenario: string | null
+  readonly kind: RunKind | null
+  readonly cluster: string | null
+  readonly platform: string | null
+  readonly mode: string | null
+  readonly state: 'finished' | 'unfinished' | 'unreadable'
+  readonly outcome: string | null
+  /** Why the run ended as it did. */
+  readonly why: string | null
+  readonly summary: string
+  /** What spoils a good outcome, such as lost records. */
+  readonly caveats: readonly string[]
+  /** What the journal lacks, and what the page therefore cannot show. */
+  readonly missing: readonly string[]
+  /** As the operator gave it; null: not given. */
+  readonly detectedAt: string | null
+  readonly startedAt: string | null
+  readonly resolvedAt: string | null
+  readonly budget: RtoUsage | null
+  readonly loss: ReportLoss | null
+  /** Earlier runs and drills of this scenario on this machine. */
+  readonly earlier: { readonly runs: AchievedObjectives; readonly drills: AchievedObjectives } | null
+  readonly timeline: readonly TimelineEntry[]
+  readonly phases: readonly PhaseTime[]
+  readonly samples: readonly ReportSample[]
+  readonly cause: { readonly text: string | null; readonly evidence: readonly string[]; readonly files: readonly string[] }
+  readonly factors: readonly string[]
+  readonly detectionGaps: readonly string[]
+  readonly decisions: readonly ReportDecision[]
+  readonly actions: { readonly immediate: readonly string[]; readonly process: readonly string[]; readonly monitoring: readonly string[] }
+  readonly prevention: { readonly infrastructure: readonly string[]; readonly automation: readonly string[]; readonly training: readonly string[] }
+}

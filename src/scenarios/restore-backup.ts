@@ -1,0 +1,69 @@
+// Restores topics from a backup: kdr checks everything before it creates anything, loads records while retention and limits are
+// suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has no page for it.
+import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
+import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
+import { phase, type Runbook } from '../engine/step.ts'
+import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
+import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
+import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
+import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
+import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
+import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
+import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
+import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
+import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
+import { hours } from '../units.ts'
+
+export const RESTORE_RUNBOOK_ID = 'restore-backup'
+
+/**
+ * `source` has the key of encrypted archives, which no journal may have: a resumed run opens it again through `options.store`. `sharing`: how workers take
+ * part.
+ */
+export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoadSetup): Runbook<RestoreOptions> => {
+  // A plan and its run read the archives only once.
+  const opening = cacheChainOpener(source)
+  let topics: () => readonly string[] | null = () => null
+  return {
+    id: RESTORE_RUNBOOK_ID,
+    title: 'Restore a backup',
+    verdict: 'complete-loss',
+    symptoms: ['Topics or records are lost, and there is a backup of them'],
+    // The objectives of a complete cluster loss, because the restore is its longest part.
+    objectives: { rto: hours(4), rpoRecords: 0 },
+    aspects: ['contents', 'rights'],
+    topics: () => topics(),
+    steps: (options) => {
+      const seen = trackRestoreTopics(options, opening(options.name))
+      const { open } = seen
+      const from = {
+        options,
+        open,
+        chosen: chooseBackupChain(options, open),
+        plan: checkRestoreTarget(options, open),
+        ...(sharing === undefined ? {} : { sharing }),
+      }
+      const alone = stopEarlierLoadsFirst(sharing)
+      topics = () => seen.topics(from.plan.valueOrNull())
+      const groups = translateGroupOffsets(from)
+      return [
+        phase(
+          'look',
+          'Look before touching anything',
+          from.chosen.step,
+          from.plan.step,
+          checkRestorePermissions(from),
+          ...(sharing?.loaders === undefined ? [] : [startLoaderPods(from, sharing.loaders)]),
+        ),
+        phase(
+          'metadata',
+          'Topics, ACLs and quotas',
+          ...[deleteReplacedTopics(from), createRestoredTopics(from), enterLoadMode(from), restoreAcls(from), restoreQuotas(from)].map(alone),
+        ),
+        phase('data', 'Records', alone(preserveOffsets(from)), alone(loadRecords(from)), compareRestoredRecords(from)),
+        phase('finish', 'Settings and consumer groups', restoreTopicConfigs(from), groups.step, commitGroupOffsets(groups)),
+        phase('verify', 'Verify', verifyRestoredTopics(from), reportRestore(from, groups)),
+      ]
+    },
+  }
+}

@@ -1,0 +1,209 @@
+// The options of a verification and the report of each of its parts. The journal has both.
+import { type Decision, decide } from '../../engine/step.ts'
+import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS, describeChecksWithGrade, type GradedCheck, type HealthThresholds } from '../../judgement/findings.ts'
+import type { GroupLag, LoadTestResult, SpeedThresholds } from '../../judgement/performance.ts'
+import { getRegistryView } from '../../judgement/schema-registry.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { SchemaKey } from '../../model/schema-registry.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import type { LoadTestLimits } from '../../steps/checks/verify-probes.ts'
+import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
+import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import type { VerifyPart } from './id.ts'
+
+interface VerifyThresholds extends HealthThresholds, SpeedThresholds {
+  /** How long every node must have run without a restart. */
+  readonly uptime: Millis
+  /** The time between two of the three samples of consumer lag. */
+  readonly lagInterval: Millis
+  /** Globs of groups whose lag does not matter. */
+  readonly ignoreGroups: readonly string[]
+}
+
+export const DEFAULT_VERIFY_THRESHOLDS: VerifyThresholds = {
+  ...DEFAULT_HEALTH_THRESHOLDS,
+  uptime: minutes(10),
+  lagInterval: seconds(10),
+  throughput: 0.8,
+  slowdown: 1.5,
+  // Kafka's console consumer makes up such a group for each call, and leaves it behind.
+  ignoreGroups: ['console-consumer-*'],
+}
+
+/** What a healthy cluster had: a recovery must bring it back. null: not known. */
+interface ServiceInventory {
+  readonly schemas: readonly SchemaKey[] | null
+  /** Names of the connectors. */
+  readonly connectors: readonly string[] | null
+}
+
+export interface VerifyOptions {
+  readonly parts: readonly VerifyPart[]
+  readonly thresholds: VerifyThresholds
+  /** false: kdr reaches only Kafka, and sees no nodes. */
+  readonly platform: boolean
+  /** The manifest that the registry must match. */
+  readonly schemas: SchemaManifestFile | null
+  readonly applications: readonly { readonly name: string; readonly health: readonly string[] }[]
+  readonly event: { readonly url: string; readonly topic: string } | null
+  /** What an earlier verification has kept. */
+  readonly baseline: ({ readonly load: LoadTestResult } & ServiceInventory) | null
+  /** null: no load is sent. */
+  readonly load: LoadTestLimits | null
+}
+
+export interface ReportedCheck extends GradedCheck {
+  /** How a person would check the same. */
+  readonly commands: readonly string[]
+}
+
+/** Something that this cluster does not have, or that is not configured. It is no result. */
+interface SkippedCheck {
+  readonly what: string
+  readonly why: string
+}
+
+export interface VerifyPartReport {
+  readonly part: VerifyPart
+  readonly checks: readonly ReportedCheck[]
+  readonly notChecked: readonly SkippedCheck[]
+  /** System: what the cluster has now; null: another part. */
+  readonly inventory: ServiceInventory | null
+  /** Application: how far behind each consumer group is. */
+  readonly groups: readonly GroupLag[]
+  /** Performance: the result of the load; null: there is none. */
+  readonly load: LoadTestResult | null
+}
+
+// How a person would check the same, with the tools of Kafka and of the platform.
+
+interface ManualCheckInput {
+  readonly now: Survey
+  readonly commands: PlatformCommands
+  readonly options: VerifyOptions
+}
+
+type ManualCheck = (input: ManualCheckInput) => readonly string[]
+
+const kafkaToolCheck =
+  (tool: string, ...args: readonly string[]): ManualCheck =>
+  ({ commands }) => [commands.kafka(tool, args)]
+
+const formatCurl = (url: string): string => `curl -i ${shellQuote(url)}`
+
+const listNodesCheck: ManualCheck = ({ commands }) => [commands.list()]
+const describeTopicsCheck = (...which: readonly string[]): ManualCheck => kafkaToolCheck('kafka-topics', '--describe', ...which)
+const registryCheck: ManualCheck = ({ now }) => (getRegistryView(now)?.instances ?? []).map(({ url }) => formatCurl(`${url}/subjects`))
+const quorumCheck: ManualCheck = ({ now, commands }) =>
+  now.coordination.known && now.coordination.value.kind === 'kraft'
+    ? [commands.kafka('kafka-metadata-quorum', ['describe', '--status'])]
+    : [commands.kafka('zookeeper-shell', ['get', '/controller'])]
+/** A topic for tests by hand, around a command that writes to it. */
+const MANUAL_TEST_TOPIC = 'test-by-hand'
+const withTestTopic =
+  (command: (commands: PlatformCommands) => string): ManualCheck =>
+  ({ commands }) => [
+    commands.kafka('kafka-topics', ['--create', '--if-not-exists', '--topic', MANUAL_TEST_TOPIC]),
+    command(commands),
+    commands.kafka('kafka-topics', ['--delete', '--topic', MANUAL_TEST_TOPIC]),
+  ]
+const canaryCheck = withTestTopic((commands) =>
+  commands.kafka('kafka-console-producer', ['--topic', MANUAL_TEST_TOPIC, '--producer-property', 'acks=all'], ['test']),
+)
+const groupsCheck = kafkaToolCheck('kafka-consumer-groups', '--describe', '--all-groups')
+const PERF_TEST_ARGS = ['--num-records', '100000', '--record-size', '1024', '--throughput', '-1']
+const loadCheck = withTestTopic((commands) =>
+  commands.kafka('kafka-producer-perf-test', ['--topic', MANUAL_TEST_TOPIC, ...PERF_TEST_ARGS, '--producer-props', 'acks=all']),
+)
+
+const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
+  nodes: listNodesCheck,
+  uptime: listNodesCheck,
+  'brokers-registered': kafkaToolCheck('kafka-broker-api-versions'),
+  'cluster-id': quorumCheck,
+  quorum: quorumCheck,
+  leaderless: describeTopicsCheck('--unavailable-partitions'),
+  'under-min-isr': describeTopicsCheck('--under-min-isr-partitions'),
+  'under-replicated': describeTopicsCheck('--under-replicated-partitions'),
+  'internal-topics': describeTopicsCheck('--topic', '__consumer_offsets'),
+  'leader-balance': describeTopicsCheck(),
+  disk: kafkaToolCheck('kafka-log-dirs', '--describe'),
+  'log-dirs': kafkaToolCheck('kafka-log-dirs', '--describe'),
+  advertised: kafkaToolCheck('kafka-broker-api-versions'),
+  canary: canaryCheck,
+  'canary-time': canaryCheck,
+  'registry-answers': registryCheck,
+  'registry-dependencies': ({ now, commands }) => [commands.kafka('kafka-topics', ['--describe', '--topic', getRegistryView(now)?.topic ?? '_schemas'])],
+  'registry-schemas': registryCheck,
+  'registry-proof': registryCheck,
+  connect: ({ now }) =>
+    (now.connect.known ? (now.connect.value ?? []) : []).map(({ member: node }) =>
+      formatCurl(`${node.startsWith('http') ? node : `http://${node}:8083`}/connectors?expand=status`),
+    ),
+  applications: ({ options }) => options.applications.flatMap(({ health }) => health).map(formatCurl),
+  event: ({ options: { event } }) => (event === null ? [] : [`curl -i -H 'content-type: application/json' -d '{"id":"test-1"}' ${shellQuote(event.url)}`]),
+  'group-offsets': groupsCheck,
+  'group-state': kafkaToolCheck('kafka-consumer-groups', '--list', '--state'),
+  lag: groupsCheck,
+  services: listNodesCheck,
+  throughput: loadCheck,
+  latency: loadCheck,
+}
+
+export const listManualCommands = (id: string, input: ManualCheckInput): readonly string[] => MANUAL_CHECKS[id]?.(input) ?? []
+
+// A part of the verification as a decision: the journal has its checks with their evidence, and the command line prints them from there.
+
+interface VerifyPartFindings {
+  readonly now: Survey
+  readonly checks: readonly GradedCheck[]
+  readonly notChecked: VerifyPartReport['notChecked']
+  /** Commands for people, by the id of the check, where they depend on more than the survey. */
+  readonly ways?: ReadonlyMap<string, readonly string[]>
+}
+
+interface VerifyStepSpec {
+  readonly title: string
+  readonly why: string
+  readonly budget: { readonly expected: Millis; readonly deadline: Millis }
+  readonly judge: (world: ReadWorld) => Promise<VerifyPartFindings & Partial<Pick<VerifyPartReport, 'inventory' | 'groups' | 'load'>>>
+}
+
+export const summarizeChecks = (checks: readonly GradedCheck[]): string => {
+  const grade = computeOverallGrade(checks)
+  const passed = checks.filter(({ result }) => result === 'PASS').length
+  if (grade === 'PASS') return `${plural(passed, 'check')} passed`
+  return `${grade}: ${describeChecksWithGrade(checks, grade) || 'there was nothing to check'}`
+}
+
+/** The id of the step that has the report of this part. */
+export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
+
+export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { title, why, budget, judge }: VerifyStepSpec): Decision<VerifyPartReport> =>
+  decide<VerifyPartReport>({
+    id: getVerifyStepId(part),
+    title,
+    why,
+    effect: 'read',
+    aspects: [],
+    budget,
+    resolve: async (world) => {
+      const { now, checks, notChecked, ways, inventory = null, groups = [], load = null } = await judge(world)
+      const input = { now, commands: world.platform.commands, options }
+      return {
+        target: {
+          part,
+          checks: checks.map((check) => ({ ...check, commands: ways?.get(check.id) ?? listManualCommands(check.id, input) })),
+          notChecked,
+          inventory,
+          groups,
+          load,
+        },
+      }
+    },
+    preview: () => ({ sentence: title.toLowerCase(), changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, { checks }) => ({ state: 'done', detail: summarizeChecks(checks) }),
+  })

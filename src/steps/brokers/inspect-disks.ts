@@ -1,0 +1,181 @@
+// Inspects the volume claims of nodes that have no pod, before anything is decided: which broker each belongs to, and
+// whether it still has its data. kdr starts no broker on a disk that it has not read (G2).
+// Each inspection needs a pod of kdr, which mostly waits, so several run in parallel. Hundreds of claims still take
+// long, so kdr reports each disk that it has read.
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
+import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
+import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { projectDisksInspected } from '../../survey/projection.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { minutes, seconds } from '../../units.ts'
+import { selectDisksToList } from '../partitions/replica-disks.ts'
+import { OUTAGE_ASPECTS } from './outage.ts'
+import { isAutoRestarting } from './start.ts'
+import type { BrokerStepInputs } from './stop.ts'
+
+/** A claim that hangs delays the others by at most this long. */
+const INSPECTION_TIMEOUT_MS = minutes(15)
+/** More pods would not be faster: they share the API server and the disks of one Kubernetes node. */
+const PARALLEL_INSPECTIONS = 8
+
+interface ClaimInspection {
+  readonly name: string
+  /** Also read the replicas on the disks of a broker. */
+  readonly replicas: boolean
+}
+
+/** Calls `onFailure` when a claim cannot be read. If that throws, kdr starts no further inspection and cancels the running ones. */
+export const inspectVolumeClaims = async (
+  { reportProgress, clock, change }: Pick<WriteWorld, 'reportProgress' | 'clock' | 'change'>,
+  nodes: readonly ClaimInspection[],
+  signal: AbortSignal,
+  onFailure: (name: string, error: unknown) => void,
+): Promise<void> => {
+  const cancel = new AbortController()
+  let done = 0
+  const inspectOne = async ({ name, replicas }: ClaimInspection): Promise<void> => {
+    if (cancel.signal.aborted) return
+    reportProgress({ detail: `looking at ${name}`, measure: { done, total: nodes.length, unit: 'disks' } })
+    try {
+      await change.platform.inspect({ name, uid: null }, { replicas }, clock.deadline(INSPECTION_TIMEOUT_MS, AbortSignal.any([signal, cancel.signal])))
+    } catch (error) {
+      if (signal.aborted || cancel.signal.aborted) return
+      // The node has a pod by now, which shows the disk.
+      if (!(error instanceof KdrError && error.code === 'member-changed')) reportFailure(name, error)
+    }
+    done += 1
+  }
+  const reportFailure = (name: string, error: unknown): void => {
+    try {
+      onFailure(name, error)
+    } catch (reason) {
+      cancel.abort(reason)
+    }
+  }
+  // This waits until every pod is deleted again, also after an error.
+  await mapConcurrently(nodes, PARALLEL_INSPECTIONS, inspectOne)
+  signal.throwIfAborted()
+  cancel.signal.throwIfAborted()
+}
+
+interface InspectBrokerDisksTarget {
+  readonly members: readonly string[]
+  /** kdr also lists the replicas on them. */
+  readonly replicas: boolean
+}
+
+const INSPECTION_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions']
+
+/** A broker is down, and its node or its disk is not known. */
+const hasUninspectedDeadBroker = (now: Survey): boolean =>
+  !now.brokers.known ||
+  now.brokers.value.length === 0 ||
+  listUnmatchedBrokerNodes(now).length > 0 ||
+  now.brokers.value.some(({ id, member }) => {
+    if (getBrokerStatus(now, id).status === 'up') return false
+    const node = member.known ? findNodeByName(now, member.value) : undefined
+    return node === undefined || hasUninspectedDisks(node)
+  })
+
+/** Once one disk matters, all are read: only together do they show which broker owns which. */
+const listUninspectedBrokers = (now: Survey): readonly ClusterNode[] =>
+  now.members.known && hasUninspectedDeadBroker(now) ? now.members.value.filter((node) => node.roles.includes('broker') && hasUninspectedDisks(node)) : []
+
+/** The disk of one broker, if its start would be refused otherwise: it may have the last replica of a partition. */
+const selectLastReplicaNode =
+  ({ from }: BrokerStepInputs) =>
+  (now: Survey): readonly ClusterNode[] => {
+    const { broker } = from.value()
+    const node = findBrokerNode(now, broker)
+    return node !== undefined &&
+      hasUninspectedDisks(node) &&
+      !isAutoRestarting(node) &&
+      (checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker))
+      ? [node]
+      : []
+  }
+
+const describeDisk = (node: ClusterNode | undefined, failure: string | undefined): string => {
+  if (node === undefined) return 'not listed'
+  const [volume] = node.volumes
+  const state = volume === undefined ? 'no volume' : volume.state.known ? volume.state.value : `NOT READ (${failure ?? volume.state.why})`
+  return `${node.name}: ${state}${node.id.known ? `, broker ${node.id.value}` : ''}`
+}
+
+const needsReplicaListing = (now: Survey): boolean => {
+  const down = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => getBrokerStatus(now, id).status !== 'up')
+  return !now.partitions.known || selectDisksToList(now, down).length > 0
+}
+
+const MAX_SURVEY_RETRIES = 5
+
+/** One slow answer must not decide the diagnosis. A dry run has only one survey. */
+const surveyUntilDiagnosed = async (world: ReadWorld): Promise<Survey> => {
+  let before: Survey | null = null
+  for (let attempt = 1; ; attempt += 1) {
+    const now = await world.survey(OUTAGE_ASPECTS)
+    if (attempt > MAX_SURVEY_RETRIES || now === before || world.diagnose(now).verdict !== 'unknown') return now
+    before = now
+    await world.clock.sleep(seconds(2))
+  }
+}
+
+/** `single`: only the disk of this broker, and only if that decides about its start. If it cannot be read, the guard of the start decides. */
+export const inspectBrokerDisks = (single?: BrokerStepInputs): Step => {
+  const selectNodes = single === undefined ? listUninspectedBrokers : selectLastReplicaNode(single)
+  const failures = new Map<string, string>()
+  return act<InspectBrokerDisksTarget>({
+    id: 'look-at-disks',
+    title: 'Look at the disks of brokers that do not run',
+    why: 'No running pod shows these disks. kdr mounts each volume claim read-only, to see whose disk it is and that it has its data.',
+    effect: 'probe',
+    aspects: INSPECTION_ASPECTS,
+    budget: { expected: seconds(15), deadline: minutes(30) },
+    guards: [],
+    resolve: async (world) => {
+      const now = await (single === undefined ? surveyUntilDiagnosed(world) : world.survey())
+      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
+      const { verdict } = world.diagnose(now)
+      if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
+        return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
+      const members = selectNodes(now).map(({ name }) => name)
+      return members.length === 0 ? { nothing: 'kdr has already seen every disk that it needs' } : { target: { members, replicas: needsReplicaListing(now) } }
+    },
+    preview: ({ members }) => ({
+      sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
+      changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
+      commands: [],
+    }),
+    // A disk that cannot be read does not stop the other inspections: the guard refuses the start of its broker later.
+    act: async (world, { members, replicas }, signal) => {
+      const inspectAll = (names: readonly string[], withReplicas: boolean, failed: (name: string, error: unknown) => void) =>
+        inspectVolumeClaims(
+          world,
+          names.map((name) => ({ name, replicas: withReplicas })),
+          signal,
+          failed,
+        )
+      // A disk whose replicas cannot be listed may still say whose it is.
+      const left: string[] = replicas ? [] : [...members]
+      if (replicas) await inspectAll(members, true, (name) => left.push(name))
+      await inspectAll(left, false, (name, error) => failures.set(name, errorMessage(error)))
+      if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
+      return undefined
+    },
+    expect: (now, { members }) => projectDisksInspected(now, members),
+    done: (now, { members }) => {
+      if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
+      const left = members.filter((name) => {
+        const node = findNodeByName(now, name)
+        return node !== undefined && hasUninspectedDisks(node) && !failures.has(name)
+      })
+      const detail = members.map((name) => describeDisk(findNodeByName(now, name), failures.get(name))).join('; ')
+      return { state: left.length === 0 && (single !== undefined || failures.size < members.length) ? 'done' : 'not-started', detail }
+    },
+  })
+}

@@ -1,0 +1,68 @@
+// Finds what a cluster has lost since a survey or a backup, or compared with another cluster. It first reads more details where
+// the judgement needs them.
+import { RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
+import type { RunEvent } from '../../engine/events.ts'
+import { decodeJournalValue } from '../../engine/journal-values.ts'
+import { assessLoss, type LossAssessment } from '../../judgement/loss/assess.ts'
+import type { AssessBaseline, RestoredPartitionReport } from '../../judgement/loss/partition.ts'
+import type { SavedSurvey } from '../../model/saved-survey.ts'
+import type { KafkaReader } from '../../ports/kafka.ts'
+import { readDivergencePoints } from '../../survey/saved-survey.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+
+export interface LossAssessmentInputs {
+  readonly against: AssessBaseline
+  /** The cluster now. */
+  readonly now: SavedSurvey
+  /** The reports of restores since then, oldest first. */
+  readonly restored: readonly RestoredPartitionReport[]
+}
+
+/** Throws `no-broker-answered`. */
+export const assessLosses = async (kafka: KafkaReader, inputs: LossAssessmentInputs, signal: AbortSignal): Promise<LossAssessment> => {
+  const { against, now } = inputs
+  const traces = against.kind === 'cluster' ? new Map() : await readDivergencePoints(kafka, against.survey, now, signal)
+  return assessLoss({ ...inputs, traces })
+}
+
+/** A restore report in a journal. An older kdr wrote fewer fields. */
+interface JournalledRestoreReport extends Pick<RestoreReport, 'name'>, Partial<Pick<RestoreReport, 'backedUpAt'>> {
+  readonly partitions: readonly (Pick<RestoredPartition, 'topic' | 'partition' | 'base' | 'records'> & Partial<RestoredPartition>)[]
+}
+
+const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
+  typeof value === 'object' && value !== null && 'partitions' in value && 'notRestored' in value
+
+const toRestoredRows = (report: JournalledRestoreReport, restoredAt: Instant): readonly RestoredPartitionReport[] => {
+  const backedUpAt = parseInstant(report.backedUpAt ?? '')
+  if (Number.isNaN(backedUpAt)) return []
+  return report.partitions.flatMap(
+    ({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }): RestoredPartitionReport[] => {
+      if (topicId == null || sourceTopicId == null || through === undefined) return []
+      const end = BigInt(base) + BigInt(records)
+      return [
+        {
+          topic,
+          partition,
+          topicId,
+          sourceTopicId,
+          through: BigInt(through),
+          lacking,
+          end,
+          until: until < 0 ? null : until,
+          backup: report.name,
+          backedUpAt,
+          restoredAt,
+        },
+      ]
+    },
+  )
+}
+
+/** The restores reported in these events of a run that began at `restoredAt`. */
+export const findRestoresInEvents = (events: readonly RunEvent[], restoredAt: Instant): readonly RestoredPartitionReport[] =>
+  events.flatMap((event) => {
+    if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return []
+    const target: unknown = decodeJournalValue(event.target)
+    return isRestoreReport(target) ? toRestoredRows(target, restoredAt) : []
+  })

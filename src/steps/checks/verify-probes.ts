@@ -1,0 +1,147 @@
+// Probes of `kdr verify`: a short load test in a topic of its own, and a wrapper that makes a step report its failure.
+// A recovery stops where a probe fails. A verification reports it and goes on.
+import { act, isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import type { LoadTestResult } from '../../judgement/performance.ts'
+import { isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
+import type { SurveyedBroker } from '../../model/survey.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { formatBytes, formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { type CanaryTarget, generateCanaryTopicName } from './canary.ts'
+
+/** The test ends at whichever limit comes first. */
+export interface LoadTestLimits {
+  readonly length: Millis
+  readonly bytes: number
+}
+
+export const DEFAULT_LOAD_TEST_LIMITS: LoadTestLimits = { length: seconds(10), bytes: 256 * 1024 * 1024 }
+
+const RECORD_BYTES = 1024
+const RECORDS_PER_BATCH = 100
+const LOAD_TEST_SOURCE = 'load test'
+/** A disk must have at least this many times the test's bytes free. */
+const MIN_FREE_SPACE_FACTOR = 10
+
+/** Brokers whose disks the load could fill. */
+const listBrokersLowOnSpace = (brokers: readonly SurveyedBroker[], bytes: number): readonly number[] =>
+  brokers.flatMap(({ id, logDirs }) =>
+    logDirs.known && logDirs.value.some(({ usableBytes }) => usableBytes !== null && usableBytes < bytes * MIN_FREE_SPACE_FACTOR) ? [id] : [],
+  )
+
+/** Writes to all partitions at once, to each one batch after another. The first batch of each opens connections, and does not count. */
+const measureThroughput = async (
+  world: WriteWorld,
+  { topic, assignments }: CanaryTarget,
+  { length, bytes }: LoadTestLimits,
+  signal: AbortSignal,
+): Promise<LoadTestResult> => {
+  const { clock, change } = world
+  const value = Buffer.from(clock.randomHex(RECORD_BYTES / 2))
+  const batch = Array.from({ length: RECORDS_PER_BATCH }, () => ({ key: null, value }))
+  const send = (partition: number) => change.probe.produce({ topic, partition }, batch, signal)
+  await Promise.all(assignments.map((_, partition) => send(partition)))
+  const latencies: Millis[] = []
+  const start = clock.monotonic()
+  const isOver = () => clock.monotonic() - start >= length || latencies.length * RECORDS_PER_BATCH * RECORD_BYTES >= bytes || world.interruptSignal.aborted
+  await Promise.all(
+    assignments.map(async (_, partition) => {
+      while (!isOver()) {
+        const since = clock.monotonic()
+        await send(partition)
+        latencies.push(clock.monotonic() - since)
+        world.reportProgress({ detail: `${formatBytes(latencies.length * RECORDS_PER_BATCH * RECORD_BYTES)} written` })
+      }
+    }),
+  )
+  const took = Math.max(1, clock.monotonic() - start)
+  latencies.sort((a, b) => a - b)
+  const p99 = latencies[Math.ceil(latencies.length * 0.99) - 1] ?? 0
+  return { at: clock.now(), bytesPerSecond: Math.round((latencies.length * RECORDS_PER_BATCH * RECORD_BYTES * 1000) / took), p99: Math.round(p99 * 10) / 10 }
+}
+
+/** `onResult` gets the result, or the reason why there is none. */
+export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadTestResult>) => void): Step => {
+  let detail: string | null = null
+  return act<CanaryTarget>({
+    id: 'send-load',
+    title: 'Measure how fast the brokers store records',
+    why: 'A cluster that works may still be much slower than before.',
+    effect: 'probe',
+    aspects: [],
+    guards: [],
+    budget: { expected: limits.length, deadline: limits.length + minutes(2) },
+    resolve: async (world) => {
+      const { brokers } = await world.survey(['brokers', 'log-dirs'])
+      if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
+      const live = brokers.value.filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
+      const full = listBrokersLowOnSpace(live, limits.bytes)
+      if (full.length > 0) return { blocked: `the disk of broker ${joinTruncated(full)} has too little room for a load test` }
+      const ids = live.map(({ id }) => id)
+      if (ids.length === 0) return { unknown: 'no broker answers' }
+      const assignments = ids.map((_, first) => Array.from({ length: Math.min(3, ids.length) }, (__, next) => ids[(first + next) % ids.length] ?? -1))
+      return { target: { topic: generateCanaryTopicName(world.clock, true), assignments } }
+    },
+    preview: ({ topic, assignments }) => ({
+      sentence: `create ${topic}, write to it for ${formatDuration(limits.length)}, at most ${formatBytes(limits.bytes)}, then delete it`,
+      changes: [`${assignments.length} partitions take records of kdr; other clients share the brokers with them meanwhile`],
+      commands: [],
+    }),
+    act: async (world, target, signal) => {
+      const { probe } = world.change
+      try {
+        const replicas = target.assignments[0]?.length ?? 1
+        await probe.createTopic(target.topic, target.assignments, { 'min.insync.replicas': String(Math.min(2, replicas)) }, signal)
+        const load = await measureThroughput(world, target, limits, signal)
+        detail = `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
+        onResult(known(load, LOAD_TEST_SOURCE))
+      } catch (error) {
+        signal.throwIfAborted()
+        detail = errorMessage(error)
+        onResult(unknown(detail, LOAD_TEST_SOURCE))
+      } finally {
+        // The next canary deletes what is left.
+        await probe.deleteTopic(target.topic, signal).catch(() => undefined)
+      }
+      return undefined
+    },
+    expect: (now) => now,
+    done: () => (detail === null ? { state: 'not-started', detail: 'no record was sent' } : { state: 'done', detail }),
+  })
+}
+
+/** Why a probe could not do its work, by the id of its step. */
+export type ProbeFailures = Map<string, string>
+
+export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Step => {
+  const skip = (why: string): StepResolution<unknown> => {
+    failures.set(step.id, why)
+    return { nothing: why }
+  }
+  const tolerant = {
+    ...step,
+    resolve: async (world: ReadWorld): Promise<StepResolution<unknown>> => {
+      const found = await step.resolve(world)
+      return 'blocked' in found ? skip(found.blocked) : 'unknown' in found ? skip(found.unknown) : found
+    },
+    done: (...args: Parameters<Step['done']>) => {
+      const { detail, fatalReason = detail } = step.done(...args)
+      return { state: 'done' as const, detail: fatalReason }
+    },
+  }
+  if (!isWriteStep(step)) return tolerant as Step
+  const { act } = step
+  return {
+    ...tolerant,
+    act: async (world, target, signal) => {
+      try {
+        return await act(world, target, signal)
+      } catch (error) {
+        signal.throwIfAborted()
+        failures.set(step.id, errorMessage(error))
+        return undefined
+      }
+    },
+  } as Step
+}

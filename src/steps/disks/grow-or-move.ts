@@ -1,0 +1,213 @@
+// The other two ways to get free disk space:
+// - Grow the volume, where the platform can do that with the data on it.
+// - Once the broker runs again, move its largest replicas to other brokers. While it is down this frees nothing: at its
+//   start Kafka keeps what was moved away, under the name -stray (LogManager.loadLog).
+import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { findOverfullDisks, formatReplicaMove, isInSyncElsewhere, needsDiskSpace, planMovesOffFullDisk } from '../../judgement/plans/reassignment.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { known } from '../../model/known.ts'
+import type { NodeVolume } from '../../model/node.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import type { VolumeClaimSize } from '../../ports/platform.ts'
+import { isProjected, projectNode } from '../../survey/projection.ts'
+import { formatBytes, minutes } from '../../units.ts'
+import type { FailedBroker } from '../brokers/failed-broker.ts'
+import { moveReplicas, type ReplicaMovePlan } from '../partitions/reassign.ts'
+import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../partitions/throttle.ts'
+import {
+  type DiskMeasurement,
+  type DiskStepInputs,
+  describeFixedSizeClaims,
+  listBoundClaims,
+  listGrownClaims,
+  type RetentionAdvice,
+  rankTopicsBySize,
+  readClaimSizes,
+  readNodeDiskUsage,
+  suggestShorterRetention,
+} from './measure.ts'
+
+interface GrowVolumeTarget {
+  readonly broker: number
+  readonly member: string
+  readonly claims: readonly { readonly seen: VolumeClaimSize; readonly to: number }[]
+}
+
+const GIB = 1024 ** 3
+/** Half as large again: a full disk is then two thirds full. */
+const GROWTH_FACTOR = 1.5
+
+/** A claim that is being grown already is waited for. */
+const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number => (wanted > bytes ? wanted : Math.ceil((bytes * GROWTH_FACTOR) / GIB) * GIB)
+
+/** The claims whose free space is not known, else the fullest one. */
+const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
+  const bound = listBoundClaims(now, name)
+  const volumes = (findNodeByName(now, name)?.volumes ?? []).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
+  const usable = ({ usableBytes }: NodeVolume): number => (usableBytes.known ? usableBytes.value : -1)
+  const minUsable = Math.min(...volumes.map(usable))
+  return [...new Set(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))]
+}
+
+const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Survey => {
+  const volumes = (findNodeByName(now, member)?.volumes ?? []).map((volume) => {
+    const growth = claims.find(({ seen }) => seen.claim === volume.backing?.claim)
+    if (growth === undefined) return volume
+    const before = volume.usableBytes.known ? volume.usableBytes.value : 0
+    return { ...volume, usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'), totalBytes: known(growth.to, 'projected') }
+  })
+  return projectNode(now, member, { volumes })
+}
+
+/** An operator that restarts nodes also sets the size of their volumes, and would set the old one again. */
+const describeSizeOwner = (now: Survey, node: string): string | null => {
+  const owner = findNodeByName(now, node)?.owner
+  return owner?.known === true && owner.value?.minds === 'restart' ? `${owner.value.name} sets the size of its volumes: raise it there` : null
+}
+
+interface GrowVolumeInputs {
+  readonly from: Decision<FailedBroker>
+  readonly measured: Decision<DiskMeasurement>
+  /** The used fraction from which a disk counts as nearly full. */
+  readonly diskUsed: number
+}
+
+export const growBrokerVolume = ({ from, measured, diskUsed }: GrowVolumeInputs): Step => {
+  /** Only in this process: a resumed run reads how large the claims are. */
+  let grown = false
+  return act<GrowVolumeTarget>({
+    id: 'grow-volume',
+    title: 'Grow the volume',
+    why: 'The data stays where it is. A volume cannot be made smaller again.',
+    effect: 'change',
+    optional: true,
+    // A resumed run offers it again if the disk has filled up again.
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: minutes(2), deadline: minutes(10) },
+    guards: [unmanagedNodeGuard()],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const { broker, member } = from.value()
+      if (!needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
+      const names = selectClaimsToGrow(now, member)
+      if ((world.platform.disks?.claim ?? null) === null || names.length === 0) return { nothing: 'kdr cannot grow this disk: grow it by hand' }
+      try {
+        const claims = await readClaimSizes(world, names)
+        const done = listGrownClaims(measured.value(), claims)
+        if (done.length > 0) return { nothing: `${joinTruncated(done)} has been grown already` }
+        const fixed = describeFixedSizeClaims(claims) ?? describeSizeOwner(now, member)
+        if (fixed !== null) return { nothing: `kdr cannot grow this disk: ${fixed}` }
+        return { target: { broker, member, claims: claims.map((seen) => ({ seen, to: computeGrownSize(seen) })) } }
+      } catch (error) {
+        const hint = error instanceof KdrError && error.hint !== undefined ? ` (${error.hint})` : ''
+        return { nothing: `whether this disk can be grown was not seen: ${errorMessage(error)}${hint}` }
+      }
+    },
+    preview: ({ claims }) => ({
+      sentence: `grow ${claims.map(({ seen, to }) => `${seen.claim} from ${formatBytes(seen.bytes)} to ${formatBytes(to)}`).join(', ')}`,
+      changes: [
+        'the larger volume costs more, and stays as large',
+        ...[...new Set(claims.flatMap(({ seen }) => seen.set ?? []))].map(
+          (set) =>
+            `the template of StatefulSet ${set} keeps the old size: recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)`,
+        ),
+      ],
+      commands: claims.map(({ seen, to }) => {
+        const patch = JSON.stringify({ spec: { resources: { requests: { storage: String(to) } } } })
+        return `kubectl patch pvc ${shellQuote(seen.claim)} --patch ${shellQuote(patch)}`
+      }),
+    }),
+    act: async (world, { claims }, signal) => {
+      for (const { seen, to } of claims) await world.change.platform.diskSpace?.grow(seen, to, signal)
+      grown = true
+      return undefined
+    },
+    expect: withGrownVolumes,
+    done: (now, { broker, claims }) => {
+      const names = joinTruncated(claims.map(({ seen }) => seen.claim))
+      if (grown) return { state: 'done', detail: `${names} has been grown` }
+      return needsDiskSpace(now, broker, diskUsed)
+        ? { state: 'not-started', detail: `${names} was not seen to be grown` }
+        : { state: 'done', detail: 'the disk has room' }
+    },
+  })
+}
+
+interface LargestReplicaMoves extends ReplicaMovePlan {
+  /** Advice for a disk that stays nearly full; null: it has free space, or replicas move. */
+  readonly expiring: RetentionAdvice | null
+}
+
+const NO_MOVES = { moves: [], throttled: [], lost: [], expiring: null }
+
+const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestReplicaMoves> =>
+  decide<LargestReplicaMoves>({
+    id: 'plan-largest',
+    title: 'Plan which large replicas move to other brokers',
+    why: 'A disk that stays nearly full fills up again. Only replicas that other brokers have in sync are moved.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: minutes(1), deadline: minutes(5) },
+    resolve: async (world) => {
+      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', 'throttles'])
+      const { broker, member } = from.value()
+      if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
+      const result = await readNodeDiskUsage(world, member)
+      if ('unseen' in result || !(now.throttles.known || isProjected(now))) return { target: NO_MOVES }
+      const moves = planMovesOffFullDisk(now, broker, result.use.partitions, diskUsed)
+      if (moves.length === 0) return { target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(result.use)) } }
+      return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, [...new Set(moves.map(({ topic }) => topic))]) } }
+    },
+    preview: ({ moves }) => ({ sentence: `move ${moves.length} partitions`, changes: moves.slice(0, 50).map(formatReplicaMove), commands: [] }),
+    // The throttles can be read as soon as the broker runs.
+    expect: (now) => (now.throttles.known ? now : { ...now, throttles: known([], 'projected') }),
+    done: (_, { moves, expiring }) => ({
+      state: 'done',
+      detail:
+        moves.length > 0
+          ? joinTruncated(moves.map(formatReplicaMove), 20)
+          : expiring === null
+            ? 'nothing is moved: the disk has room, or no broker can take a replica'
+            : `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`,
+    }),
+  })
+
+/** Kafka removes a replica only when the new one is in sync. Until then another broker has to have its records. */
+const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskStepInputs): Guard<unknown> => ({
+  name: 'G1',
+  check: (now) => {
+    const names = plan.value().moves.map(formatPartition)
+    if (!now.partitions.known) return buildUnknownRefusal('G1', `the partitions were not seen: ${now.partitions.why}`, names)
+    const table = now.partitions.value
+    const { broker } = from.value()
+    const moving = new Set(names)
+    const rows = Array.from(table.rows()).filter((row) => moving.has(formatPartition(row)) && row.replicas.includes(broker))
+    const alone = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
+    return alone.length === 0
+      ? null
+      : buildRefusal('G1', 'other brokers no longer have them in sync', alone, 'wait until their replicas are in sync, then resume')
+  },
+})
+
+/** The broker is recovered without this step: a No at its gate skips it. */
+const makeOptional = (step: Step, overrides: Partial<Pick<WriteStep<unknown>, 'title' | 'why' | 'guards'>> = {}): Step =>
+  isWriteStep(step) ? { ...step, ...overrides, guards: [...step.guards, ...(overrides.guards ?? [])], optional: true } : step
+
+export const moveLargestReplicas = (inputs: DiskStepInputs): readonly Step[] => {
+  const plan = planLargestMoves(inputs)
+  return [
+    plan.step,
+    makeOptional(setReplicationThrottle(plan)),
+    makeOptional(moveReplicas(plan), {
+      title: 'Move the largest replicas to brokers with room',
+      why: 'A minute later Kafka deletes them on the disk that is nearly full.',
+      guards: [inSyncElsewhereGuard(plan, inputs)],
+    }),
+    removeReplicationThrottle(plan),
+  ]
+}

@@ -1,0 +1,281 @@
+// Elects a replica that kdr has chosen, outside the last known ISR (KIP-460: a one-time election; the topic's setting
+// stays off). Kafka has no request for that: it elects the first live replica. So kdr puts the chosen one first, and
+// restores the order afterwards.
+import { act, type Decision, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { isOutOfService } from '../../judgement/brokers/status.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
+import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
+import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { isProjected, projectElectedLeaders, projectReplicaOrders } from '../../survey/projection.ts'
+import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import { noReassignmentGuard } from './reassign.ts'
+import type { ReplicaDisks } from './replica-disks.ts'
+import { formatPartitionsCommand, formatReassignCommand } from './tool-commands.ts'
+
+interface ChosenLeader extends TopicPartition {
+  /** The same replicas with the chosen one first; null: the controller would elect it anyway. */
+  readonly reordered: readonly number[] | null
+}
+
+interface ReplicaOrder extends TopicPartition {
+  readonly replicas: readonly number[]
+}
+
+export const findPartitionRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
+  partitions.known ? partitions.value.find(at) : undefined
+
+const listReorderings = (choices: readonly ChosenLeader[]): readonly ReplicaOrder[] =>
+  choices.flatMap(({ topic, partition, reordered }) => (reordered === null ? [] : [{ topic, partition, replicas: reordered }]))
+
+const describeRefused = (refused: ReadonlyMap<string, string>): string => joinTruncated([...refused].map(([name, error]) => `${name}: ${error}`))
+
+const MAX_ORDER_POLLS = 50
+const ORDER_POLL_INTERVAL_MS: Millis = 200
+
+/**
+ * A new order of the same replicas takes effect at once, without any ISR (KIP-455; ReplicationControlManager.changePartitionReassignment,
+ * KafkaController.isReassignmentComplete).
+ */
+const reorderReplicas = async (world: WriteWorld, orders: readonly ReplicaOrder[], signal: AbortSignal): Promise<void> => {
+  const refused = await world.change.kafka.reassign(orders, signal)
+  if (refused.size > 0) throw new KdrError(`Kafka refused the new replica order of ${describeRefused(refused)}`, { code: 'not-reordered' })
+  for (let attempt = 0; attempt < MAX_ORDER_POLLS; attempt += 1) {
+    const { partitions } = await world.kafka.metadata(signal)
+    if (orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())) return
+    await world.clock.sleep(ORDER_POLL_INTERVAL_MS, signal)
+  }
+  throw new KdrError(`the replicas of ${joinTruncated(orders.map(formatPartition))} did not get their new order: kdr has elected no leader`, {
+    code: 'not-reordered',
+  })
+}
+
+/** Throws `not-reordered`, `not-elected`. */
+export const electChosenLeaders = async (world: WriteWorld, choices: readonly ChosenLeader[], signal: AbortSignal): Promise<undefined> => {
+  const orders = listReorderings(choices)
+  if (orders.length > 0) await reorderReplicas(world, orders, signal)
+  const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
+  const refused = await world.change.kafka.electLeaders('unclean', partitions, signal)
+  if (refused.size > 0) throw new KdrError(`Kafka elected no leader for ${describeRefused(refused)}`, { code: 'not-elected' })
+  return undefined
+}
+
+export const formatElectionCommands = (commands: PlatformCommands, choices: readonly ChosenLeader[]): readonly string[] => {
+  const orders = listReorderings(choices)
+  const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
+  const [only, ...others] = partitions
+  const unclean = ['--election-type', 'unclean']
+  return [
+    ...(orders.length === 0 ? [] : [formatReassignCommand(commands, orders)]),
+    only !== undefined && others.length === 0
+      ? commands.kafka('kafka-leader-election', [...unclean, '--topic', only.topic, '--partition', `${only.partition}`])
+      : formatPartitionsCommand(commands, 'kafka-leader-election', unclean, '--path-to-json-file', partitions),
+  ]
+}
+
+const hasSameReplicas = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id) => b.includes(id))
+
+const describeOrder = (order: ReplicaOrder): string => `${formatPartition(order)} to [${order.replicas.join(',')}]`
+
+/** `assigned`: the order before the election. A partition that is assigned to other brokers by now is left alone. */
+export const restoreReplicaOrder = (partitions: readonly (TopicPartition & { readonly assigned: readonly number[] })[]): Step =>
+  act<{ readonly orders: readonly ReplicaOrder[] }>({
+    id: 'restore-order',
+    title: 'Restore the replica order of the partition',
+    why: 'The first replica is the preferred leader. The order was changed only to elect the replica with the most records.',
+    effect: 'change',
+    aspects: ['partitions'],
+    budget: { expected: seconds(3), deadline: minutes(2) },
+    guards: [hasQuorumGuard(), noReassignmentGuard(({ orders }) => orders.map(formatPartition))],
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      const orders = partitions.flatMap(({ topic, partition, assigned }): ReplicaOrder[] => {
+        const order = findPartitionRow(now, { topic, partition })?.replicas ?? []
+        return hasSameReplicas(order, assigned) && order.join() !== assigned.join() ? [{ topic, partition, replicas: assigned }] : []
+      })
+      return orders.length === 0 ? { nothing: 'the replicas already have their own order' } : { target: { orders } }
+    },
+    preview: ({ orders }, commands) => ({
+      sentence: `assign ${joinTruncated(orders.map(describeOrder), 3)} again, in this order`,
+      changes: ['no data is copied or moved'],
+      commands: [formatReassignCommand(commands, orders)],
+    }),
+    act: async (world, { orders }, signal) => {
+      const refused = await world.change.kafka.reassign(orders, signal)
+      if (refused.size > 0) throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, { code: 'reassignment-refused' })
+      return undefined
+    },
+    expect: (now, { orders }) => projectReplicaOrders(now, orders),
+    done: (now, { orders }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      const left = orders.filter((order) => findPartitionRow(now, order)?.replicas.join() !== order.replicas.join())
+      if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left.map(formatPartition))} still has the order of the election` }
+      return { state: 'done', detail: `assigned ${joinTruncated(orders.map(describeOrder), 3)}` }
+    },
+  })
+
+// Before a broker starts: if Kafka would elect it although it lacks records, kdr first elects a running broker that has them all.
+// The other broker then starts as a follower and copies what it lacks.
+
+interface ProtectiveElection extends ChosenLeader {
+  readonly name: string
+  readonly leader: number
+  /** The leader epoch at the time of the judgement: a later one means that a leader was elected since. */
+  readonly leaderEpoch: number
+  readonly because: string
+  /** Acknowledged records that the new leader lacks; null: a disk that could not be read, or a folder without the topic's id, may have more. */
+  readonly lost: number | null
+}
+
+interface ProtectiveElectionsTarget {
+  readonly elections: readonly ProtectiveElection[]
+}
+
+/** The elections that keep records from being deleted when `broker` starts, and others that can be held already. */
+const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: number): readonly ProtectiveElection[] => {
+  const [facts, starting] = [disks.facts(), listCoStartedBrokers(now, broker)]
+  const rows = new Map(disks.endangered().map((at) => [formatPartition(at), findPartitionRow(now, at)]))
+  return [...rows.values()].flatMap((row): ProtectiveElection[] => {
+    if (row === undefined || (row.leader >= 0 && !isOutOfService(now, row.leader))) return []
+    const { name, copies, behind, whole, eligible, crashed, unread, missing } = compareReplicas(now, facts, row)
+    const live = listLiveReplicas(now, row)
+    const leader = live.find((id) => whole.some((copy) => copy.broker === id))
+    const harmful = behind.filter((each) => each.harmful)
+    // Kafka itself elects an eligible broker that has every record, once that is back.
+    const waits = !crashed && whole.some((copy) => eligible?.includes(copy.broker))
+    const cause = harmful.find(({ copy }) => starting.includes(copy.broker)) ?? (waits ? undefined : harmful[0])
+    if (leader === undefined || cause === undefined || (waits && eligible?.includes(leader))) return []
+    const reordered = live[0] === leader ? null : [leader, ...row.replicas.filter((id) => id !== leader)]
+    const { topic, partition, leaderEpoch } = row
+    // A folder without the right topic id may be this topic's all the same.
+    const furthestEnd = Math.max(...whole.map(({ end }) => end))
+    const isLossUnknown = unread.length > 0 || copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
+    return [{ topic, partition, name, leader, leaderEpoch, reordered, because: describeIncompleteReplica(name, cause), lost: isLossUnknown ? null : missing }]
+  })
+}
+
+/** The partitions still have no leader, and the controller would elect the chosen brokers. Cannot be forced. */
+const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
+  name: 'G2',
+  check: (now, { elections }) => {
+    for (const election of elections) {
+      const { name, leader, reordered } = election
+      const row = findPartitionRow(now, election)
+      if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [name])
+      if (row.leader >= 0)
+        return buildUnknownRefusal('G2', `broker ${row.leader} still counts as the leader`, [name], 'run this again when its registration has expired')
+      const [first] = listLiveReplicas(now, { ...row, replicas: reordered ?? row.replicas })
+      if (first !== leader) return buildRefusal('G2', `the controller would not elect broker ${leader}, which has the records`, [name], 'run this again')
+    }
+    return null
+  },
+}
+
+/** Longer than the session of a dead leader. */
+const LEADER_EXPIRY_TIMEOUT_MS = minutes(1)
+
+/** A dead leader keeps its partitions until its session has expired. */
+const resolveElections = async (
+  world: ReadWorld,
+  disks: ReplicaDisks,
+  broker: number,
+  withLoss: boolean,
+): Promise<StepResolution<ProtectiveElectionsTarget>> => {
+  const deadline = world.clock.monotonic() + LEADER_EXPIRY_TIMEOUT_MS
+  for (let last: Survey | null = null; ; await world.clock.sleep(seconds(1))) {
+    const now = await world.survey()
+    await disks.refresh(world, now, listCoStartedBrokers(now, broker))
+    const elections = planProtectiveElections(now, disks, broker).filter(({ lost }) => (lost !== 0) === withLoss)
+    const settled = now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1)
+    if (settled || isProjected(now) || now === last || world.clock.monotonic() >= deadline)
+      return elections.length === 0 ? { nothing: 'no partition needs this election now' } : { target: { elections } }
+    last = now
+  }
+}
+
+const describeLoss = ({ name, lost }: ProtectiveElection): string =>
+  lost === null
+    ? `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
+    : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. If a folder was only moved, answer no and put it back`
+
+const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
+  partitions: elections.map(({ name }) => name),
+  statement: elections.map(describeLoss),
+  challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${elections.reduce((sum, { lost }) => sum + (lost ?? 0), 0)}`,
+})
+
+const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boolean): Step =>
+  act<ProtectiveElectionsTarget>({
+    id: withLoss ? 'elect-furthest' : 'elect-whole',
+    title: withLoss ? 'Elect the replicas that have the most records, and lose the rest' : 'Elect the replicas that have every record',
+    why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
+    effect: withLoss ? 'lose-data' : 'change',
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    guards: [
+      hasQuorumGuard(),
+      stillLeaderlessGuard,
+      noReassignmentGuard(({ elections }) => elections.filter(({ reordered }) => reordered !== null).map(({ name }) => name)),
+    ],
+    ...(withLoss ? { losses: summarizeElectionLoss } : {}),
+    resolve: (world) => resolveElections(world, disks, broker, withLoss),
+    preview: ({ elections }, commands) => ({
+      sentence: `elect ${joinTruncated(
+        elections.map(({ name, leader }) => `broker ${leader} for ${name}`),
+        3,
+      )}`,
+      changes: [
+        joinTruncated(
+          elections.map(({ because }) => because),
+          5,
+        ),
+        'the other replicas copy what they lack from the new leader',
+      ],
+      commands: formatElectionCommands(commands, elections),
+    }),
+    act: (world, { elections }, signal) => electChosenLeaders(world, elections, signal),
+    expect: (now, { elections }) => projectElectedLeaders(now, elections),
+    done: (now, { elections }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      const left = elections.filter((election) => {
+        const row = findPartitionRow(now, election)
+        return row !== undefined && (row.leader < 0 || row.leaderEpoch <= election.leaderEpoch)
+      })
+      if (left.length > 0) return { state: 'not-started', detail: `no leader yet: ${joinTruncated(left.map(({ name }) => name))}` }
+      return { state: 'done', detail: joinTruncated(elections.map((election) => `broker ${findPartitionRow(now, election)?.leader} leads ${election.name}`)) }
+    },
+  })
+
+/** The elections before `broker` starts. An intact cluster has none of these steps. */
+export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): readonly RunbookPart[] => {
+  const endangered = disks.endangered()
+  return endangered.length === 0 ? [] : [electFullestReplicas(disks, broker, false), electFullestReplicas(disks, broker, true), restoreReplicaOrder(endangered)]
+}
+
+/** The same for the one broker of a run, once it has stopped and its disk can be read. */
+export const compareReplicasAndElect = ({
+  from,
+  disks,
+}: {
+  readonly from: Decision<{ readonly broker: number }>
+  readonly disks: ReplicaDisks
+}): readonly RunbookPart[] => [
+  disks.record('compare-replicas').step,
+  forEach({
+    id: 'endangered',
+    title: 'If the broker would lead without records of other replicas',
+    items: () => {
+      const broker = from.valueOrNull()?.broker
+      const parts = broker === undefined ? [] : electBeforeBrokerStart(disks, broker)
+      return parts.length === 0 ? [] : [{ key: `${broker}`, title: `broker ${broker}`, parts }]
+    },
+  }),
+]

@@ -1,0 +1,341 @@
+// Partitions without a leader. kdr judges which broker may lead each: when every broker that can start is back, and
+// again when the rest is back, so that none goes unreported.
+// Where no broker can lead without loss, the operator types the loss, and kdr elects the replica with the most records
+// (KIP-460: a one-time election; the topic's setting stays off). Then it looks for transactions that hang because of it.
+import { act, type Decision, decide, type ForEachPart, forEach, type Guard, inspect, type Step } from '../../engine/step.ts'
+import { listHangingTransactions } from '../../judgement/diagnosis/table.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
+import {
+  assessLeaderless,
+  formatRecordRange,
+  isDataProvenLost,
+  type LeaderlessVerdict,
+  listLiveReplicas,
+  type UncleanElection,
+} from '../../judgement/plans/unclean-election.ts'
+import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
+import type { OpenTransaction, Survey, SurveyAspect } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { isProjected, projectElectedLeaders } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import type { OutageSnapshot } from '../brokers/evidence.ts'
+import type { BrokerOutage } from '../brokers/outage.ts'
+import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
+import { electPreferredLeaders } from './preferred-leaders.ts'
+import { noReassignmentGuard } from './reassign.ts'
+import type { ReplicaDisks } from './replica-disks.ts'
+
+export interface LeaderlessVerdicts {
+  readonly elections: readonly UncleanElection[]
+  /** Partitions for which no broker may be elected, each with the reason. */
+  readonly stuck: readonly string[]
+}
+
+/** The facts that a judgement uses: the state when the run began, and the brokers that were given up. */
+interface LeaderlessInputs {
+  readonly snapshot: Decision<OutageSnapshot>
+  readonly outage: Decision<BrokerOutage>
+  readonly disks: ReplicaDisks
+}
+
+const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
+
+const judgePartitions = (now: Survey, { snapshot, outage, disks }: LeaderlessInputs): readonly LeaderlessVerdict[] =>
+  assessLeaderless(applyDiskEpochs(now, disks.facts()), (name) => snapshot.value().ends[name], outage.value().gone)
+
+/** A broker that has just started is asked again until it knows its partitions. */
+const surveyUntilLogsKnown = async (world: ReadWorld, inputs: LeaderlessInputs): Promise<Survey> => {
+  for (let attempt = 0; ; attempt += 1) {
+    const now = await world.survey(LEADERLESS_ASPECTS)
+    await inputs.disks.refresh(world, now, [])
+    if (attempt >= MAX_SURVEY_RETRIES || isProjected(now) || judgePartitions(now, inputs).every(({ can }) => can !== 'nobody')) return now
+    await world.clock.sleep(seconds(1))
+  }
+}
+
+const MAX_SURVEY_RETRIES = 20
+
+export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<LeaderlessVerdicts> =>
+  decide<LeaderlessVerdicts>({
+    id: 'judge-leaderless',
+    title: 'Judge every partition that still has no leader',
+    why: 'Brokers of the last known ISR lead without loss. A decision is needed only where all of them have lost their disks.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    resolve: async (world) => {
+      const now = await surveyUntilLogsKnown(world, inputs)
+      if (!now.partitions.known && isProjected(now)) return { target: { elections: [], stuck: [] } }
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      const all = judgePartitions(now, inputs)
+      return { target: { elections: all.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])), stuck: describeUnelectable(all) } }
+    },
+    preview: ({ elections, stuck }) => ({
+      sentence:
+        elections.length + stuck.length === 0
+          ? 'every partition has a leader'
+          : elections.length === 0
+            ? 'no broker may be elected'
+            : `${elections.length} partitions can get a leader only by losing records: ${joinTruncated(elections.map(({ name }) => name))}`,
+      changes: stuck.map((each) => `no broker may be elected for ${each}`),
+      commands: [],
+    }),
+    expect: (now) => now,
+    done: (_, { elections, stuck }) => {
+      const all = [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)]
+      return { state: 'done', detail: all.length === 0 ? 'every partition has a leader' : all.join('; ') }
+    },
+  })
+
+const describeUnelectable = (all: readonly LeaderlessVerdict[]): readonly string[] =>
+  all.flatMap((each) => (each.can === 'unclean' ? [] : [`${each.name}: ${each.because}`]))
+
+const describeCandidateEnd = ({ candidate }: UncleanElection): string =>
+  candidate.end === null ? 'its log end offset is read once it is back' : `log end offset ${candidate.end}`
+
+const describeUncleanElection = (election: UncleanElection): string =>
+  `${election.name}: all brokers of the last known ISR (${election.record.join(', ')}) lost their disks; broker ${election.candidate.broker} has the most records (${describeCandidateEnd(election)})`
+
+const REQUIRE_LEADER_TEXTS = {
+  'demand-led': {
+    title: 'Check that every partition has a leader',
+    why: 'This step names partitions for which no broker may be elected. All others have a leader.',
+    hint: 'bring back the named brokers with their disks, then resume; no other broker may be elected',
+  },
+  'demand-lost': {
+    title: 'Check that no partition was lost with the brokers',
+    why: 'A partition that had replicas only on lost brokers has no leader, and no replica to copy from.',
+    hint: 'bring back the broker with its disk. If the disk is lost for good, delete the topic and create it again, or restore it from a backup. Then resume',
+  },
+} as const
+
+/** Partitions without a leader that have no replica on any other broker. */
+const findPartitionsLostWith = ({ partitions }: Survey, gone: readonly number[]): ReadonlySet<string> =>
+  new Set(
+    partitions.known
+      ? [...partitions.value.rows()].filter((row) => row.leader < 0 && row.replicas.every((each) => gone.includes(each))).map(formatPartition)
+      : [],
+  )
+
+/** A run with lost partitions stops before its verification, and so before the election that follows it. */
+export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { outage }: LeaderlessInputs): Step =>
+  electPreferredLeaders({
+    id: 'elect-beside-lost',
+    title: 'Elect preferred leaders now if a partition is lost',
+    getBroker: () => null,
+    skipReason: async (world) =>
+      judged.value().stuck.length > 0 && findPartitionsLostWith(await world.survey(['partitions']), outage.value().gone).size > 0
+        ? null
+        : 'kdr elects them after the verification',
+  })
+
+/** Runs when every broker that may come back is back. The recovery does not end while a partition has no leader. */
+export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs, id: keyof typeof REQUIRE_LEADER_TEXTS): Step =>
+  inspect<{ readonly stuck: readonly string[] }>({
+    id,
+    title: REQUIRE_LEADER_TEXTS[id].title,
+    why: REQUIRE_LEADER_TEXTS[id].why,
+    effect: 'read',
+    aspects: LEADERLESS_ASPECTS,
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    resolve: async (world) => {
+      if (judged.value().stuck.length === 0) return { nothing: 'every partition has a leader' }
+      const now = await world.survey(LEADERLESS_ASPECTS)
+      if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      const lost = findPartitionsLostWith(now, inputs.outage.value().gone)
+      const all = judgePartitions(now, inputs).filter((each) => lost.has(each.can === 'unclean' ? each.election.name : each.name) === (id === 'demand-lost'))
+      const stuck = describeUnelectable(all)
+      const electable = all.flatMap((each) => (each.can === 'unclean' ? [each.election.name] : []))
+      if (stuck.length === 0 && electable.length === 0) return { nothing: 'all of them have a leader now' }
+      if (isProjected(now)) return { target: { stuck } }
+      if (stuck.length === 0)
+        return {
+          blocked: `${joinTruncated(electable)} can get a leader only by losing records: decide that in a separate run`,
+          hint: 'kdr recover multi-broker',
+        }
+      return {
+        blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
+        hint: REQUIRE_LEADER_TEXTS[id].hint,
+      }
+    },
+    preview: ({ stuck }) => ({ sentence: `these need attention first: ${joinTruncated(stuck, 3)}`, changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (now) => {
+      const left = now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader }) => leader < 0).length : null
+      return {
+        state: left === 0 ? 'done' : 'under-way',
+        detail: left === null ? 'the partitions could not be read' : `${plural(left, 'partition')} without a leader`,
+      }
+    },
+  })
+
+/** The judgement still holds: the partition has no leader, the disks of its last known ISR are gone, and the candidate is alive. Cannot be forced. */
+const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
+  name: 'G2',
+  check: (now, target) => {
+    const refuse = (because: string, instead: string) => buildRefusal('G2', because, [target.name], instead)
+    const row = findPartitionRow(now, target)
+    if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [target.name])
+    if (row.leader >= 0) return refuse('it has a leader', 'kdr diagnose')
+    const lastKnownIsr = listElectableReplicas(row)
+    if (lastKnownIsr === null) return buildUnknownRefusal('G2', 'its last known ISR could not be read', [target.name])
+    const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, inputs.outage.value().gone))
+    if (withDisk.length > 0)
+      return refuse(
+        `broker ${joinTruncated(withDisk)} may lead the partition without loss, and its disk may still exist`,
+        `start broker ${joinTruncated(withDisk)}, or, if it will never come back, name it with --gone`,
+      )
+    const live = listLiveReplicas(now, row)
+    const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
+    if (first === target.candidate.broker) return null
+    return refuse(
+      `the controller would now elect ${live[0] === undefined ? 'no broker' : `broker ${live[0]}`}, not broker ${target.candidate.broker}`,
+      'start the recovery again: kdr then judges the partition again',
+    )
+  },
+})
+
+/** Only a leader knows where an epoch ends. A follower tells only the epoch of its record with the latest timestamp. */
+const describeEpochRisk = (name: string, candidate: number, longer: readonly number[]): string => {
+  const text = `${name}: where kdr cannot read a disk, it finds the last epoch of a log by its latest timestamp. If the clocks of producers disagree, the real epoch may be later`
+  return longer.length === 0
+    ? text
+    : `${text}: broker ${joinTruncated(longer)} has a longer log, which seems to end in an earlier epoch than the log of broker ${candidate}. If that is wrong, its extra records are lost`
+}
+
+const electWithLoss = (election: () => UncleanElection, inputs: LeaderlessInputs): Step =>
+  act<UncleanElection>({
+    id: 'elect-unclean',
+    title: 'Elect a leader outside the last known ISR and lose the records it lacks',
+    why: 'Every broker that could lead without loss has lost its data. The partition has no leader until another broker is elected.',
+    effect: 'lose-data',
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    guards: [hasQuorumGuard(), stillLostGuard(inputs), noReassignmentGuard(({ name, reordered }) => (reordered === null ? [] : [name]))],
+    losses: ({ name, acknowledged, unacknowledged, candidate, record, others, longer }) => ({
+      partitions: [name],
+      statement: [
+        `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
+        ...(acknowledged.atMost === null ? [`${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`] : []),
+        ...(others.length === 0 ? [] : [describeEpochRisk(name, candidate.broker, longer)]),
+        `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
+        `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. This assumes that no replica lost unflushed records and that min.insync.replicas was never lower`,
+      ],
+      challenge: acknowledged.atMost === null ? 'unknown' : `${acknowledged.atMost}`,
+    }),
+    resolve: async (world) => {
+      const planned = election()
+      const now = await world.survey(LEADERLESS_ASPECTS)
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      await inputs.disks.refresh(world, now, [])
+      const found = judgePartitions(now, inputs).find((each) => (each.can === 'unclean' ? each.election.name : each.name) === planned.name)
+      if (found === undefined) return { nothing: `${planned.name} has a leader` }
+      if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }
+      return { target: found.election }
+    },
+    preview: (target, commands) => ({
+      sentence: `elect broker ${target.candidate.broker}, which is not in the last known ISR, as leader of ${target.name}`,
+      changes: [
+        describeUncleanElection(target),
+        ...target.others.map(({ broker, end: last }) => `broker ${broker} (log end offset ${last ?? 'not known'}) follows the new leader`),
+        ...(target.reordered === null
+          ? []
+          : [
+              `kdr first changes the replica order to [${target.reordered.join(',')}]: otherwise the controller would elect broker ${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, which has fewer records`,
+            ]),
+      ],
+      commands: formatElectionCommands(commands, [target]),
+    }),
+    act: (world, target, signal) => electChosenLeaders(world, [target], signal),
+    expect: (now, target) => projectElectedLeaders(now, [{ ...target, leader: target.candidate.broker }]),
+    done: (now, target) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      const row = findPartitionRow(now, target)
+      if (row === undefined) return { state: 'unknown', detail: `${target.name} could not be read` }
+      if (row.leader < 0 || row.leaderEpoch <= target.leaderEpoch) return { state: 'not-started', detail: `${target.name} has no leader` }
+      return { state: 'done', detail: `broker ${row.leader} leads ${target.name}; acknowledged records lost: ${formatRecordRange(target.acknowledged)}` }
+    },
+  })
+
+export const electEachWithLoss = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart =>
+  forEach({
+    id: 'lost',
+    title: 'For each partition that no broker can lead without loss',
+    items: () =>
+      (judged.valueOrNull()?.elections ?? []).map((election) => ({
+        key: election.name,
+        title: election.name,
+        parts: [electWithLoss(() => election, inputs), restoreReplicaOrder([election])],
+      })),
+  })
+
+// Finds transactions that will never end after elections that lost records. Readers with read_committed wait for them without any
+// error.
+
+interface HangingTransactionsTarget {
+  readonly hanging: readonly string[]
+  /** Why they could not be read; null: they could. */
+  readonly blind: string | null
+}
+
+const RECHECK_DELAY_MS = seconds(2)
+
+const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey(['partitions', 'transactions'])
+
+const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string => `${partition} since offset ${openSince} (producer ${producerId})`
+
+const listHanging = (now: Survey): readonly string[] =>
+  listHangingTransactions(now)
+    .filter(({ hangs }) => hangs !== 'unclear')
+    .map(describeTransaction)
+
+/** The transaction may still be running: an abort would discard its records. */
+const describeUnclearTransactions = (now: Survey): string | null => {
+  const [first, ...more] = listHangingTransactions(now).filter(({ hangs }) => hangs === 'unclear')
+  if (first === undefined) return null
+  return `kdr cannot tell whether the transaction on ${describeTransaction(first)}${more.length > 0 ? ` and ${more.length} more hang` : ' hangs'}: no coordinator reports it`
+}
+
+export const checkHangingTransactions = (): Step => {
+  let brokers: readonly number[] = []
+  return inspect<HangingTransactionsTarget>({
+    id: 'look-for-hanging',
+    title: 'Look for hanging transactions',
+    why: 'If a transaction marker is lost, read_committed readers cannot read past that transaction (KAFKA-20716).',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: minutes(1) },
+    resolve: async (world) => {
+      const first = await surveyTransactions(world)
+      brokers = first.brokers.known ? first.brokers.value.map(({ id }) => id) : []
+      if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
+      const suspects = listHanging(first)
+      if (suspects.length === 0) return { target: { hanging: [], blind: describeUnclearTransactions(first) } }
+      // Partitions and coordinators answer at the same time. A transaction that ends in between looks like a hanging one.
+      await world.clock.sleep(RECHECK_DELAY_MS)
+      const again = await surveyTransactions(world)
+      if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
+      const still = new Set(listHanging(again))
+      const hanging = suspects.filter((each) => still.has(each))
+      return { target: { hanging, blind: hanging.length > 0 ? null : describeUnclearTransactions(again) } }
+    },
+    preview: (_, commands) => ({
+      sentence: 'look for transactions that no coordinator will end',
+      changes: [],
+      commands: brokers.slice(0, 5).map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
+    }),
+    expect: (now) => now,
+    done: (_, { hanging, blind: unreadable }) => ({
+      state: 'done',
+      detail:
+        unreadable !== null
+          ? `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
+          : hanging.length === 0
+            ? 'no transaction hangs'
+            : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`,
+    }),
+  })
+}

@@ -1,0 +1,168 @@
+// Elects preferred leaders, a batch at a time. A broker writes a file to its disk for each partition that it begins to
+// lead, one after the other, and clients wait for that. All at once, thousands of partitions would have no leader that
+// answers for half a minute.
+import { act, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { joinTruncatedBy } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey, SurveyedBroker } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { formatPartitionsCommand } from './tool-commands.ts'
+
+/** Clients wait about a second for so many, where a disk needs 4 ms for each file. */
+const ELECTIONS_PER_BATCH = 250
+const POLL_INTERVAL_MS = seconds(0.2)
+/** How long kdr waits until one more partition of a batch answers. */
+const LEADER_STALL_TIMEOUT_MS = seconds(45)
+/** How long kdr waits until Metadata names the new leaders of a batch. */
+const METADATA_TIMEOUT_MS = seconds(10)
+
+/** Errors that end the wait, too: the leader answers, but too few replicas are in sync; or the topic was deleted meanwhile. */
+const ACCEPTED_ERRORS: ReadonlySet<string> = new Set(['OFFSET_NOT_AVAILABLE', 'UNKNOWN_TOPIC_OR_PARTITION'])
+
+/** The old leader answers until it learns of the election, so kdr first waits for Metadata to name the new one. This only sets the pace: it never fails. */
+const waitForLeaderMetadata = async ({ clock, kafka }: WriteWorld, elected: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+  const names = new Set(elected.map(formatPartition))
+  const topics = [...new Set(elected.map(({ topic }) => topic))]
+  for (const deadline = clock.monotonic() + METADATA_TIMEOUT_MS; names.size > 0 && clock.monotonic() < deadline; await clock.sleep(POLL_INTERVAL_MS, signal)) {
+    const seen = await kafka.partialMetadata(topics, signal).catch(() => null)
+    if (seen?.rows.some((row) => needsPreferredElection(row) && names.has(formatPartition(row))) !== true) return
+  }
+}
+
+/** Waits until every partition has a leader that answers, whichever that is: an election may have been refused. */
+const waitForLeaderResponses = async ({ clock, kafka }: WriteWorld, batch: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+  let pending = batch
+  let lastAnswerAt = clock.monotonic()
+  for (;;) {
+    const offsets = await kafka.offsets({ ask: 'high-watermark' }, pending, signal)
+    const silent = offsets.flatMap(({ offset, ...at }) => (offset.known || ACCEPTED_ERRORS.has(offset.why) ? [] : [{ ...at, why: offset.why }]))
+    const [first] = silent
+    if (first === undefined) return
+    if (silent.length < pending.length) lastAnswerAt = clock.monotonic()
+    if (clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS) {
+      const text = `${plural(silent.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ${first.why}`
+      throw new KdrError(text, { code: 'leader-silent' })
+    }
+    pending = silent
+    await clock.sleep(POLL_INTERVAL_MS, signal)
+  }
+}
+
+/** Ends when every partition has a leader that answers. Throws `leader-silent`. After the first Ctrl-C it throws the abort reason, between two batches. */
+export const electInBatches = async (world: WriteWorld, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+  const total = partitions.length
+  const report = (done: number) =>
+    world.reportProgress({ detail: `${done} of ${total} partitions have an elected leader that answers`, measure: { done, total, unit: 'leaders' } })
+  report(0)
+  for (let at = 0; at < total; at += ELECTIONS_PER_BATCH) {
+    world.interruptSignal.throwIfAborted()
+    const batch = partitions.slice(at, at + ELECTIONS_PER_BATCH)
+    const refused = await world.change.kafka.electLeaders('preferred', batch, signal)
+    const elected = batch.filter((each) => !refused.has(formatPartition(each)))
+    // After the last batch, the step itself waits for the leaders.
+    if (at + ELECTIONS_PER_BATCH < total) await waitForLeaderMetadata(world, elected, signal)
+    await waitForLeaderResponses(world, batch, signal)
+    report(at + batch.length)
+  }
+}
+
+interface PreferredElectionTarget {
+  /** null: the preferred replica of each partition. */
+  readonly broker: number | null
+  readonly partitions: readonly { readonly topic: string; readonly partition: number }[]
+}
+
+/** Brokers that clients cannot reach at their advertised address, or that kdr could not reach there: their partitions are out of reach too. */
+const listUnreachableBrokers = ({ brokers }: Survey): readonly SurveyedBroker[] =>
+  brokers.known ? brokers.value.filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised)) : []
+
+const describePreferred = (broker: number | null): string => (broker === null ? 'the preferred replicas' : `broker ${broker}`)
+const describeLeading = (broker: number | null): string => `${describePreferred(broker)} ${broker === null ? 'lead' : 'leads'}`
+
+interface PreferredElectionOptions {
+  /** The broker that gets its partitions back; null: all. */
+  readonly getBroker: () => number | null
+  /** `elect-preferred` when left out. */
+  readonly id?: 'elect-preferred' | 'elect-beside-lost'
+  readonly title?: string
+  /** Why there is no election at this point of the runbook; null: there is one. */
+  readonly skipReason?: (world: ReadWorld) => Promise<string | null>
+}
+
+/** Usually comes after the proof that the cluster serves: only then a broker gets thousands of partitions to lead. */
+export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title = 'Elect preferred leaders', skipReason }: PreferredElectionOptions): Step =>
+  act<PreferredElectionTarget>({
+    id,
+    title,
+    why: 'Other brokers carry extra load until the preferred replicas lead again. kdr elects only replicas in the ISR.',
+    effect: 'change',
+    optional: true,
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const needless = (await skipReason?.(world)) ?? null
+      if (needless !== null) return { nothing: needless }
+      const now = await world.survey()
+      const broker = getBroker()
+      // In a dry run without a live broker the leaders are not known yet, but the gate may open later.
+      if (!now.partitions.known && isProjected(now)) return { target: { broker, partitions: [] } }
+      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
+      const table = now.partitions.value
+      const unreachable = listUnreachableBrokers(now)
+      const skewed = listNonPreferredLeaders(now, broker ?? undefined)
+      const partitions = skewed.filter((each) => !unreachable.some(({ id }) => id === table.find(each)?.replicas[0]))
+      if (partitions.length > 0) return { target: { broker, partitions } }
+      const [first] = skewed.length === 0 ? [] : unreachable
+      return {
+        nothing:
+          first === undefined
+            ? `${describeLeading(broker)} every partition where that is possible`
+            : `broker ${first.id} does not answer at its advertised address ${first.endpoint}: clients could not reach the partitions it would lead`,
+      }
+    },
+    preview: ({ broker, partitions }, commands) => ({
+      sentence: `elect ${describePreferred(broker)} as leader of ${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
+      changes: [
+        ...(partitions.length === 0 ? [] : [`leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`]),
+        ...(partitions.length > ELECTIONS_PER_BATCH
+          ? [`kdr moves ${ELECTIONS_PER_BATCH} at a time; the command moves all at once, and clients wait longer`]
+          : []),
+      ],
+      commands: [
+        partitions.length === 0
+          ? commands.kafka('kafka-leader-election', ['--election-type', 'preferred', '--all-topic-partitions'])
+          : formatPartitionsCommand(
+              commands,
+              'kafka-leader-election',
+              ['--election-type', 'preferred'],
+              '--path-to-json-file',
+              partitions.map(({ topic, partition }) => ({ topic, partition })),
+            ),
+      ],
+    }),
+    act: async (world, { partitions }, signal) => {
+      await electInBatches(world, partitions, signal)
+      return undefined
+    },
+    expect: (now, { partitions }) => projectPreferredLeaders(now, partitions),
+    done: (now, { broker, partitions }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      const table = now.partitions.value
+      const left = partitions.filter((each) => {
+        const row = table.find(each)
+        return row !== undefined && needsPreferredElection(row, broker ?? undefined)
+      }).length
+      const measure = { done: partitions.length - left, total: partitions.length, unit: 'leaders' }
+      if (left === 0) return { state: 'done', detail: `${describeLeading(broker)} again`, measure }
+      // Kafka does not continue by itself: a retry elects the rest.
+      return { state: 'not-started', detail: `${left} partitions still have another leader`, measure }
+    },
+  })

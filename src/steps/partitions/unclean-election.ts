@@ -1,0 +1,132 @@
+// Switches unclean election off before brokers start. While it is on, a stale replica that starts first may be elected,
+// and records that only other replicas have are deleted (KIP-106).
+import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import type { Survey } from '../../model/survey.ts'
+import { isProjected, projectUncleanOff, projectUnknownUncleanOff } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+
+interface DisableUncleanTarget {
+  readonly topics: readonly string[]
+}
+
+const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
+
+/** In a dry run the brokers may not answer yet. */
+const CHECKED_LATER = 'kdr checks this once a broker answers'
+
+const isAnyBrokerUp = (now: Survey): boolean => now.brokers.known && now.brokers.value.some(({ id }) => getBrokerStatus(now, id).status === 'up')
+
+/** In KRaft the controllers accept the change without any broker (KIP-919), and the setting was read from them. */
+const canAlterWithoutBroker = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'kraft'
+
+const listUncleanTopics = ({ partitions }: Survey): readonly string[] =>
+  partitions.known ? partitions.value.topics.filter(({ uncleanElection }) => uncleanElection.known && uncleanElection.value).map(({ name }) => name) : []
+
+export interface UncleanElectionTopics {
+  readonly on: readonly string[]
+}
+
+/** Runs before each start: where unclean election was on at any time, a stale replica may have been elected. */
+export const recordUncleanTopics = (): Decision<UncleanElectionTopics> =>
+  decide<UncleanElectionTopics>({
+    id: 'see-unclean',
+    title: 'Check whether unclean election is on',
+    why: 'If it is on, a broker that started earlier may lead although it lacks records.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    resolve: async (world) => ({ target: { on: listUncleanTopics(await world.survey()) } }),
+    preview: (_, commands) => ({
+      sentence: 'check which topics have unclean election on',
+      changes: [],
+      commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
+    }),
+    expect: (now) => (isProjected(now) && isAnyBrokerUp(now) ? projectUnknownUncleanOff(now) : now),
+    done: (_, { on }) => ({ state: 'done', detail: on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}` }),
+  })
+
+export const disableUncleanElection = (): Step =>
+  act<DisableUncleanTarget>({
+    id: 'disable-unclean',
+    title: 'Switch unclean election off',
+    why: 'While it is on, the first broker that starts may be elected although it lacks records. The others then delete those records.',
+    effect: 'change',
+    aspects: ['partitions'],
+    // One request for each topic. If unclean election is the default of the brokers, that means every topic.
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const topics = listUncleanTopics(now)
+      if (topics.length > 0 && (isAnyBrokerUp(now) || canAlterWithoutBroker(now))) return { target: { topics } }
+      if (!isAnyBrokerUp(now)) return { nothing: 'no broker answers yet: kdr checks again before each start' }
+      if (!now.partitions.known && isProjected(now)) return { nothing: CHECKED_LATER }
+      if (!now.partitions.known) return { unknown: `kdr cannot tell whether unclean election is on: ${now.partitions.why}` }
+      const unreadable = now.partitions.value.topics.filter(({ uncleanElection }) => !uncleanElection.known).map(({ name }) => name)
+      if (unreadable.length > 0 && isProjected(now)) return { nothing: CHECKED_LATER }
+      if (unreadable.length > 0) return { unknown: `kdr cannot tell whether unclean election is on for ${joinTruncated(unreadable)}` }
+      return { nothing: `unclean election is off for all ${now.partitions.value.topics.length} topics` }
+    },
+    preview: ({ topics }, commands) => ({
+      sentence: `set ${UNCLEAN_ELECTION_KEY}=false on ${topics.length} topics: ${joinTruncated(topics)}`,
+      changes: ['unclean election stays off; to go back to the old setting, delete or change the override on each topic'],
+      commands: topics
+        .slice(0, 5)
+        .map((topic) => commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--add-config', `${UNCLEAN_ELECTION_KEY}=false`])),
+    }),
+    act: async (world, { topics }, signal) => {
+      for (const name of topics) await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
+      return undefined
+    },
+    expect: (now) => projectUncleanOff(now),
+    done: (now, { topics }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: `the topics could not be read: ${now.partitions.why}` }
+      const table = now.partitions.value
+      const left = topics.filter((name) => {
+        const unclean = table.topic(name)?.uncleanElection
+        return unclean !== undefined && (!unclean.known || unclean.value)
+      })
+      if (left.length === 0) return { state: 'done', detail: `off for ${joinTruncated(topics)}` }
+      // After a crash half-way only kdr switches the rest off, so it offers the step again.
+      return { state: 'not-started', detail: `unclean election is still on, or could not be read, for ${joinTruncated(left)}` }
+    },
+  })
+
+// Near the end, kdr names the overrides that stay on the topics: the earlier announcement is easily forgotten.
+
+interface RemainingOverridesTarget {
+  readonly topics: readonly string[]
+}
+
+/** `switched`: topics that had unclean election on before this run switched it off. */
+export const reportRemainingOverrides = (switched: () => readonly string[]): Step =>
+  inspect<RemainingOverridesTarget>({
+    id: 'name-overrides',
+    title: 'List the settings that stay changed',
+    why: 'kdr switched unclean election off for the recovery. It does not switch it on again, because unclean elections lose records.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    resolve: async (world) => {
+      const { partitions } = await world.survey()
+      const isOff = (name: string) => {
+        const unclean = partitions.known ? partitions.value.topic(name)?.uncleanElection : undefined
+        return unclean?.known === true && !unclean.value
+      }
+      const topics = [...new Set(switched())].filter(isOff)
+      return topics.length === 0 ? { nothing: 'this run left no setting changed' } : { target: { topics } }
+    },
+    preview: ({ topics }, commands) => ({
+      sentence: `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}`,
+      changes: [],
+      commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--delete-config', UNCLEAN_ELECTION_KEY])),
+    }),
+    expect: (now) => now,
+    done: (_, { topics }) => ({
+      state: 'done',
+      detail: `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
+    }),
+  })

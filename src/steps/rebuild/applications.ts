@@ -1,0 +1,328 @@
+// Stops the applications while the cluster is empty: they would create topics with wrong settings and write into the
+// restore. Afterwards kdr starts them in order, each after the previous one is healthy. An application that does not
+// come back is named in the report, and the others start without it.
+import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
+import { connectFailureRule } from '../../judgement/diagnosis/table.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { buildForcibleRefusal, buildForcibleUnknown } from '../../judgement/guards/platform.ts'
+import { getRegistryView } from '../../judgement/schema-registry.ts'
+import { known } from '../../model/known.ts'
+import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
+import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { projectApplication } from '../../survey/projection.ts'
+import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { checkRegistryServing, withInstanceServing } from '../registry/restart.ts'
+
+interface CountedApplication {
+  readonly name: string
+  readonly role: ApplicationRole
+  /** The number of instances to return to; null: not known. */
+  readonly count: number | null
+}
+
+export interface FoundApplications {
+  readonly applications: readonly CountedApplication[]
+  /** Applications that the configuration names but the platform does not have. */
+  readonly missing: readonly string[]
+}
+
+const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaApplication | undefined =>
+  applications.known ? applications.value.find((each) => each.name === name) : undefined
+
+/** The count that kdr stored when it stopped the application takes precedence. */
+const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null => held ?? (replicas > 0 ? replicas : null)
+
+const describeApplications = ({ applications, missing }: FoundApplications): string => {
+  const text = applications.map(({ name, count }) => (count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`))
+  return [
+    text.length === 0 ? 'no application was found' : joinTruncated(text, 10),
+    ...(missing.length === 0 ? [] : [`missing: ${joinTruncated(missing)}`]),
+  ].join('; ')
+}
+
+/** `order`: names in start order; empty: every application that kdr finds. */
+export const discoverApplications = (order: readonly string[]): Decision<FoundApplications> =>
+  decide<FoundApplications>({
+    id: 'find-applications',
+    title: 'Find the applications that use Kafka',
+    why: 'kdr counts their instances before it stops them, and later starts the same number again.',
+    effect: 'read',
+    aspects: ['applications'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    resolve: async (world) => {
+      const { applications } = await world.survey()
+      if (!applications.known)
+        return {
+          unknown: `the applications could not be read: ${applications.why}`,
+          hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach',
+        }
+      const all = applications.value.map((each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }))
+      const rank = ({ name }: CountedApplication) => (order.includes(name) ? order.indexOf(name) : order.length)
+      return {
+        target: {
+          applications: [...all].sort((a, b) => rank(a) - rank(b)),
+          missing: order.filter((name) => !all.some((each) => each.name === name)),
+        },
+      }
+    },
+    preview: (found) => ({ sentence: describeApplications(found), changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, found) => ({ state: 'done', detail: describeApplications(found) }),
+  })
+
+/** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
+const includeNewApplications = ({ applications }: FoundApplications, now: Survey): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
+  const created = now.applications.known
+    ? now.applications.value.filter(({ name, held }) => held !== null && applications.every((each) => each.name !== name))
+    : []
+  return [...applications, ...created]
+}
+
+export const hasApplicationRole = (found: Decision<FoundApplications>, role: ApplicationRole): boolean =>
+  found.valueOrNull()?.applications.some((each) => each.role === role) === true
+
+/** Why the records can no longer be compared with the backup; null: no application has started again. */
+export const describeStartedApplication = (now: Survey, found: Decision<FoundApplications>): string | null => {
+  const started = found.value().applications.find(({ name }) => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0)
+  return started === undefined ? null : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
+}
+
+interface StopApplicationsTarget {
+  readonly applications: readonly { readonly name: string; readonly version: string; readonly replicas: number }[]
+}
+
+/** A tool that manages the applications would scale them up again during the restore. Helm does that only at the next upgrade, so it has no pause. */
+const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
+  name: 'OWNER',
+  check: (now, { applications }) => {
+    for (const { name } of applications) {
+      const owner = findSurveyedApplication(now, name)?.owner
+      if (owner?.known === false) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
+      if (owner?.known === true && owner.value !== null && owner.value.pause !== null)
+        return buildForcibleRefusal(
+          'OWNER',
+          `${name} is managed by ${owner.value.name}, which would scale it up again`,
+          [name],
+          `pause that tool during the recovery: ${owner.value.pause}`,
+        )
+    }
+    return null
+  },
+}
+
+const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
+  if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+  const notScaled = applications.filter(({ name }) => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0).map(({ name }) => name)
+  if (notScaled.length > 0) return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
+  const running = applications.filter(({ name }) => {
+    const ready = findSurveyedApplication(now, name)?.ready
+    return ready?.known === true && ready.value > 0
+  })
+  return running.length === 0
+    ? { state: 'done', detail: `${plural(applications.length, 'application')} stopped` }
+    : { state: 'under-way', detail: `${joinTruncated(running.map(({ name }) => name))} is still stopping` }
+}
+
+/** `isRestored`: every record is back, so the applications may run. */
+export const stopApplications = (found: Decision<FoundApplications>, isRestored: () => boolean): Step =>
+  act<StopApplicationsTarget>({
+    id: 'hold-applications',
+    title: 'Stop the applications until Kafka has its data again',
+    why: 'Applications that find an empty cluster create its topics with the wrong settings, and write into topics that kdr is restoring.',
+    effect: 'stop',
+    aspects: ['applications'],
+    guards: [applicationUnmanagedGuard],
+    budget: { expected: seconds(30), deadline: minutes(10) },
+    resolve: async (world) => {
+      if (isRestored()) return { nothing: 'every record is already restored' }
+      const { applications } = await world.survey()
+      if (!applications.known) return { unknown: `the applications could not be read: ${applications.why}` }
+      const names = new Set(found.value().applications.map(({ name }) => name))
+      // Producers stop first, and the applications that others need stop last.
+      const running = applications.value.filter(({ name, replicas }) => names.has(name) && replicas > 0).reverse()
+      if (running.length === 0) return { nothing: 'no application runs' }
+      return { target: { applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })) } }
+    },
+    preview: ({ applications }) => ({
+      sentence: `scale ${joinTruncated(
+        applications.map(({ name, replicas }) => `${name} (${replicas})`),
+        10,
+      )} to 0`,
+      changes: ['they start again once the records are back, with as many instances as now'],
+      commands: [],
+    }),
+    act: async (world, { applications }, signal) => {
+      const { builder } = world.change.platform
+      for (const application of applications) await builder?.hold(application, signal)
+      return undefined
+    },
+    expect: (now, { applications }) =>
+      applications.reduce((survey, { name, replicas }) => projectApplication(survey, name, { replicas: 0, held: replicas, ready: known(0, 'projected') }), now),
+    done: checkApplicationsStopped,
+  })
+
+const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean => replicas > 0 && ready.known && ready.value >= replicas
+
+/** The health URLs of each application, by its name. */
+export type ApplicationHealthUrls = ReadonlyMap<string, readonly string[]>
+
+interface StartApplicationsTarget {
+  readonly applications: readonly { readonly name: string; readonly replicas: number }[]
+}
+
+/** The time from start to ready: a rollout that pulls images takes minutes. */
+const READY_TIMEOUT_MS: Millis = minutes(10)
+const READY_POLL_INTERVAL_MS = seconds(2)
+
+interface ApplicationRoleSpec {
+  readonly id: string
+  readonly title: string
+  readonly why: string
+  readonly aspects: readonly SurveyAspect[]
+  /** Why the service does not work yet, apart from its own instances; null: it works. */
+  readonly findProblem: (now: Survey) => string | null
+  /** The survey as it will be when the service works, apart from its own instances. */
+  readonly expect: (now: Survey) => Survey
+}
+
+const ROLE_SPECS: Readonly<Record<ApplicationRole, ApplicationRoleSpec>> = {
+  'schema-registry': {
+    id: 'start-registry',
+    title: 'Start the Schema Registry',
+    why: 'Applications and connectors need the schemas to decode records.',
+    aspects: ['members', 'registry'],
+    findProblem: (now) => {
+      const { state, detail } = checkRegistryServing(now)
+      return state === 'done' || (now.registry.known && now.registry.value === null) ? null : detail
+    },
+    expect: (now) => (getRegistryView(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withInstanceServing(after, member)), now),
+  },
+  connect: {
+    id: 'start-connect',
+    title: 'Start Kafka Connect, with every task',
+    why: 'A connector may be RUNNING while each of its tasks has failed.',
+    aspects: ['members', 'connect'],
+    findProblem: (now) => {
+      const { holds, because } = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
+      return holds === false ? null : because
+    },
+    expect: (now) => now,
+  },
+  application: {
+    id: 'start-applications',
+    title: 'Start the applications in their order',
+    why: 'Consumers start first and producers last. Each one starts when the one before it is ready.',
+    aspects: [],
+    findProblem: () => null,
+    expect: (now) => now,
+  },
+}
+
+const checkHealthUrls = async (world: WriteWorld, urls: readonly string[], signal: AbortSignal): Promise<string | null> => {
+  for (const url of urls) {
+    const status = await world.change.services.health(url, signal).catch((error: unknown) => errorMessage(error))
+    if (typeof status === 'string') return status
+    if (status < 200 || status > 299) return `${url} answers HTTP ${status}`
+  }
+  return null
+}
+
+/** Why the application is not back; null: it is. */
+export const findApplicationProblem = async (
+  world: WriteWorld,
+  name: string,
+  role: ApplicationRole,
+  healthUrls: ApplicationHealthUrls,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
+  const found = findSurveyedApplication(now, name)
+  const urls = healthUrls.get(name) ?? []
+  if (found === undefined) {
+    if (now.applications.known) return 'the platform does not have it'
+    // Some platforms show no applications. An answer at a health URL is better evidence anyway.
+    return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
+  }
+  if (found.replicas === 0) return found.held === null ? 'the number of instances it had is not known' : 'it is still stopped'
+  if (!isApplicationReady(found)) return `${found.ready.known ? found.ready.value : 'an unknown number'} of ${found.replicas} ready`
+  // Where each instance is a node of its own (processes), the service is complete only when the last one has started.
+  const waits = now.applications.known && now.applications.value.some((each) => each.role === role && each.replicas === 0 && each.held !== null)
+  return (waits ? null : ROLE_SPECS[role].findProblem(now)) ?? (await checkHealthUrls(world, urls, signal))
+}
+
+export const startApplications = (role: ApplicationRole, found: Decision<FoundApplications>, healthUrls: ApplicationHealthUrls): Step => {
+  const spec = ROLE_SPECS[role]
+  /** Applications that this process gave up. The report names them, and the others do not wait for them. */
+  const givenUp = new Set<string>()
+  const getReplicas = (now: Survey, name: string): number | null =>
+    findSurveyedApplication(now, name)?.held ?? found.value().applications.find((each) => each.name === name)?.count ?? null
+  const listStopped = (now: Survey) =>
+    includeNewApplications(found.value(), now).flatMap(({ name, role: ownRole }) => {
+      const replicas = getReplicas(now, name)
+      return ownRole === role && findSurveyedApplication(now, name)?.replicas === 0 && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
+    })
+  const startOne = async (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> => {
+    const now = await world.survey(['applications'])
+    const [application, replicas] = [findSurveyedApplication(now, name), getReplicas(now, name)]
+    if (application === undefined || replicas === null) return
+    if (application.replicas === 0) await world.change.platform.builder?.release(application, replicas, signal)
+    for (const deadline = world.clock.monotonic() + READY_TIMEOUT_MS; ; await world.clock.sleep(READY_POLL_INTERVAL_MS, signal)) {
+      const problem = await findApplicationProblem(world, name, role, healthUrls, signal)
+      if (problem === null) return
+      if (world.clock.monotonic() >= deadline) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
+      world.reportProgress({ detail: `${name}: ${problem}` })
+    }
+  }
+  return act<StartApplicationsTarget>({
+    id: spec.id,
+    title: spec.title,
+    why: spec.why,
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: ['applications'],
+    guards: [],
+    budget: { expected: minutes(2), deadline: minutes(30) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!now.applications.known) return { unknown: `the applications could not be read: ${now.applications.why}` }
+      const applications = listStopped(now)
+      return applications.length === 0 ? { nothing: 'no such application is stopped' } : { target: { applications } }
+    },
+    preview: ({ applications }) => ({
+      sentence: `start ${joinTruncated(
+        applications.map(({ name, replicas }) => `${name} (${replicas})`),
+        10,
+      )}`,
+      changes: ['each with its old number of instances'],
+      commands: [],
+    }),
+    act: async (world, { applications }, signal) => {
+      for (const [done, { name }] of applications.entries()) {
+        world.reportProgress({ detail: name, measure: { done, total: applications.length, unit: 'applications' } })
+        await startOne(world, name, signal).catch((error: unknown) => {
+          signal.throwIfAborted()
+          givenUp.add(name)
+          world.reportProgress({ detail: `${name} is not back: ${errorMessage(error)}` })
+        })
+      }
+      return undefined
+    },
+    expect: (now, { applications }) =>
+      spec.expect(
+        applications.reduce(
+          (survey, { name, replicas }) => projectApplication(survey, name, { replicas, held: null, ready: known(replicas, 'projected') }),
+          now,
+        ),
+      ),
+    done: (now, { applications }) => {
+      if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+      const left = applications.filter(({ name }) => !givenUp.has(name) && (findSurveyedApplication(now, name)?.replicas ?? 1) === 0).map(({ name }) => name)
+      if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
+      const text = givenUp.size === 0 ? '' : `; NOT BACK: ${joinTruncated([...givenUp])}`
+      return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${text}` }
+    },
+  })
+}

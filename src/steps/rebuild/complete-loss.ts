@@ -1,0 +1,270 @@
+// The steps before a cluster is rebuilt. kdr decides once whether everything is lost: while any data is left, another
+// scenario can save it. Records that are not in the backup are lost for good, and the operator accepts this before kdr
+// creates anything.
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
+import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { classifyCompleteLoss, type DeclaredLosses, describeManualRebuild, isInfrastructureTopic, listDataNodes } from '../../judgement/loss/complete-loss.ts'
+import type { ClusterContents } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { isKnownTrue, known, unknown } from '../../model/known.ts'
+import type { PlatformKind } from '../../model/node.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { formatDuration, formatInstant, hours, type Instant, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { type ChosenBackup, countUnloadedRecords, findTargetExtent, type RestoreContext } from '../restore/context.ts'
+import { type RebuiltCluster, resolveRestorePlan } from '../restore/plan.ts'
+
+interface CompleteLoss {
+  readonly how: 'lost' | 'built'
+  readonly because: string
+  /** RFC 3339: no record was written after this time. */
+  readonly before: string
+}
+
+export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'contents', 'applications', 'volumes', 'deployment']
+
+/** Nodes that have just started do not report their cluster yet. */
+const STARTUP_GRACE_MS = minutes(1)
+
+const DEPLOYMENT_HINT = 'name the files of its deployment: --deployment PATH'
+
+/** The start of the oldest node of a rebuilt cluster, which is later than the loss. Nodes that run on a lost disk may be older and do not count. */
+const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
+  const built = how === 'lost' ? [] : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => state.known && state.value === 'intact'))
+  return built.reduce((first, { startedAt }) => (startedAt.known && startedAt.value !== null ? Math.min(first, startedAt.value) : first), now.takenAt)
+}
+
+const hasStartingNodes = (now: Survey): boolean =>
+  listDataNodes(now).some(
+    ({ state, startedAt }) => state.known && state.value === 'running' && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS,
+  )
+
+/** Whether an earlier run has restored the topics of this cluster. This may read a whole backup. */
+type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
+
+const resolveCompleteLoss = async (world: ReadWorld, declared: DeclaredLosses, isRestored: PriorRestoreCheck): Promise<StepResolution<CompleteLoss>> => {
+  const deadline = world.clock.monotonic() + STARTUP_GRACE_MS
+  let before: Survey | null = null
+  for (;;) {
+    // The whole survey: if the cluster already exists, a dry run plans the restore with this same survey.
+    const now = await world.survey()
+    const judged = classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
+    // Applications stop before the cluster is built, so the deployment files must be there first.
+    if (judged.state === 'lost' && world.platform.rebuild !== null && !now.deployment.known)
+      return {
+        unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${now.deployment.why}`,
+        hint: now.deployment.hint ?? DEPLOYMENT_HINT,
+      }
+    if (judged.instead === null) return { target: { how: judged.state, because: judged.because, before: formatInstant(estimateLossTime(now, judged.state)) } }
+    // In a dry run the survey does not change, so kdr reads it only once.
+    if (now === before || !hasStartingNodes(now) || world.clock.monotonic() >= deadline) {
+      const { because, instead: hint } = judged
+      if (judged.full === true && (await isRestored(world)))
+        return {
+          target: { how: 'built', because: 'there is already a cluster with the records of the backup', before: formatInstant(estimateLossTime(now, 'built')) },
+        }
+      // A dry run has only one survey. A second one would show which cluster these nodes belong to.
+      const starting = now === before && hasStartingNodes(now)
+      if (judged.state === 'kept' && !starting) return { blocked: `not everything is lost: ${because}`, hint }
+      return { unknown: starting ? `${because}, and some nodes have only just started` : because, hint }
+    }
+    before = now
+    await world.clock.sleep(seconds(2))
+  }
+}
+
+/** Where kdr cannot build clusters: the steps for the operator. */
+const explainManualRebuild = (platform: PlatformKind, { how, because }: CompleteLoss, restore: string): StepResolution<CompleteLoss> => ({
+  blocked: `${because}, and kdr cannot rebuild clusters on this platform`,
+  hint: how === 'lost' ? describeManualRebuild(platform, restore) : `restore the backup: ${restore}`,
+})
+
+/** Names the store that this run uses, because the configuration may have another one. */
+const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string =>
+  `kdr backup restore ${shellQuote(name)} all --store ${shellQuote(store)}${cluster === '' ? '' : ` --cluster ${shellQuote(cluster)}`}`
+
+type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
+
+/** `backup` null: there is no backup to restore from. */
+export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBackupRef | null, isRestored: PriorRestoreCheck): Decision<CompleteLoss> =>
+  decide<CompleteLoss>({
+    id: 'check-loss',
+    title: 'Check that everything is really lost',
+    why: 'A volume that is only released, detached or not mounted still has its data. A new cluster next to it would never get that data back.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: hours(12) },
+    resolve: async (world) => {
+      const found = await resolveCompleteLoss(world, declared, isRestored)
+      if (!('target' in found)) return found
+      if (backup === null)
+        return {
+          blocked: `${found.target.because}, and there is no backup to restore from`,
+          hint: 'name the backup store in the configuration; kdr backup list shows the backups',
+        }
+      if (world.platform.rebuild !== null) return found
+      const { cluster } = (await world.survey()).target
+      return explainManualRebuild(world.platform.kind, found.target, formatRestoreCommand(backup, cluster))
+    },
+    preview: ({ because }, commands) => ({ sentence: because, changes: [], commands: [commands.list()] }),
+    expect: (now) => now,
+    done: (_, { because }) => ({ state: 'done', detail: because }),
+  })
+
+const parseLossTime = ({ before }: CompleteLoss): Instant => parseInstant(before)
+
+// Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster has the
+// records of the backup and no others, and it is not the cluster that was backed up.
+
+/** `sourceClusterId`: the cluster that was backed up; null: not known. The backup is read only if this is another cluster. */
+export const createPriorRestoreCheck =
+  (options: RestoreOptions, open: RestoreContext['open'], sourceClusterId: string | null) =>
+  async (world: ReadWorld): Promise<boolean> => {
+    const now = await world.survey()
+    if (sourceClusterId === null || !now.clusterId.known || now.clusterId.value === sourceClusterId || !now.contents.known) return false
+    const planned = await resolveRestorePlan(world, options, open, { getContents: ({ contents }) => contents })
+    if (!('target' in planned)) return false
+    const { topics, partitions, records } = planned.target
+    const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
+    const others = [...now.contents.value.topics.keys()].filter((name) => !isInfrastructureTopic(name) && !restored.has(name))
+    return records > 0 && others.length === 0 && partitions.every((plan) => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n)
+  }
+
+interface TopicPartitionCount {
+  readonly topic: string
+  readonly partitions: number
+}
+
+const countPartitions = (topics: readonly TopicPartitionCount[]): number => topics.reduce((sum, { partitions }) => sum + partitions, 0)
+
+interface RebuildCoverage {
+  readonly topics: readonly TopicPartitionCount[]
+  readonly records: number
+  /** The cluster already has every topic of the backup. */
+  readonly whole: boolean
+  /** Topics of the lost cluster that the backup left out on purpose. */
+  readonly leftOut: readonly string[]
+}
+
+/** The future cluster: without topics, and with as many brokers as the backup needs. */
+const EMPTY_CONTENTS: ClusterContents = {
+  brokers: Number.MAX_SAFE_INTEGER,
+  topics: new Map(),
+  complete: known(true, 'projected'),
+  defaults: unknown('no broker answers yet', 'projected'),
+}
+
+const isAnyBrokerReachable = ({ brokers }: Survey): boolean => brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable))
+
+/** A cluster that is not built yet counts as empty. */
+const REBUILT_CLUSTER: RebuiltCluster = {
+  getContents: (now) => (now.contents.known || isAnyBrokerReachable(now) ? now.contents : known(EMPTY_CONTENTS, 'projected')),
+}
+
+export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
+  decide<RebuildCoverage>({
+    id: 'check-coverage',
+    title: 'Check what the backup can restore',
+    why: 'Problems with the restore must show up before the cluster is built.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(10), deadline: hours(12) },
+    resolve: async (world) => {
+      const planned = await resolveRestorePlan(world, options, open, REBUILT_CLUSTER)
+      if (!('target' in planned)) return planned
+      const { topics, records, partitions: plans } = planned.target
+      const { archives } = await open(world, world.clock.deadline(hours(12)))
+      const backup = archives.at(-1)?.manifest
+      const now = await world.survey()
+      const whole =
+        now.contents.known &&
+        topics.every(({ was }) => was === 'there') &&
+        plans.every((plan) => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n)
+      return {
+        target: {
+          topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })),
+          records,
+          whole,
+          leftOut: backup === undefined ? [] : listTopicsLeftOutOfBackup(backup),
+        },
+      }
+    },
+    preview: ({ topics, records }) => ({
+      sentence: `restore ${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
+      changes: [],
+      commands: [],
+    }),
+    expect: (now) => now,
+    done: (_, { topics, records }) => ({ state: 'done', detail: `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}` }),
+  })
+
+interface AcceptedLossWindow {
+  /** Both in RFC 3339. */
+  readonly from: string
+  readonly to: string
+  readonly topics: readonly TopicPartitionCount[]
+  /** Topics that are not in the backup: all of their records are lost. */
+  readonly leftOut: readonly string[]
+  /** What records in an archive of the old script lack; null: it is not such an archive. */
+  readonly lossy: string | null
+}
+
+const listLostPartitions = ({ topics, leftOut }: AcceptedLossWindow): readonly string[] => [
+  ...topics.flatMap(({ topic, partitions }) => Array.from({ length: partitions }, (_, partition) => formatPartition({ topic, partition }))),
+  // The number of partitions of such a topic is not known, so partition 0 represents it.
+  ...leftOut.map((topic) => formatPartition({ topic, partition: 0 })),
+]
+
+const computeWindowLength = ({ from, to }: AcceptedLossWindow): number => Math.max(0, parseInstant(to) - parseInstant(from))
+
+interface AcceptLossInputs {
+  readonly lost: Decision<CompleteLoss>
+  readonly chosen: Decision<ChosenBackup>
+  readonly coverage: Decision<RebuildCoverage>
+  readonly toTime: number | null
+}
+
+export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: AcceptLossInputs): Step =>
+  act<AcceptedLossWindow>({
+    id: 'accept-loss',
+    title: 'Accept the loss of records written after the backup',
+    why: 'No copy of these records is left. Applications that need them must send them again.',
+    effect: 'lose-data',
+    aspects: [],
+    guards: [],
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    losses: (target) => ({
+      partitions: listLostPartitions(target),
+      allPartitions: true,
+      statement: [
+        ...(target.lossy === null ? [] : [`${chosen.value().name} is LOSSY: ${target.lossy}`]),
+        `Records written from ${target.from} to ${target.to} are lost in ${plural(countPartitions(target.topics), 'partition')}: at most ${formatDuration(computeWindowLength(target))}`,
+        ...(target.leftOut.length === 0
+          ? []
+          : [`All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ${target.leftOut.join(', ')}`]),
+      ],
+      challenge: `${Math.ceil(computeWindowLength(target) / minutes(1))} min`,
+    }),
+    resolve: async () => {
+      const saved = parseInstant(chosen.value().date)
+      const from = formatInstant(toTime === null ? saved : Math.min(saved, toTime))
+      const { topics, leftOut } = coverage.value()
+      return { target: { from, to: formatInstant(parseLossTime(lost.value())), topics, leftOut, lossy: chosen.value().lossy } }
+    },
+    preview: (target) => ({
+      sentence: `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ${formatDuration(computeWindowLength(target))} after it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,
+      changes: [],
+      commands: ['kdr backup list'],
+    }),
+    // This step only records the decision in the journal.
+    act: async () => undefined,
+    expect: (now) => now,
+    done: (_, target) => ({ state: 'done', detail: `records written after ${target.from} are lost` }),
+    lossWindow: (_, target) =>
+      target.leftOut.length === 0
+        ? known(computeWindowLength(target), `the date of ${chosen.value().name}`)
+        : unknown(`${chosen.value().name} leaves out ${plural(target.leftOut.length, 'topic')}: ${joinTruncated(target.leftOut)}`, 'backup'),
+  })

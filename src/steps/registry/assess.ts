@@ -1,0 +1,306 @@
+// The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
+// must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
+import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { type ChoiceBranch, type ChoicePart, choose, type Decision, decide, type RunbookPart, type StepResolution, UndecidedError } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import {
+  applySoftDeletes,
+  diagnoseRegistry,
+  getRegistryView,
+  listUnexpectedSchemas,
+  OTHER_REGISTRY_ADVICE,
+  subtractSchemas,
+} from '../../judgement/schema-registry.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { isKnownFalse } from '../../model/known.ts'
+import {
+  describeSchemaVersion,
+  GLOBAL_SUBJECT,
+  type RegistryView,
+  type SchemaKey,
+  type SchemaManifest,
+  toSchemaIdentity,
+  toSchemaKey,
+} from '../../model/schema-registry.ts'
+import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes, seconds } from '../../units.ts'
+import { type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
+import { retryWhileUnknown } from '../checks/retry-unknown.ts'
+
+/** A manifest that the operator named. A resumed run compares the digest. */
+export interface SchemaManifestFile {
+  readonly path: string
+  /** Lower-case hexadecimal SHA-256 of the file. */
+  readonly sha256: string
+}
+
+interface RegistryRecoveryOptions {
+  readonly schemas: SchemaManifestFile | null
+}
+
+interface RegistryIncident {
+  readonly members: readonly string[]
+  readonly because: string
+  /** Schemas that must be there at the end: those of the manifest, or those that kdr found. */
+  readonly expected: readonly SchemaKey[]
+  /** The same schemas, as far as a manifest has them. */
+  readonly safe: readonly SchemaKey[]
+  readonly raw: boolean
+  /** Versions that were soft-deleted after the manifest was written. */
+  readonly deletedSince: readonly string[]
+  /** The global mode before the run; null: not known, or IMPORT, which an interrupted import leaves. */
+  readonly mode: string | null
+}
+
+export interface RegistryDecision extends Decision<RegistryIncident> {
+  /** The cluster as this process found it; null in a resumed run. */
+  readonly before: () => Survey | null
+  readonly manifest: SchemaManifestFile | null
+}
+
+export const NO_SCHEMA_MANIFEST = 'no manifest was given: there is nothing to restore from'
+
+/** Reads the manifest again and refuses it if it has changed. Throws `file-unreadable`, `bad-manifest`. */
+export const loadSchemaManifest = async (world: ReadWorld, { path, sha256 }: SchemaManifestFile): Promise<SchemaManifest | { readonly blocked: string }> => {
+  const text = await world.files.read(path)
+  const digest = await world.files.digest(text)
+  return digest === sha256 ? parseSchemaManifest(text, path) : { blocked: `${path} has changed since this run began` }
+}
+
+const formatSubjectCommands = (now: Survey | null): readonly string[] =>
+  ((now === null ? null : getRegistryView(now))?.instances ?? []).map(({ url }) => `curl ${shellQuote(`${url}/subjects`)}`)
+
+const uniteSchemaKeys = (lists: readonly (readonly SchemaKey[])[]): readonly SchemaKey[] => [
+  ...new Map(lists.flat().map((key): [string, SchemaKey] => [toSchemaIdentity(key), key])).values(),
+]
+
+const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
+  uniteSchemaKeys([...(view.stored.known ? [view.stored.value.keys] : []), ...view.instances.flatMap(({ held }) => (held.known ? [held.value] : []))])
+
+/** Schemas of the manifest that the topic or an instance lacks, as far as they could be read. */
+const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
+  const stored = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
+  return uniteSchemaKeys([stored, ...view.instances.flatMap(({ held }) => (held.known ? [subtractSchemas(expected, held.value)] : []))])
+}
+
+const findOriginalMode = ({ instances }: RegistryView): string | null =>
+  instances.flatMap(({ mode }) => (mode.known && mode.value !== 'IMPORT' ? [mode.value] : []))[0] ?? null
+
+/** An import of an unfinished run left the registry in mode IMPORT: no client can register a schema. */
+const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(({ mode }) => mode.known && mode.value === 'IMPORT')
+
+/** Kafka itself needs a recovery first, by its own scenario. */
+const blockIfKafkaFails = (diagnosis: Diagnosis): StepResolution<RegistryIncident> | null => {
+  const { verdict, because, next } = diagnosis
+  if (!isKafkaFailing(diagnosis)) return null
+  return { blocked: `recover Kafka first (${verdict}): ${because}`, hint: next.length === 0 ? 'kdr diagnose' : `kdr ${next.join(' ')}` }
+}
+
+const resolveRegistryIncident = async (world: ReadWorld, now: Survey, options: RegistryRecoveryOptions): Promise<StepResolution<RegistryIncident>> => {
+  const kafka = blockIfKafkaFails(world.diagnose(now))
+  if (kafka !== null) return kafka
+  if (!now.registry.known) return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: 'kdr doctor' }
+  const view = getRegistryView(now)
+  if (view === null)
+    return { blocked: 'no schema registry found, neither on the platform nor in the configuration', hint: 'set schemaRegistry.urls of the cluster' }
+  if (view.standalone === true) return { blocked: 'kdr can recover only the Schema Registry of Confluent', hint: OTHER_REGISTRY_ADVICE }
+  const manifest = options.schemas === null ? null : await loadSchemaManifest(world, options.schemas)
+  if (manifest !== null && 'blocked' in manifest) return manifest
+  const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []
+  const safe = view.stored.known ? applySoftDeletes(manifestKeys, view.stored.value.keys) : manifestKeys
+  const onlyInMemory = view.stored.known ? subtractSchemas(listExistingSchemas(view), [...view.stored.value.keys, ...safe]) : []
+  if (onlyInMemory.length > 0)
+    return {
+      blocked: `${onlyInMemory.length} schemas exist only in the memory of an instance, not in ${view.topic}: ${joinTruncated(onlyInMemory.map(describeSchemaVersion), 3)}; a restart would lose them`,
+      hint: 'kdr schemas export <file>, then run this again with --schemas <file>',
+    }
+  const row = diagnoseRegistry(now)
+  const missing = listMissingSchemas(view, safe)
+  const importing = manifest !== null && isLeftInImportMode(view)
+  if (row.holds === false && missing.length === 0 && !importing) {
+    if (manifest !== null) return { blocked: `the schema registry works: ${row.because}, and it has every schema of the manifest; there is nothing to recover` }
+    return {
+      blocked: `the schema registry works: ${row.because}; without a manifest, kdr finds nothing to recover`,
+      hint: 'to check for lost schemas, run this again with --schemas <file>, a manifest that kdr schemas export wrote',
+    }
+  }
+  if (row.holds === null && missing.length === 0)
+    return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: 'try again in a few seconds' }
+  const lost =
+    missing.length > 0
+      ? `${missing.length} schemas of the manifest are missing (${joinTruncated(missing.map(describeSchemaVersion), 3)})`
+      : 'the registry was left in mode IMPORT'
+  const because = row.holds === true ? row.because : lost
+  const members = view.instances.flatMap(({ member }) => member ?? [])
+  return {
+    target: {
+      members,
+      because,
+      expected: manifest === null ? listExistingSchemas(view) : safe,
+      safe,
+      raw: manifest?.raw != null,
+      deletedSince: subtractSchemas(safe, manifestKeys).map(describeSchemaVersion),
+      mode: findOriginalMode(view),
+    },
+  }
+}
+
+export const identifyRegistryFailure = (options: RegistryRecoveryOptions): RegistryDecision => {
+  let before: Survey | null = null
+  const decision = decide<RegistryIncident>({
+    id: 'check-registry',
+    title: 'Check the Schema Registry',
+    why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: minutes(3) },
+    resolve: (world) =>
+      retryWhileUnknown(world, (now) => {
+        before = now
+        return resolveRegistryIncident(world, now, options)
+      }),
+    preview: ({ members, because }, commands) => ({
+      sentence: `the registry of ${members.join(', ')}: ${because}`,
+      changes: [],
+      commands: [commands.list(), ...formatSubjectCommands(before), commands.kafka('kafka-consumer-groups', ['--describe', '--group', 'schema-registry'])],
+    }),
+    expect: (now) => now,
+    done: (_, { because, expected }) => ({ state: 'done', detail: `${because}; ${expected.length} schemas must be there at the end` }),
+  })
+  return { ...decision, before: () => before, manifest: options.schemas }
+}
+
+/** null: a refusal in the dry run has prevented this decision. */
+export const getDecisionOrNull = <T>(decision: Pick<Decision<T>, 'value'>): T | null => {
+  try {
+    return decision.value()
+  } catch (error) {
+    if (error instanceof UndecidedError) return null
+    throw error
+  }
+}
+
+// Saves evidence before kdr touches a registry: logs, the survey, and the schemas that each instance has in memory, which a restart
+// deletes.
+
+export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<SavedEvidence> =>
+  decide<SavedEvidence>({
+    id: 'capture-registry',
+    title: 'Capture evidence',
+    why: 'A restart overwrites the logs and the schemas that each instance has in memory. kdr saves both first.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    resolve: async (world) => ({ target: await saveNodeEvidence(world, value().members) }),
+    preview: (_, commands) => ({
+      sentence: 'save logs and schemas in the folder of the run',
+      changes: [],
+      commands: value().members.map((node) => commands.logs(node)),
+    }),
+    expect: (now) => now,
+    done: (_, { files, missing }) => ({
+      state: 'done',
+      detail: `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
+    }),
+  })
+
+// Finds out whether schemas are lost, and how to restore them. A schema is lost if the manifest has it, but neither `_schemas` nor any
+// instance does. Schemas that could not be read do not count as lost.
+
+export interface SchemaLoss {
+  readonly how: 'none' | 'replay' | 'import'
+  readonly lost: number
+  readonly because: string
+}
+
+const noSchemaLoss = (because: string): StepResolution<SchemaLoss> => ({ target: { how: 'none', lost: 0, because } })
+
+/** Versions of `missing` that an instance still serves. */
+const filterStillInMemory = (now: Survey, missing: readonly SchemaKey[]): readonly SchemaKey[] => {
+  const held = (getRegistryView(now)?.instances ?? []).flatMap((instance) => (instance.held.known ? [instance.held.value] : []))
+  return missing.filter((key) => held.some((keys) => subtractSchemas([key], keys).length === 0))
+}
+
+/** The number of schemas that prevent mode IMPORT; 0 if an interrupted import has left the registry in that mode. */
+const countImportBlockers = ({ instances, stored }: RegistryView): number => {
+  if (!stored.known) return 0
+  const importing = stored.value.modes[GLOBAL_SUBJECT] === 'IMPORT' || instances.some(({ mode }) => mode.known && mode.value === 'IMPORT')
+  return importing ? 0 : stored.value.keys.length
+}
+
+const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolution<SchemaLoss> => {
+  const { safe, expected, raw, deletedSince } = value()
+  const view = getRegistryView(now)
+  if (view === null) return { unknown: 'the registry could not be read' }
+  if (!view.stored.known) return { unknown: `the schemas in ${view.topic} could not be read: ${view.stored.why}` }
+  const missing = subtractSchemas(expected, view.stored.value.keys)
+  if (missing.length === 0 && safe.length > 0 && isLeftInImportMode(view))
+    return { target: { how: 'import', lost: 0, because: `${view.topic} has all ${expected.length} schemas, but the registry was left in mode IMPORT` } }
+  if (missing.length === 0) return noSchemaLoss(`${view.topic} has all ${expected.length} expected schemas`)
+  const names = joinTruncated(missing.map(describeSchemaVersion), 3)
+  if (safe.length === 0)
+    return {
+      blocked: `${missing.length} schemas are not in ${view.topic}: ${names}; without a manifest kdr cannot restore them`,
+      hint: 'if an instance still has them in its memory, run kdr schemas export <file>, then run this again with --schemas <file>',
+    }
+  // An instance that does not answer has no schemas that could still be saved.
+  const unreadable = view.instances.find(({ held, reads }) => !held.known && !isKnownFalse(reads))
+  if (unreadable !== undefined && !unreadable.held.known) return { unknown: `the schemas of ${unreadable.url} could not be read: ${unreadable.held.why}` }
+  const alive = filterStillInMemory(now, missing)
+  const foreign = listUnexpectedSchemas(safe, view.stored.value.keys)
+  if (foreign.length > 0)
+    return {
+      blocked: `${missing.length} schemas are lost (${names}), but the registry is not empty: it has ${foreign.length} schemas that are not in the manifest (${joinTruncated(foreign.map(describeSchemaVersion), 3)})`,
+      hint: 'a registry that is not empty refuses mode IMPORT (42205), and kdr never forces it: compare the registry with the manifest by hand',
+    }
+  // A platform that restarts pods at once keeps the registries running, so kdr cannot write the topic while they are stopped.
+  const stoppable = now.members.known && now.members.value.every(({ roles, revives }) => !roles.includes('schema-registry') || revives !== 'always')
+  const how = raw && stoppable ? 'replay' : 'import'
+  if (how === 'replay' && deletedSince.length > 0)
+    return {
+      blocked: `${missing.length} schemas are lost (${names}), and the manifest is older than the soft deletion of ${joinTruncated(deletedSince, 3)}: its records would undo that deletion`,
+      hint: 'use a manifest from after the deletion, or restore the lost schemas by hand',
+    }
+  if (how === 'import') {
+    const occupied = countImportBlockers(view)
+    if (occupied > 0)
+      return {
+        blocked: `${missing.length} schemas are lost (${names}), but ${occupied} are still there, and only an empty registry accepts an import`,
+        hint: `the registry refuses mode IMPORT (42205), and kdr never forces it: ${stoppable ? 'use a manifest that also has the records of the topic, which kdr can write again' : 'compare the registry with the manifest by hand'}`,
+      }
+  }
+  const where = alive.length === 0 ? 'from every instance and' : `(an instance still has ${alive.length} of them in its memory)`
+  return { target: { how, lost: missing.length, because: `${missing.length} of ${safe.length} schemas are lost ${where} from ${view.topic}: ${names}` } }
+}
+
+export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss> =>
+  decide<SchemaLoss>({
+    id: 'prove-loss',
+    title: 'Check whether schemas are lost',
+    why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
+    effect: 'read',
+    aspects: ['members', 'registry', 'schemas'],
+    budget: { expected: seconds(3), deadline: minutes(3) },
+    resolve: async (world) => resolveSchemaLoss(await world.survey(), incident),
+    preview: ({ because }) => ({ sentence: because, changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, { because }) => ({ state: 'done', detail: because }),
+  })
+
+const buildBranch = (id: SchemaLoss['how'], when: string, ...parts: readonly RunbookPart[]): ChoiceBranch => ({ id, when, parts })
+
+export const chooseSchemaRestore = (loss: Decision<SchemaLoss>, parts: Readonly<Record<SchemaLoss['how'], readonly RunbookPart[]>>): ChoicePart =>
+  choose({
+    id: 'restore',
+    title: 'Bring back every instance and lost schemas',
+    pick: () => {
+      const found = getDecisionOrNull(loss)
+      return found === null ? { unknown: 'kdr has not decided yet whether schemas are lost' } : { branch: found.how, because: found.because }
+    },
+    branches: [
+      buildBranch('none', 'no schema is lost (a restart is enough)', ...parts.none),
+      buildBranch('replay', 'the manifest has the records of the topic, and the registries can be stopped', ...parts.replay),
+      buildBranch('import', 'the manifest has schemas only, or the platform restarts every stopped registry', ...parts.import),
+    ],
+  })

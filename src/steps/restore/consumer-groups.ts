@@ -1,0 +1,291 @@
+// Restores the offsets of consumer groups, so that each continues at its next unread record. kdr reports a group that
+// is running, or that has read further since the backup, and does not change it.
+import type { GroupBackup } from '../../backup/format/manifest.ts'
+import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
+import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { type GroupContents, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { known } from '../../model/known.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { GroupOffset } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { projectAccessAndGroups } from '../../survey/projection.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { emptyStoredPartition, indexStoredPartitions, openChosenChain, type RestoreContext, restoresData } from './context.ts'
+
+export interface GroupRestorePlan {
+  readonly groups: readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
+  readonly notRestored: readonly NotRestoredItem[]
+  /** Groups that kdr left unchanged and that are behind their offset in the backup. */
+  readonly behind: readonly string[]
+}
+
+/** Offsets whose next records have expired, with the offset before those records. */
+type ExpiredGroupOffsets = ReadonlyMap<GroupOffset, bigint>
+
+const PARALLEL_TRANSLATIONS = 4
+/** Each commit waits until the followers have it. */
+const PARALLEL_COMMITS = 16
+const INACTIVE_GROUP_STATES: ReadonlySet<string> = new Set(['Empty', 'Dead'])
+
+interface GroupConflict {
+  readonly why: string
+  /** The group is behind its offset in the backup. */
+  readonly behind: boolean
+}
+
+const STOP_CONSUMERS_HINT = 'stop its consumers and run the same restore again'
+
+/** Why kdr does not change this group; null: it may. */
+const findGroupConflict = (
+  existing: GroupContents | undefined,
+  planned: readonly GroupOffset[],
+  expired: ExpiredGroupOffsets,
+  recreated: ReadonlySet<string>,
+): GroupConflict | null => {
+  if (existing === undefined) return null
+  const committedOffset = (offset: GroupOffset) => existing.offsets.get(offset)?.offset
+  const misplaced = planned.filter((offset) => committedOffset(offset) !== offset.offset)
+  if (misplaced.length === 0) return null
+  // Offsets for a topic that this run recreated belong to the old topic.
+  const further = (offset: GroupOffset) => !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
+  const behind = misplaced.some((offset) => !further(offset))
+  const [first] = misplaced
+  if (!INACTIVE_GROUP_STATES.has(existing.state)) {
+    const where =
+      first === undefined
+        ? ''
+        : `; for ${formatPartition(first)} it has ${committedOffset(first) === undefined ? 'no offset' : `offset ${committedOffset(first)}`}, the backup ${first.offset}`
+    return {
+      why: `it is ${existing.state}: Kafka accepts new offsets only for a group without running consumers${where}${behind ? `: ${STOP_CONSUMERS_HINT}` : ''}`,
+      behind,
+    }
+  }
+  const other = misplaced.find(
+    (offset) => committedOffset(offset) !== undefined && committedOffset(offset) !== expired.get(offset) && !recreated.has(offset.topic),
+  )
+  if (other === undefined) return null
+  const why = `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, the backup has ${other.offset}`
+  return { why: behind ? `${why}: if the backup is right, set the offset with kafka-consumer-groups --reset-offsets` : why, behind }
+}
+
+const describeExpiredRange = (group: string, at: GroupOffset, expired: ExpiredGroupOffsets): readonly NotRestoredItem[] => {
+  const firstExpired = expired.get(at)
+  if (firstExpired === undefined) return []
+  return [
+    {
+      what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`,
+      why: `these records have expired since: the group continues at ${at.offset}`,
+    },
+  ]
+}
+
+const resolveGroupPlan = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<StepResolution<GroupRestorePlan>> => {
+  if (!restoresData(restore) || !restore.options.groups) return { target: { groups: [], notRestored: [], behind: [] } }
+  const now = await world.survey(['rights'])
+  const existing = now.rights.known ? now.rights.value.groups : now.rights
+  if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
+  const { archives } = await openChosenChain(restore, world, signal)
+  const newest = archives.at(-1)
+  if (newest === undefined) return { blocked: 'the chain is empty' }
+  const metadata = await newest.metadata(signal)
+  // A backup of selected topics may contain groups without offsets in those topics.
+  const lost = restore.options.topics.length === 0 ? findGroupsWithoutOffsets(newest.manifest, metadata) : []
+  const { topics, partitions } = restore.plan.value()
+  const stored = indexStoredPartitions(
+    { archives },
+    topics.map(({ topic }) => topic),
+  )
+  const plans = new PartitionMap(partitions.map((plan) => [plan, plan]))
+  const expired = new Map<GroupOffset, bigint>()
+  const translateOffsets = ({ offsets }: GroupBackup) =>
+    mapConcurrently(
+      offsets.filter((position) => plans.get(position) !== undefined),
+      PARALLEL_TRANSLATIONS,
+      async (position): Promise<GroupOffset> => {
+        const plan = plans.get(position)
+        if (plan === undefined) throw new Error('no plan for this partition')
+        const held = stored.get(position) ?? emptyStoredPartition(position.topic, position.partition)
+        const { offset, behind } = await translateGroupOffset(plan, held, newest, position, restore.options.toTime, signal)
+        const committed = { topic: plan.target, partition: plan.partition, offset, leaderEpoch: -1, metadata: position.metadata }
+        if (behind !== null) expired.set(committed, behind)
+        return committed
+      },
+    )
+  const recreated = new Set(topics.filter(({ was }) => was !== 'there').map(({ target }) => target))
+  const restored: GroupRestorePlan['groups'][number][] = []
+  const notRestored: NotRestoredItem[] = lost.map((group) => ({ what: `group ${group}`, why: 'the backup lists the group without an offset' }))
+  const behind: string[] = [...lost]
+  for (const group of metadata.groups) {
+    if (group.protocolType === SHARE_GROUP_PROTOCOL)
+      notRestored.push({
+        what: `group ${group.group}`,
+        why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end',
+      })
+    const offsets = await translateOffsets(group)
+    if (offsets.length === 0) continue
+    const held = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
+    if (held !== null) {
+      notRestored.push({ what: `group ${group.group}`, why: held.why })
+      if (held.behind) behind.push(group.group)
+      continue
+    }
+    restored.push({ group: group.group, offsets })
+    notRestored.push(...offsets.flatMap((offset) => describeExpiredRange(group.group, offset, expired)))
+  }
+  return { target: { groups: restored, notRestored, behind } }
+}
+
+export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRestorePlan> =>
+  decide<GroupRestorePlan>({
+    id: 'map-groups',
+    title: 'Find the offset where each consumer group continues',
+    why: 'Each group continues at its next unread record, even if that record has a new offset.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(10), deadline: hours(12) },
+    resolve: async (world) => resolveGroupPlan(restore, world, world.clock.deadline(hours(12))),
+    preview: ({ groups }, commands) => ({
+      sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
+      changes: [],
+      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
+    }),
+    expect: (now) => now,
+    done: (_, { groups, notRestored }) => ({
+      state: 'done',
+      detail: `${plural(groups.length, 'group')}${
+        notRestored.length === 0
+          ? ''
+          : `; differs from the backup: ${joinTruncated(
+              notRestored.map(({ what, why }) => `${what}, ${why}`),
+              3,
+            )}`
+      }`,
+    }),
+  })
+
+interface CommitGroupsTarget {
+  readonly groups: readonly string[]
+}
+
+const listUncommittedGroups = (now: Survey, { groups }: GroupRestorePlan): readonly string[] | null => {
+  const existing = now.rights.known ? now.rights.value.groups : now.rights
+  if (!existing.known) return null
+  const lacks = ({ group, offsets }: GroupRestorePlan['groups'][number]) =>
+    offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
+  return groups.filter(lacks).map(({ group }) => group)
+}
+
+const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly string[]): GroupRestorePlan['groups'] => {
+  const selected = new Set(names)
+  return groups.filter(({ group }) => selected.has(group))
+}
+
+const GROUPS_UNREADABLE = 'consumer groups could not be read'
+
+export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step =>
+  act<CommitGroupsTarget>({
+    id: 'commit-groups',
+    title: 'Commit the offsets of the consumer groups',
+    why: 'Consumers then continue where they stopped. kdr also commits the metadata that Kafka Streams stores with an offset.',
+    effect: 'change',
+    aspects: ['rights'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(30) },
+    resolve: async (world) => {
+      if (groupPlan.value().groups.length === 0) return { nothing: 'no groups to restore' }
+      const missing = listUncommittedGroups(await world.survey(['rights']), groupPlan.value())
+      if (missing === null) return { unknown: GROUPS_UNREADABLE }
+      return missing.length === 0 ? { nothing: 'every group already has its offsets' } : { target: { groups: missing } }
+    },
+    preview: ({ groups }, commands) => ({
+      sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
+      changes: ['their consumers continue at the next unread record'],
+      commands: selectPlannedGroups(groupPlan.value(), groups)
+        .slice(0, 5)
+        .map((each) => formatResetOffsetsCommand(commands, each)),
+    }),
+    act: async (world, { groups }, signal) => {
+      await mapConcurrently(selectPlannedGroups(groupPlan.value(), groups), PARALLEL_COMMITS, ({ group, offsets }) =>
+        world.change.restore.commitOffsets(group, offsets, signal),
+      )
+      return undefined
+    },
+    expect: (now) =>
+      projectAccessAndGroups(now, (rights) => {
+        if (!rights.groups.known) return rights
+        const all = new Map(rights.groups.value)
+        for (const { group, offsets } of groupPlan.value().groups) {
+          const before = all.get(group)
+          const laid = new PartitionMap(before?.offsets)
+          for (const offset of offsets) laid.set(offset, { offset: offset.offset, metadata: offset.metadata })
+          all.set(group, { state: before?.state ?? 'Empty', offsets: laid })
+        }
+        return { ...rights, groups: known(all, 'projected') }
+      }),
+    done: (now) => {
+      const missing = listUncommittedGroups(now, groupPlan.value())
+      if (missing === null) return { state: 'unknown', detail: GROUPS_UNREADABLE }
+      return missing.length === 0
+        ? { state: 'done', detail: `${plural(groupPlan.value().groups.length, 'group')} at the next unread record` }
+        : { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }
+    },
+  })
+
+// Consumer groups with an offset beyond the log end offset would skip all new records up to that offset, without an error.
+// Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the offset where it reads.
+
+interface RepairOffsetsTarget {
+  readonly groups: readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
+}
+
+const findGroupsBeyondLogEnd = (now: Survey): RepairOffsetsTarget['groups'] | null => {
+  const groups = now.rights.known ? now.rights.value.groups : now.rights
+  if (!groups.known || !now.contents.known) return null
+  const contents = now.contents.value
+  return [...groups.value].flatMap(([group, { state, offsets }]) => {
+    const wrong = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
+      const extent = contents.topics.get(at.topic)?.partitions[at.partition]
+      return extent?.known !== true || offset <= extent.value.end ? [] : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
+    })
+    return wrong.length === 0 || !INACTIVE_GROUP_STATES.has(state) ? [] : [{ group, offsets: wrong }]
+  })
+}
+
+export const repairGroupOffsets = (): Step =>
+  act<RepairOffsetsTarget>({
+    id: 'repair-offsets',
+    title: 'Reset consumer groups that are beyond the log end offset',
+    why: 'They would skip every new record up to their old offset, without an error.',
+    effect: 'change',
+    aspects: ['contents', 'rights'],
+    guards: [],
+    budget: { expected: seconds(10), deadline: minutes(10) },
+    resolve: async (world) => {
+      const groups = findGroupsBeyondLogEnd(await world.survey())
+      if (groups === null) return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: 'kdr doctor' }
+      return groups.length === 0 ? { nothing: 'no group is beyond a log end offset' } : { target: { groups } }
+    },
+    preview: ({ groups }, commands) => ({
+      sentence: `reset ${plural(groups.length, 'group')} to the log end offset: ${joinTruncated(groups.map(({ group }) => group))}`,
+      changes: ['they continue with the next new record'],
+      commands: groups.slice(0, 5).map((each) => formatResetOffsetsCommand(commands, each)),
+    }),
+    act: async (world, { groups }, signal) => {
+      for (const { group, offsets } of groups) await world.change.restore.commitOffsets(group, offsets, signal)
+      return undefined
+    },
+    expect: (now) => now,
+    done: (now) => {
+      const left = findGroupsBeyondLogEnd(now)
+      if (left === null) return { state: 'unknown', detail: 'the offsets of consumer groups could not be read' }
+      return left.length === 0
+        ? { state: 'done', detail: 'no group is beyond a log end offset' }
+        : { state: 'not-started', detail: `${joinTruncated(left.map(({ group }) => group))} is still beyond a log end offset` }
+    },
+  })

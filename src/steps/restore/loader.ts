@@ -1,0 +1,238 @@
+// Loads records into a list of partitions, for a single kdr, a coordinator or a worker. The target cluster is the
+// checkpoint: kdr waits until the followers have caught up, reads how far each partition is, compares the last records
+// and continues there.
+import { estimateFeedMemory, openPartitionFeed } from '../../backup/restore/batch-feed.ts'
+import { readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
+import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import type { PartitionToLoad } from '../../backup/restore/sender.ts'
+import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import { splitIntoShards } from '../../backup/shards/balance.ts'
+import { KdrError } from '../../errors.ts'
+import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import type { WritePorts, WriteWorld } from '../../ports/world.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
+import {
+  computeCompareConcurrency,
+  countUnloadedRecords,
+  emptyStoredPartition,
+  findTargetExtent,
+  formatTargetPartition,
+  getPlannedEndOffset,
+  toTargetPartition,
+} from './context.ts'
+
+export const LOAD_STEP_TIMEOUT_MS = hours(24 * 7)
+
+const WAIT_REPORT_INTERVAL_MS = seconds(15)
+
+/** The part of the world that loading needs. A worker has no more than this. */
+export type LoadWorld = Pick<WriteWorld, 'clock' | 'kafka' | 'backup' | 'survey' | 'reportProgress' | 'interruptSignal'> & {
+  readonly change: Pick<WritePorts, 'restore'>
+}
+
+interface LoadProgressSpec {
+  readonly total: number
+  readonly unit: string
+  /** A progress note about the other shards. */
+  readonly others?: (() => string | null) | undefined
+}
+
+/** Reports progress with every answer, and at once when kdr has to wait. */
+const createLoadReporter = (world: LoadWorld, { total, unit, others }: LoadProgressSpec) => {
+  let waitingFor: string | null = null
+  let reportedAt = 0
+  let done = 0
+  let bytes = 0
+  const since = world.clock.monotonic()
+  return {
+    progress: (records: number, sent: number) => {
+      done += records
+      bytes += sent
+      const took = Math.max(1, world.clock.monotonic() - since) / 1000
+      const more = [waitingFor === null ? null : `waiting for ${waitingFor}`, others?.() ?? null].flatMap((text) => (text === null ? [] : [`, ${text}`]))
+      world.reportProgress({ detail: `${formatBytes(bytes / took)}/s${more.join('')}`, measure: { done, total, unit } })
+    },
+    waiting: (text: string | null) => {
+      const now = world.clock.monotonic()
+      if (text === null || (text === waitingFor && now - reportedAt < WAIT_REPORT_INTERVAL_MS)) {
+        waitingFor = text
+        return
+      }
+      waitingFor = text
+      reportedAt = now
+      world.reportProgress({ detail: `waiting for ${text}` })
+    },
+  }
+}
+
+export const buildLoadOptions = (world: LoadWorld, source: { readonly options: Pick<RestoreOptions, 'bytesPerSecond'> }, spec: LoadProgressSpec) => ({
+  bytesPerSecond: source.options.bytesPerSecond,
+  stopping: world.interruptSignal,
+  ...createLoadReporter(world, spec),
+})
+
+/** After the timeout, a dead broker's partitions have a new leader. */
+const REPLICA_POLL_INTERVAL_MS = seconds(0.5)
+const REPLICATION_TIMEOUT_MS = minutes(1)
+
+/** The leader of each partition, as far as it is known. */
+const readLeaders = async (world: LoadWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<ReadonlyPartitionMap<number>> => {
+  const { topics } = await world.backup.topics([...new Set(plans.map(({ target }) => target))], signal)
+  const leaders = new PartitionMap<number>()
+  for (const { name, partitions } of topics) for (const { partition, leader } of partitions) leaders.set({ topic: name, partition }, leader)
+  return leaders
+}
+
+/** Why the end of a partition is not certain yet; null when it is. */
+const describeUnreplicated = (
+  plans: readonly PartitionRestorePlan[],
+  leaders: ReadonlyPartitionMap<number>,
+  ends: ReadonlyPartitionMap<OffsetResult>,
+  now: Survey,
+): string | null => {
+  for (const plan of plans) {
+    const leader = leaders.get(toTargetPartition(plan)) ?? -1
+    const end = ends.get(toTargetPartition(plan))?.offset
+    if (leader < 0) return `${formatTargetPartition(plan)} has no leader`
+    if (end === undefined || !end.known)
+      return `broker ${leader}, which leads ${formatTargetPartition(plan)}, does not report its log end offset: ${end?.why ?? 'no answer'}`
+    if (end.value !== findTargetExtent(now, plan)?.end)
+      return `broker ${leader}, which leads ${formatTargetPartition(plan)}, has records up to ${end.value} that its followers lack`
+  }
+  return null
+}
+
+/**
+ * The leader and contents of each partition that has work left. kdr does not wait for the other partitions, so their brokers may be down. A leader may hold
+ * records of an earlier process of this run that its followers lack: kdr waits until they have them, because it would load them twice otherwise.
+ */
+export const waitForReplicatedEnds = async (
+  world: LoadWorld,
+  all: readonly PartitionRestorePlan[],
+  hasWork: (now: Survey, plan: PartitionRestorePlan) => boolean,
+  signal: AbortSignal,
+): Promise<{ readonly now: Survey; readonly leaders: ReadonlyPartitionMap<number> }> => {
+  let reported: string | null = null
+  for (const began = world.clock.monotonic(); ; await world.clock.sleep(REPLICA_POLL_INTERVAL_MS, signal)) {
+    const now = await world.survey(['contents'])
+    // A partition that could not be read may have work left.
+    const plans = all.filter((plan) => findTargetExtent(now, plan) === null || hasWork(now, plan))
+    const leaders = await readLeaders(world, plans, signal)
+    const byLeader = new Map<number, TopicPartition[]>()
+    for (const plan of plans) {
+      const leader = leaders.get(toTargetPartition(plan)) ?? -1
+      const rows = byLeader.get(leader)
+      if (rows !== undefined) rows.push(toTargetPartition(plan))
+      else if (leader >= 0) byLeader.set(leader, [toTargetPartition(plan)])
+    }
+    const ends = await Promise.all(Array.from(byLeader, ([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)))
+    const why = describeUnreplicated(plans, leaders, new PartitionMap(ends.flat().map((answer) => [answer, answer])), now)
+    if (why === null) return { now, leaders }
+    if (why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
+    reported = why
+    if (world.interruptSignal.aborted) throw new KdrError('stopped before kdr loaded any records', { code: 'load-stopped', exit: 'stopped' })
+    if (world.clock.monotonic() - began > REPLICATION_TIMEOUT_MS)
+      throw new KdrError(`${why}; this has not changed for ${formatDuration(REPLICATION_TIMEOUT_MS)}`, {
+        code: 'load-stuck',
+        hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+      })
+  }
+}
+
+/** Where the records come from. */
+export interface LoadSource {
+  readonly options: Pick<RestoreOptions, 'toTime' | 'bytesPerSecond'>
+  readonly stored: ReadonlyPartitionMap<StoredPartition>
+}
+
+/** For a sharded load: the lease check, the common producer, and a progress note about the other shards. */
+type SharedLoadOptions = Pick<RecordLoadOptions, 'mayWrite' | 'producer'> & { readonly others?: () => string | null }
+
+/** Records that are already in a partition must be the ones that this backup would load. */
+const verifyLoadedRecords = async (
+  world: LoadWorld,
+  { options, stored }: LoadSource,
+  plans: readonly PartitionRestorePlan[],
+  now: Survey,
+  signal: AbortSignal,
+) => {
+  const { toTime } = options
+  await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
+    const extent = findTargetExtent(now, plan)
+    if (extent === null || extent.end <= plan.base) return
+    const expected = {
+      stored: stored.get(plan) ?? emptyStoredPartition(plan.topic, plan.partition),
+      records: plan.records,
+      preserve: plan.how === 'preserved' ? plan.base : null,
+      toTime,
+    }
+    const seen = await readRestoreCheckpoint(world.backup, toTargetPartition(plan), { start: plan.base, end: extent.end }, expected, true, signal)
+    if (seen.state === 'partial' || seen.state === 'whole') return
+    throw new KdrError(`${formatTargetPartition(plan)}: ${seen.state === 'foreign' ? seen.because : 'its records are not the ones that kdr loaded before'}`, {
+      code: 'foreign-write',
+      exit: 'refused',
+      hint: 'stop the clients that write to it, then restore with --existing recreate or another --topic-prefix',
+    })
+  })
+}
+
+/** Registries and applications need this topic to decode records, so kdr loads it first. */
+export const isSchemasPartition = ({ topic }: Pick<PartitionRestorePlan, 'topic'>): boolean => topic === '_schemas'
+
+const hasUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): boolean => countUnloadedRecords(now, plan) > 0n
+
+/** Loads what these partitions still lack. */
+export const loadPlannedPartitions = async (
+  world: LoadWorld,
+  source: LoadSource,
+  plans: readonly PartitionRestorePlan[],
+  { others, ...shared }: SharedLoadOptions,
+  signal: AbortSignal,
+): Promise<void> => {
+  if (plans.length === 0) return
+  const { stored } = source
+  const { toTime } = source.options
+  const { now, leaders } = await waitForReplicatedEnds(world, plans, hasUnloadedRecords, signal)
+  const left = plans.filter((plan) => hasUnloadedRecords(now, plan))
+  await verifyLoadedRecords(world, source, left, now, signal)
+  const total = left.reduce((sum, plan) => sum + Number(countUnloadedRecords(now, plan)), 0)
+  const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
+    const restored = plan.records - Number(countUnloadedRecords(now, plan))
+    const partitionBackup = stored.get(plan) ?? emptyStoredPartition(plan.topic, plan.partition)
+    const cut = toTime !== null && partitionBackup.maxTimestamp > toTime ? toTime : null
+    return {
+      ...toTargetPartition(plan),
+      leader: leaders.get(toTargetPartition(plan)) ?? -1,
+      next: plan.base + BigInt(restored),
+      end: getPlannedEndOffset(plan),
+      memory: estimateFeedMemory(partitionBackup),
+      feed: () => openPartitionFeed(partitionBackup, restored, cut),
+    }
+  }
+  const ports = { clock: world.clock, restore: world.change.restore }
+  const options = { ...buildLoadOptions(world, source, { total, unit: 'records', others }), ...shared }
+  await loadPartitions(left.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
+  const rest = left.filter((plan) => !isSchemasPartition(plan))
+  await loadPartitions(rest.map(toLoadPartition), ports, options, signal)
+}
+
+/**
+ * Pure, so each process computes the same assignment by itself. Without pods, the coordinator loads the schemas alone, before all shards. With pods they are
+ * assigned too: the coordinator then loads no record.
+ */
+export const assignPartitionsToShards = (
+  plans: readonly PartitionRestorePlan[],
+  stored: LoadSource['stored'],
+  shardCount: number,
+  pods: boolean,
+): readonly (readonly PartitionRestorePlan[])[] =>
+  splitIntoShards(
+    plans.filter((plan) => pods || !isSchemasPartition(plan)),
+    (plan) => stored.get(plan)?.bytes ?? 0,
+    shardCount,
+  )

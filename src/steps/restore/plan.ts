@@ -1,0 +1,355 @@
+// The first two steps of a restore. The first opens the whole backup chain and checks every link. The second checks
+// whether this cluster can take the backup, and plans exactly what the restore does to it.
+// kdr refuses every obstacle here, before it creates anything.
+import { corruptArchiveError } from '../../backup/format/errors.ts'
+import { getBackupStatus } from '../../backup/format/manifest.ts'
+import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
+import { isSameRecordContent, readBackupRecord, readRestoreCheckpoint, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import { type BrokerFreeSpace, computeLogDirFreeBytes } from '../../backup/restore/disk-space.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
+import { computePreservedBaseOffset, findRecreatedInChain, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
+import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
+import { getRegistryView } from '../../judgement/schema-registry.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { decodeRecords } from '../../model/batches/records.ts'
+import type { ClusterContents, OffsetExtent } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { formatBytes, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
+import {
+  type ChosenBackup,
+  computeCompareConcurrency,
+  emptyStoredPartition,
+  indexStoredPartitions,
+  type RestoreContext,
+  restoresData,
+  TOPICS_UNREADABLE,
+} from './context.ts'
+
+export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
+  decide<ChosenBackup>({
+    id: 'choose-backup',
+    ...(options.pods === undefined
+      ? { title: 'Read the whole backup', why: 'kdr refuses a chain with a missing backup or a damaged byte before it creates anything.' }
+      : { title: 'Read the lists of the backup', why: 'kdr refuses a chain with a missing backup before it creates anything. Pods read the records.' }),
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(5), deadline: hours(24) },
+    resolve: async (world) => {
+      const { archives, lossy } = await open(world, world.clock.deadline(hours(24)))
+      const newest = archives.at(-1)
+      if (newest === undefined) return { blocked: `${options.name} is empty` }
+      if (lossy !== null && !options.acceptLossy)
+        return { blocked: `${options.name} is not a complete copy: ${lossy}`, hint: 'to restore what it has, run the command again with --lossy' }
+      if (options.toTime !== null && Number.isNaN(options.toTime)) return { blocked: '--to-time is not a valid time' }
+      const broken = archives.flatMap(({ manifest }) => (manifest.status === 'complete' ? [] : manifest.incomplete.map((why) => `${manifest.name}: ${why}`)))
+      return {
+        target: {
+          name: newest.manifest.name,
+          archives: archives.map(({ backupManifest }) => ({ name: backupManifest.name, sha256: backupManifest.manifest.sha256 })),
+          status: archives.every(({ manifest }) => manifest.status === 'complete') ? getBackupStatus(newest.backupManifest) : 'incomplete',
+          incomplete: broken,
+          lossy,
+          date: newest.manifest.backup_date,
+        },
+      }
+    },
+    preview: ({ archives }) => ({
+      sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
+      changes: [],
+      commands: [`kdr backup show ${shellQuote(options.name)}`],
+    }),
+    expect: (now) => now,
+    done: (_, { archives, status, date, incomplete, lossy }) => ({
+      state: 'done',
+      detail: [
+        `${plural(archives.length, 'archive')}, taken ${date}, ${status}`,
+        ...incomplete.slice(0, 3),
+        ...(lossy === null ? [] : [`LOSSY: ${lossy}`]),
+      ].join('; '),
+    }),
+  })
+
+// How much of a stored partition a restore keeps, and what of it the cluster already has.
+
+/** What a restore up to `toTime` keeps of a partition: the number of records, and whether they have no gaps. */
+const computeTimeCut = async (stored: StoredPartition, toTime: number, signal: AbortSignal): Promise<{ readonly records: number; readonly tail: boolean }> => {
+  let records = 0
+  let cut = false
+  let tail = true
+  for (const { archive, partition, segment } of stored.segments) {
+    const whole = segment.maxTimestamp <= toTime
+    let kept = segment.records
+    if (!whole) {
+      const { bytes, release } = await archive.segment(partition, segment, signal)
+      try {
+        kept = countRecordsUpTo(bytes, toTime)
+        // Records left out in the middle of a segment leave gaps, unless all kept records come first in the segment.
+        if (kept > 0 && kept < segment.records) tail &&= isKeptPrefix(bytes, toTime, kept)
+      } finally {
+        release()
+      }
+    }
+    if (cut && kept > 0) tail = false
+    if (kept < segment.records) cut = true
+    records += kept
+  }
+  return { records, tail }
+}
+
+/** Whether the `kept` records are the first ones of the segment, with no younger record between them. */
+const isKeptPrefix = (bytes: Buffer, toTime: number, kept: number): boolean => {
+  let count = 0
+  for (const batch of walkBatches(bytes)) {
+    if (batch.maxTimestamp <= toTime) {
+      count += batch.count
+      continue
+    }
+    const records = decodeRecords(batch)
+    const younger = records.findIndex(({ timestamp }) => timestamp > toTime)
+    return count + (younger < 0 ? records.length : younger) === kept
+  }
+  return count === kept
+}
+
+const inspectTargetPartition = async (
+  world: ReadWorld,
+  { options, contents }: { readonly options: RestoreOptions; readonly contents: ClusterContents },
+  name: string,
+  stored: StoredPartition,
+  fits: boolean,
+  signal: AbortSignal,
+): Promise<PartitionRestoreFacts> => {
+  const { toTime } = options
+  const cut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
+  const records = cut?.records ?? stored.records
+  const preserve = options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
+  const existing = contents.topics.get(name)
+  const extent = existing?.partitions[stored.partition]
+  if (existing === undefined || !fits || extent?.known !== true) return { stored, records, preserve, standing: null }
+  const loading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
+  const at = { topic: name, partition: stored.partition }
+  return {
+    stored,
+    records,
+    preserve,
+    standing: await readRestoreCheckpoint(world.backup, at, extent.value, { stored, records, preserve, toTime }, loading, signal),
+  }
+}
+
+// Topics that an earlier run restored and that applications have written to since. The records of the backup come before the
+// new ones, so the restore leaves these topics as they are.
+
+type PartitionRestoreState = 'whole' | 'past' | 'other'
+
+interface LastRecordCheck {
+  readonly topic: string
+  readonly toTime: Instant | null
+  readonly signal: AbortSignal
+}
+
+/** Whether the last record of the backup is at its planned offset. A record that has expired since cannot be compared. */
+const classifyPartition = async (
+  world: ReadWorld,
+  { start, end }: OffsetExtent,
+  seen: PartitionRestoreFacts,
+  { topic, toTime, signal }: LastRecordCheck,
+): Promise<PartitionRestoreState> => {
+  const { stored, records, preserve, standing } = seen
+  if (standing?.state === 'whole') return 'whole'
+  if (standing?.state === 'purged') return 'past'
+  if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
+  const expected = await readBackupRecord(stored, records - 1, toTime, signal)
+  for (const base of new Set([preserve ?? 0n, 0n])) {
+    const last = base + BigInt(records) - 1n
+    if (end <= last) continue
+    if (last < start) return 'past'
+    const found = await readTargetRecord(world.backup, { topic, partition: stored.partition }, last, signal)
+    if (expected !== null && found !== null && isSameRecordContent(expected, found)) return 'past'
+  }
+  return 'other'
+}
+
+/** The names that these topics have on this cluster. */
+const findTopicsWrittenSince = async (
+  world: ReadWorld,
+  contents: ClusterContents,
+  selected: readonly TopicToRestore[],
+  partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>,
+  toTime: Instant | null,
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> => {
+  const writtenSince = new Set<string>()
+  for (const { name, source } of selected) {
+    const existing = contents.topics.get(name)
+    const seen = partitions.get(source.name) ?? []
+    if (existing === undefined || existing.partitions.length !== seen.length || !existing.overrides.known || hasLoadModeConfigs(existing.overrides.value))
+      continue
+    const all = await Promise.all(
+      seen.map((one) => {
+        const extent = existing.partitions[one.stored.partition]
+        return extent?.known === true ? classifyPartition(world, extent.value, one, { topic: name, toTime, signal }) : ('other' as const)
+      }),
+    )
+    if (all.includes('past') && !all.includes('other')) writtenSince.add(name)
+  }
+  return writtenSince
+}
+
+const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null => {
+  if (!brokers.known) return null
+  return brokers.value.map(({ id, logDirs }) => ({ broker: id, freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value) : null }))
+}
+
+const mapReplicasByPartition = ({ partitions }: Survey, topics: readonly TopicToRestore[]): ReadonlyMap<string, readonly number[]> => {
+  if (!partitions.known) return new Map()
+  const names = new Set(topics.map(({ name }) => name))
+  const rows = [...partitions.value.rows()].filter(({ topic }) => names.has(topic))
+  return new Map(rows.map((row) => [formatPartition(row), row.replicas]))
+}
+
+const describeUnreadableTopic = (contents: ClusterContents, selected: readonly TopicToRestore[]): string | null => {
+  for (const { name } of selected) {
+    const existing = contents.topics.get(name)
+    if (existing === undefined) continue
+    if (!existing.overrides.known) return `the settings of ${name} could not be read: ${existing.overrides.why}`
+    const unreadable = existing.partitions.findIndex(({ known }) => !known)
+    if (unreadable >= 0) return `the offsets of partition ${unreadable} of ${name} could not be read`
+  }
+  return null
+}
+
+/** A Schema Registry that finds no topic creates one, with a single record that holds no schema. */
+const findEmptySchemaTopics = (now: Survey): ReadonlySet<string> => {
+  const view = getRegistryView(now)
+  return new Set(view?.stored.known === true && view.stored.value.keys.length === 0 ? [view.topic] : [])
+}
+
+/** A cluster that was lost and is rebuilt. */
+export interface RebuiltCluster {
+  /** The contents that the plan starts from, also while the cluster does not exist yet. */
+  readonly getContents: (now: Survey) => Survey['contents']
+}
+
+export const resolveRestorePlan = async (
+  world: ReadWorld,
+  options: RestoreOptions,
+  open: RestoreContext['open'],
+  rebuilt: RebuiltCluster | null = null,
+): Promise<StepResolution<RestorePlan>> => {
+  const signal = world.clock.deadline(hours(12))
+  // The archives show which topics a survey has to read.
+  const chain = await open(world, signal)
+  const now = await world.survey()
+  const seenContents = rebuilt?.getContents(now) ?? now.contents
+  if (!seenContents.known) return { unknown: `${TOPICS_UNREADABLE}: ${seenContents.why}`, hint: 'kdr diagnose' }
+  const contents = seenContents.value
+  const last = chain.archives.at(-1)
+  if (last === undefined) return { blocked: `${options.name} is empty` }
+  const metadata = await last.metadata(signal)
+  // An archive of the old script also lists consumer offsets of topics that it did not keep.
+  if (chain.lossy === null) for (const problem of findMetadataProblems(last.manifest, metadata)) throw corruptArchiveError(problem)
+  const { topics: chosen, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
+  if (unmatchedGlobs.length > 0)
+    return { blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`, hint: `kdr backup show ${shellQuote(options.name)}` }
+  const unreadable = describeUnreadableTopic(contents, chosen)
+  if (unreadable !== null) return { unknown: unreadable, hint: 'kdr diagnose' }
+  const stored = indexStoredPartitions(
+    chain,
+    chosen.map(({ source }) => source.name),
+  )
+  const all = chosen.flatMap(({ source, name }) =>
+    Array.from({ length: source.partitions }, (_, partition) => ({
+      name,
+      topic: source.name,
+      fits: contents.topics.get(name)?.partitions.length === source.partitions,
+      stored: stored.get({ topic: source.name, partition }) ?? emptyStoredPartition(source.name, partition),
+    })),
+  )
+  const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), (one) =>
+    inspectTargetPartition(world, { options, contents }, one.name, one.stored, one.fits, signal),
+  )
+  const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
+  for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
+  const writtenSince = rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(world, contents, chosen, partitions, options.toTime, signal)
+  const selected = chosen.filter(({ name }) => !writtenSince.has(name))
+  const planned = planRestore({
+    options,
+    selected,
+    partitions,
+    contents,
+    lossy: chain.lossy,
+    ids: new Map(now.partitions.known ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]])) : []),
+    disks: listBrokerDisks(now),
+    replicas: mapReplicasByPartition(now, selected),
+    now: now.takenAt,
+    worthless: rebuilt === null ? new Set() : findEmptySchemaTopics(now),
+    keepOld: rebuilt !== null,
+  })
+  if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
+  const codecs = restoresData({ options }) ? describeZstdFallback([...stored.values()]) : null
+  const recreated = findRecreatedInChain(
+    chain.archives,
+    selected.map(({ source }) => source.name),
+  )
+  const recreatedNotes = [...recreated].map(
+    ([topic, name]) => `${topic} was deleted and recreated between two backups of the chain: records from before ${name} are not restored`,
+  )
+  return {
+    target: {
+      ...planned.plan,
+      notRestored: [...notRestored, ...planned.plan.notRestored],
+      notes: [
+        ...listTopicOperatorWarnings(
+          now,
+          metadata.topics.map(({ name }) => name),
+        ),
+        ...recreatedNotes,
+        ...(writtenSince.size === 0 ? [] : [`left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`]),
+        ...planned.plan.notes,
+        ...(codecs === null ? [] : [codecs]),
+      ],
+    },
+  }
+}
+
+export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext['open'], rebuilt: RebuiltCluster | null = null): Decision<RestorePlan> =>
+  decide<RestorePlan>({
+    id: 'check-target',
+    title: 'Check whether the cluster can take the backup',
+    why: 'kdr looks for existing topics, full disks, limits and missing brokers before it creates anything.',
+    effect: 'read',
+    aspects: ['contents'],
+    budget: { expected: minutes(1), deadline: hours(12) },
+    resolve: (world) => resolveRestorePlan(world, options, open, rebuilt),
+    // Journals of kdr 246e94d have no `beyond`: that version restored retention at once. They have no `replaces` either.
+    migrate: ({ topics, ...journalled }) => ({
+      beyond: [],
+      ...journalled,
+      topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, ...topic })) : topics,
+    }),
+    preview: ({ topics }, commands) => ({
+      sentence: `${plural(topics.length, 'topic')}, ${topics.filter(({ was }) => was === 'missing').length} of them to be created`,
+      changes: [],
+      commands: [commands.kafka('kafka-topics', ['--describe'])],
+    }),
+    expect: (now) => now,
+    done: (_, { topics, partitions, records, bytes, notes }) => ({
+      state: 'done',
+      detail: [
+        restoresData({ options })
+          ? `${plural(topics.length, 'topic')}, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}`
+          : plural(topics.length, 'topic'),
+        ...notes,
+      ].join('; '),
+    }),
+  })

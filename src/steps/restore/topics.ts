@@ -1,0 +1,179 @@
+// Topics of a restore. kdr deletes the topics that are in the way and creates the missing ones.
+import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { known } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { NewTopic } from '../../ports/kafka-backup.ts'
+import { projectTopics } from '../../survey/projection.ts'
+import { minutes, plural } from '../../units.ts'
+import { indexTopicPlans, type RestoreContext, restoresData, TOPICS_UNREADABLE } from './context.ts'
+
+export interface RestoreTopicsTarget {
+  readonly topics: readonly string[]
+}
+
+/** How many topics and partitions kdr creates before it reports progress. Brokers create some hundred replicas a second. */
+const TOPICS_PER_BATCH = 500
+const PARTITIONS_PER_BATCH = 2000
+
+export const getTopicPlans = ({ plan }: RestoreContext, { topics }: RestoreTopicsTarget): readonly TopicRestorePlan[] => {
+  const planned = indexTopicPlans(plan.value())
+  return topics.flatMap((name) => planned.get(name) ?? [])
+}
+
+export const toTopicShapes = (plans: readonly TopicRestorePlan[]) =>
+  plans.map(({ target, partitions, replicationFactor }) => ({ name: target, partitions, replicationFactor }))
+
+const filterExistingTopics = ({ contents }: Survey, topics: readonly string[]): readonly string[] | null =>
+  contents.known ? topics.filter((name) => contents.value.topics.has(name)) : null
+
+/** Topics of the plan that another client created meanwhile with other partitions or replicas. Brokers with auto.create.topics.enable do that. */
+export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestorePlan[]): readonly string[] =>
+  plans.flatMap(({ target, partitions, replicationFactor }) => {
+    const existing = now.contents.known ? now.contents.value.topics.get(target) : undefined
+    if (existing === undefined || (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)) return []
+    return [
+      `${target} has ${plural(existing.partitions.length, 'partition')} and replication factor ${existing.replicationFactor}, not ${partitions} and ${replicationFactor}`,
+    ]
+  })
+
+const MISMATCH_HINT = 'another client created it meanwhile (auto.create.topics.enable?): stop that client, then restore with --existing recreate'
+
+const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
+  const left = filterExistingTopics(now, topics)
+  if (left === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
+  if (left.length === 0) return { state: 'done', detail: `${plural(topics.length, 'topic')} deleted` }
+  return { state: 'not-started', detail: `${joinTruncated(left, 3)} still exist` }
+}
+
+export const deleteReplacedTopics = (restore: RestoreContext): Step =>
+  act<RestoreTopicsTarget>({
+    id: 'delete-topics',
+    title: 'Delete the topics that the backup replaces',
+    why: 'In a topic with other records, the records of the backup would lose their order and their offsets.',
+    effect: 'delete',
+    aspects: ['contents'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(15) },
+    challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
+    resolve: async (world) => {
+      const replaced = restore.plan
+        .value()
+        .topics.filter(({ was }) => was === 'replace')
+        .map(({ target }) => target)
+      if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }
+      const left = filterExistingTopics(await world.survey(['contents']), replaced)
+      if (left === null) return { unknown: TOPICS_UNREADABLE }
+      return left.length === 0 ? { nothing: 'they are already deleted' } : { target: { topics: left } }
+    },
+    preview: ({ topics }, commands) => ({
+      sentence: `delete ${plural(topics.length, 'topic')} with all records: ${joinTruncated(topics, 10)}`,
+      changes: ['their records are lost for good; kdr creates the topics again from the backup'],
+      commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
+    }),
+    act: async (world, { topics }, signal) => {
+      await world.change.restore.deleteTopics(topics, signal)
+      return undefined
+    },
+    expect: (now, target) => projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), () => null),
+    done: checkTopicsDeleted,
+  })
+
+/** The settings that a topic is created with: the final ones when no data follows. */
+export const getInitialTopicConfigs = (restore: RestoreContext, { load, final }: TopicRestorePlan) => (restoresData(restore) ? load : final)
+
+const TOPIC_EXISTS_ERROR = 'TOPIC_ALREADY_EXISTS'
+
+const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
+  const existing = filterExistingTopics(now, topics)
+  if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
+  const [mismatch] = describeTopicMismatches(now, getTopicPlans(restore, { topics }))
+  if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${MISMATCH_HINT}` }
+  const measure = { done: existing.length, total: topics.length, unit: 'topics' }
+  return existing.length === topics.length
+    ? { state: 'done', detail: `${plural(topics.length, 'topic')} created`, measure }
+    : { state: 'not-started', detail: `${existing.length} of ${plural(topics.length, 'topic')} created`, measure }
+}
+
+const batchTopics = function* (topics: readonly NewTopic[]): Generator<readonly NewTopic[]> {
+  let [start, partitions] = [0, 0]
+  for (const [at, topic] of topics.entries()) {
+    if (at > start && (at - start >= TOPICS_PER_BATCH || partitions + topic.partitions > PARTITIONS_PER_BATCH)) {
+      yield topics.slice(start, at)
+      start = at
+      partitions = 0
+    }
+    partitions += topic.partitions
+  }
+  if (start < topics.length) yield topics.slice(start)
+}
+
+const toConfigArguments = (configs: Readonly<Record<string, string>>): readonly string[] =>
+  Object.entries(configs).flatMap(([key, value]) => ['--config', `${key}=${value}`])
+
+export const createRestoredTopics = (restore: RestoreContext): Step =>
+  act<RestoreTopicsTarget>({
+    id: 'create-topics',
+    title: 'Create the topics',
+    why: 'The topics get their old number of partitions. While kdr loads records, Kafka does not expire, compact or refuse them.',
+    effect: 'change',
+    aspects: ['contents'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(30) },
+    resolve: async (world) => {
+      const planned = restore.plan.value().topics.map(({ target }) => target)
+      const now = await world.survey(['contents'])
+      const existing = filterExistingTopics(now, planned)
+      if (existing === null) return { unknown: TOPICS_UNREADABLE }
+      const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
+      if (mismatch !== undefined) return { blocked: mismatch, hint: MISMATCH_HINT }
+      const found = new Set(existing)
+      const missing = planned.filter((name) => !found.has(name))
+      return missing.length === 0 ? { nothing: 'every topic already exists' } : { target: { topics: missing } }
+    },
+    preview: ({ topics }, commands) => ({
+      sentence: `create ${plural(topics.length, 'topic')}: ${joinTruncated(topics, 10)}`,
+      changes: [restoresData(restore) ? 'they keep every record until loading is finished' : 'they are empty and have their old settings'],
+      commands: getTopicPlans(restore, { topics })
+        .slice(0, 5)
+        .map((plan) =>
+          commands.kafka('kafka-topics', [
+            '--create',
+            '--topic',
+            plan.target,
+            '--partitions',
+            String(plan.partitions),
+            '--replication-factor',
+            String(plan.replicationFactor),
+            ...toConfigArguments(getInitialTopicConfigs(restore, plan)),
+          ]),
+        ),
+    }),
+    act: async (world, target, signal) => {
+      const planned = getTopicPlans(restore, target).map(
+        (plan): NewTopic => ({
+          name: plan.target,
+          partitions: plan.partitions,
+          replicationFactor: plan.replicationFactor,
+          configs: getInitialTopicConfigs(restore, plan),
+        }),
+      )
+      let done = 0
+      for (const batch of batchTopics(planned)) {
+        const refused = await world.change.restore.createTopics(batch, signal)
+        const [first] = [...refused].filter(([, text]) => !text.includes(TOPIC_EXISTS_ERROR))
+        if (first !== undefined) throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
+        done += batch.length
+        world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
+      }
+      return undefined
+    },
+    expect: (now, target) =>
+      projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {
+        const plan = indexTopicPlans(restore.plan.value()).get(name)
+        return plan === undefined ? topic : { ...topic, overrides: known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected') }
+      }),
+    done: (now, target) => checkTopicsCreated(restore, now, target),
+  })

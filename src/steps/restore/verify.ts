@@ -1,0 +1,360 @@
+// Verifies a restore and reports what is missing. `kdr backup verify --level record` compares every record.
+// - First and last records are compared with the backup before the topic settings are restored: after that, compaction
+//   and retention may delete records. kdr polls a partition until it answers; an unread one never passes.
+// - Then kdr checks the log end offset of every partition and the settings of every topic.
+import { type BackupMetadata, GAP_REASON_DELETED, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
+import { createLazyArray } from '../../backup/format/packed-rows.ts'
+import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import { type NotRestoredItem, RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import type { OffsetExtent } from '../../model/contents.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { mapConcurrently } from '../../survey/requests.ts'
+import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import type { GroupRestorePlan } from './consumer-groups.ts'
+import {
+  checkLoadProgress,
+  computeCompareConcurrency,
+  countExpiredRecords,
+  emptyStoredPartition,
+  findTargetExtent,
+  findTopicOverrides,
+  formatTargetPartition,
+  indexStoredPartitions,
+  listLoadOnlyConfigs,
+  listPartitionsBeforeBase,
+  openChosenChain,
+  type RestoreContext,
+  restoresData,
+  restoresMetadata,
+  toTargetPartition,
+} from './context.ts'
+import type { LoadSource, LoadWorld } from './loader.ts'
+import { hasAuthorizer, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
+import { computeFinalConfigs } from './topic-configs.ts'
+import { describeTopicMismatches } from './topics.ts'
+
+/** Each compared partition costs up to two segments. */
+const MAX_SAMPLED_PARTITIONS = 200
+/** After these attempts, a dead broker's partitions have a new leader. */
+const MAX_SURVEY_ATTEMPTS = 30
+const SURVEY_INTERVAL_MS = seconds(2)
+
+type CompareWorld = Pick<LoadWorld, 'survey' | 'reportProgress' | 'clock' | 'backup'>
+
+/** Every n-th partition, so that about `MAX_SAMPLED_PARTITIONS` of them are compared. */
+export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]): readonly PartitionRestorePlan[] => {
+  const all = partitions.filter(({ records }) => records > 0)
+  const stride = Math.max(1, Math.ceil(all.length / MAX_SAMPLED_PARTITIONS))
+  return all.filter((_, index) => index % stride === 0)
+}
+
+const listUnreadablePartitions = (now: Survey, plans: readonly PartitionRestorePlan[]): readonly string[] =>
+  plans.filter((plan) => findTargetExtent(now, plan) === null || findTopicOverrides(now, plan.target) === null).map(formatTargetPartition)
+
+/** A survey that shows the contents and settings of every partition in `plans`. Throws `not-compared`. */
+const surveyUntilReadable = async (world: CompareWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<Survey> => {
+  for (let attempt = 1; ; attempt += 1) {
+    const now = await world.survey(['contents'])
+    const unreadable = listUnreadablePartitions(now, plans)
+    if (unreadable.length === 0) return now
+    if (attempt === MAX_SURVEY_ATTEMPTS)
+      throw new KdrError(`the offsets or settings of ${joinTruncated(unreadable, 3)} could not be read: kdr has compared nothing`, {
+        code: 'not-compared',
+        exit: 'unknown',
+        hint: 'run kdr diagnose; once the brokers answer, run the same command again: the loaded records stay',
+      })
+    if (attempt === 1) world.reportProgress({ detail: `waiting for the offsets and settings of ${joinTruncated(unreadable, 3)}` })
+    await world.clock.sleep(SURVEY_INTERVAL_MS, signal)
+  }
+}
+
+/** Nothing expires in a topic while kdr loads it, so missing first records were deleted by another client. */
+const recordsDeletedError = (plan: PartitionRestorePlan, { start }: OffsetExtent): KdrError =>
+  new KdrError(`${formatTargetPartition(plan)} begins at offset ${start}, not at ${plan.base}: something deleted its first records during the restore`, {
+    code: 'restored-deleted',
+    hint: 'stop the application that deletes records or recreates topics, then restore with --existing recreate or another --topic-prefix',
+  })
+
+/** The number of partitions in which at least one record could be compared. Throws `restore-differs` (exit 21) and `restored-deleted`. */
+export const compareBoundaryRecords = async (
+  world: CompareWorld,
+  { options, stored }: { readonly options: Pick<LoadSource['options'], 'toTime'>; readonly stored: LoadSource['stored'] },
+  plans: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+): Promise<number> => {
+  const now = await surveyUntilReadable(world, plans, signal)
+  const compared = await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
+    const partitionBackup = stored.get(plan)
+    const extent = findTargetExtent(now, plan)
+    const overrides = findTopicOverrides(now, plan.target)
+    if (partitionBackup === undefined || extent === null || overrides === null)
+      throw new Error(`${formatTargetPartition(plan)} has disappeared from the plan or the survey`)
+    if (hasLoadModeConfigs(overrides) && extent.start > plan.base + BigInt(plan.gone)) throw recordsDeletedError(plan, extent)
+    let same = false
+    for (const index of new Set([0, plan.records - 1])) {
+      const offset = plan.base + BigInt(index)
+      // Records that expired after their retention was restored cannot be compared.
+      if (offset < extent.start || offset >= extent.end) continue
+      const [expected, found] = await Promise.all([
+        readBackupRecord(partitionBackup, index, options.toTime, signal),
+        readTargetRecord(world.backup, toTargetPartition(plan), offset, signal),
+      ])
+      if (expected === null)
+        throw new KdrError(`the backup has no record ${index} for ${formatTargetPartition(plan)}`, { code: 'archive-corrupt', exit: 'corrupt' })
+      if (found !== null && isSameRecordContent(expected, found)) {
+        same = true
+        continue
+      }
+      // Compaction has removed it since the settings were restored, as can happen in a resumed run.
+      if (found === null && !hasLoadModeConfigs(overrides)) continue
+      throw new KdrError(`${formatTargetPartition(plan)}: the record at offset ${offset} differs from the backup`, { code: 'restore-differs', exit: 'corrupt' })
+    }
+    return same
+  })
+  return compared.filter((same) => same).length
+}
+
+interface CompareRecordsTarget {
+  readonly partitions: number
+}
+
+const describeComparison = (compared: number, sampled: number): string => {
+  if (compared === 0) return `nothing to compare: the first and last records of ${plural(sampled, 'partition')} have expired or were compacted`
+  const rest = compared < sampled ? `; ${sampled - compared} more could not be compared` : ''
+  return `first and last records match the backup in ${plural(compared, 'partition')}${rest}`
+}
+
+export const compareRestoredRecords = (restore: RestoreContext): Step => {
+  const sample = () => samplePartitionPlans(restore.plan.value().partitions)
+  let compared: string | null = null
+  return act<CompareRecordsTarget>({
+    id: 'compare-records',
+    title: 'Compare first and last records with the backup',
+    why: 'A matching count does not prove that the records are the same.',
+    effect: 'probe',
+    aspects: [],
+    guards: [],
+    budget: { expected: seconds(10), deadline: minutes(60) },
+    resolve: async () => {
+      const { length } = sample()
+      return length === 0 ? { nothing: 'no records to compare' } : { target: { partitions: length } }
+    },
+    preview: ({ partitions }) => ({ sentence: `compare the first and the last record of ${plural(partitions, 'partition')}`, changes: [], commands: [] }),
+    act: async (world, { partitions }, signal) => {
+      if ((await restore.sharing?.loaders?.finished(world.run, signal)) === true) {
+        compared = 'each pod has compared the partitions that it loaded'
+        return undefined
+      }
+      const stored = indexStoredPartitions(
+        await openChosenChain(restore, world, signal),
+        restore.plan.value().topics.map(({ topic }) => topic),
+      )
+      compared = describeComparison(await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal), partitions)
+      return undefined
+    },
+    expect: (now) => now,
+    done: () => (compared === null ? { state: 'not-started', detail: 'not compared' } : { state: 'done', detail: compared }),
+  })
+}
+
+// The report's row for each partition: the offsets of its records now, and up to which offset of the source it has them.
+// `kdr assess` needs the rows to count losses, because offsets of two different logs cannot be subtracted.
+
+/** The number of records that the source had and the target does not have. */
+const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
+  gaps
+    .filter((gap) => !isExpiredGap(gap) && !gap.why.includes(GAP_REASON_DELETED))
+    .reduce((sum, { from, to }) => sum + Number(BigInt(to) - BigInt(from)), Math.max(0, records - kept))
+
+const computeRestoredUntil = ({ maxTimestamp }: StoredPartition, toTime: Instant | null): Instant =>
+  toTime === null ? maxTimestamp : Math.min(maxTimestamp, toTime)
+
+const listRestoredPartitions = async (
+  restore: RestoreContext,
+  world: Pick<ReadWorld, 'clock' | 'reportProgress'>,
+  now: Survey,
+  signal: AbortSignal,
+): Promise<readonly RestoredPartition[]> => {
+  const { topics, partitions } = restore.plan.value()
+  if (partitions.length === 0) return []
+  const stored = indexStoredPartitions(
+    await openChosenChain(restore, world, signal),
+    topics.map(({ topic }) => topic),
+  )
+  const toRow = (plan: PartitionRestorePlan): RestoredPartition => {
+    const { target, partition, how, base, records, gone } = plan
+    const partitionBackup = stored.get(plan) ?? emptyStoredPartition(plan.topic, partition)
+    return {
+      topic: target,
+      partition,
+      offsets: how,
+      base: (base + BigInt(gone)).toString(),
+      records: records - gone,
+      topicId: now.partitions.known ? (now.partitions.value.topic(target)?.id ?? null) : null,
+      sourceTopicId: partitionBackup.topicId,
+      through: partitionBackup.end.toString(),
+      lacking: countLackingRecords(partitionBackup, records),
+      until: computeRestoredUntil(partitionBackup, restore.options.toTime),
+    }
+  }
+  return createLazyArray(partitions.length, (at) => toRow(partitions[at] as PartitionRestorePlan))
+}
+
+const listUnreadableConfigs = (restore: RestoreContext, now: Survey): readonly string[] =>
+  restore.plan.value().topics.flatMap(({ target }) => (findTopicOverrides(now, target) === null ? [target] : []))
+
+const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly string[] =>
+  restore.plan.value().topics.flatMap((plan) => {
+    const current = findTopicOverrides(now, plan.target)
+    return current !== null && Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan))).length === 0
+      ? []
+      : [plan.target]
+  })
+
+/** `skipReason` says why the result can no longer be checked, for example because applications write again. */
+export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now: Survey) => string | null): Step =>
+  inspect<{ readonly topics: number }>({
+    id: 'verify-restore',
+    title: 'Verify the restore',
+    why: 'Every topic must have its settings, and every partition must end after its last record.',
+    effect: 'read',
+    proves: 'recovery',
+    examined: (now, { topics }) => toEvidence(topics - listUnreadableConfigs(restore, now).length, 'topic'),
+    aspects: ['contents'],
+    budget: { expected: seconds(5), deadline: minutes(10) },
+    resolve: async (world) => {
+      const nothing = skipReason === undefined ? null : skipReason(await world.survey())
+      return nothing === null ? { target: { topics: restore.plan.value().topics.length } } : { nothing }
+    },
+    preview: ({ topics }) => ({ sentence: `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`, changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (now, { topics }) => {
+      if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
+      const loaded = checkLoadProgress(restore, now)
+      if (loaded.state !== 'done') return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
+      const [returned] = listPartitionsBeforeBase(restore, now)
+      if (returned !== undefined) {
+        const detail = `${formatTargetPartition(returned)} begins with empty records again: its broker died before it saved their deletion. Run the same command again to delete them`
+        return { state: 'not-started', detail, fatalReason: detail }
+      }
+      const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
+      if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
+      const unreadable = listUnreadableConfigs(restore, now)
+      if (unreadable.length > 0) return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
+      const mismatched = listMismatchedConfigs(restore, now)
+      if (mismatched.length > 0) return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
+      return { state: 'done', detail: `the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
+    },
+  })
+
+const listBackupGaps = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<readonly NotRestoredItem[]> => {
+  const chosen = restore.plan.value().topics.map(({ topic }) => topic)
+  const stored = indexStoredPartitions(await openChosenChain(restore, world, signal), chosen)
+  const lacking: NotRestoredItem[] = []
+  for (const partition of stored.values())
+    for (const { from: first, to, why } of partition.gaps) lacking.push({ what: `${formatPartition(partition)} ${first} to ${to}`, why })
+  return lacking
+}
+
+/** Lists the metadata that this restore did not bring back, apart from what no restore can. */
+type UnrestoredLister = (metadata: BackupMetadata, now: Survey) => readonly NotRestoredItem[]
+
+const listUnrestoredPasswords: UnrestoredLister = ({ scramUsers }) =>
+  scramUsers.map(({ user, mechanisms }) => ({
+    what: `user ${user}`,
+    why: `Kafka does not reveal passwords: set the password again (${mechanisms.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')})`,
+  }))
+
+const listUnrestoredMetadata = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  now: Survey,
+  listUnrestored: UnrestoredLister,
+  signal: AbortSignal,
+): Promise<readonly NotRestoredItem[]> => {
+  if (!restoresMetadata(restore)) return []
+  const metadata = await (await openChosenChain(restore, world, signal)).archives.at(-1)?.metadata(signal)
+  if (metadata === undefined) return []
+  const acls = metadata.acls.length - (hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).length : 0)
+  const quotas = metadata.quotas.length - selectQuotasToRestore(restore, metadata.quotas).length
+  const partly = 'only part of the backup was restored, or the topics have new names'
+  const schemas = metadata.schemas != null && !restore.plan.value().topics.some(({ topic }) => topic === '_schemas')
+  return [
+    ...(acls > 0 ? [{ what: plural(acls, 'ACL'), why: hasAuthorizer(now) ? partly : 'this cluster has no authorizer' }] : []),
+    ...(quotas > 0 ? [{ what: plural(quotas, 'quota'), why: partly }] : []),
+    ...listUnrestored(metadata, now),
+    ...(schemas ? [{ what: 'schemas', why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas' }] : []),
+  ]
+}
+
+const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] => [
+  ...(options.toTime === null
+    ? []
+    : [{ what: 'records younger than --to-time', why: 'kdr compares the timestamps of the records; the topics may have been in another state at that time' }]),
+  ...(chosen.value().lossy === null ? [] : [{ what: 'records that the old script did not keep', why: chosen.value().lossy ?? '' }]),
+  ...chosen.value().incomplete.map((why) => ({ what: 'part of the backup', why })),
+]
+
+export const reportRestore = (
+  restore: RestoreContext,
+  groupPlan: Decision<GroupRestorePlan>,
+  listUnrestored: UnrestoredLister = listUnrestoredPasswords,
+): Step =>
+  decide<RestoreReport>({
+    id: RESTORE_REPORT_STEP_ID,
+    title: 'List what was restored and what was not',
+    why: 'A backup cannot bring back passwords, some settings and the offsets of running groups. These need your attention.',
+    effect: 'read',
+    aspects: [],
+    budget: { expected: seconds(2), deadline: minutes(10) },
+    resolve: async (world) => {
+      // The partitions have the ids of the new topics.
+      const now = await world.survey(['partitions', 'contents', 'rights'])
+      const signal = world.clock.deadline(minutes(10))
+      const plan = restore.plan.value()
+      const lacks = restore.chosen.value().status === 'incomplete' || countExpiredRecords(plan.partitions) > 0 || groupPlan.value().behind.length > 0
+      const report: RestoreReport = {
+        schema: 'kdr/restore/1',
+        name: restore.chosen.value().name,
+        what: restore.options.what,
+        status: getBackupStatus({ status: lacks ? 'incomplete' : 'complete', topics: plan.topics.length }),
+        topics: plan.topics.length,
+        records: plan.records - countExpiredRecords(plan.partitions),
+        offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',
+        groups: groupPlan.value().groups.length,
+        partitions: await listRestoredPartitions(restore, world, now, signal),
+        backedUpAt: restore.chosen.value().date,
+        notRestored: [
+          ...plan.notRestored,
+          ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
+          ...(await listUnrestoredMetadata(restore, world, now, listUnrestored, signal)),
+          ...groupPlan.value().notRestored,
+          ...listOmittedRecords(restore),
+        ],
+      }
+      world.saveEvidence('restore-report.json', () => `${JSON.stringify(report, null, 2)}\n`)
+      return { target: report }
+    },
+    preview: ({ notRestored }) => ({ sentence: `write the report; ${plural(notRestored.length, 'item')} cannot be restored`, changes: [], commands: [] }),
+    expect: (now) => now,
+    done: (_, { records, topics, notRestored }) => ({
+      state: 'done',
+      detail: `${plural(topics, 'topic')}, ${plural(records, 'record')}${
+        notRestored.length === 0
+          ? ''
+          : `; not restored: ${notRestored
+              .map(({ what }) => what)
+              .slice(0, 5)
+              .join(', ')}${notRestored.length > 5 ? ' …' : ''}`
+      }`,
+    }),
+  }).step

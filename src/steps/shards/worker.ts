@@ -1,0 +1,190 @@
+// A worker of a sharded restore (--shard 2/4). It waits until the coordinator may load, then loads its shard of the published plan.
+// The coordinator does everything else.
+import type { RestoreChain } from '../../backup/restore/options.ts'
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { acquireRestoreShard, isLoadEndedError, LEASE_POLL_INTERVAL_MS, LoadWriteLease, type ShardedLoadPorts } from '../../backup/restore/shard-lease.ts'
+import {
+  hasShardedLoadBegun,
+  type LoadMarkerStore,
+  listShardedLoads,
+  readLoadPlan,
+  type ShardedLoad,
+  type ShardedLoadPlan,
+} from '../../backup/restore/shard-markers.ts'
+import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { KdrError, usageError } from '../../errors.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ProgressUpdate } from '../../ports/world.ts'
+import type { Millis } from '../../units.ts'
+import { countUnloadedRecords, findTargetExtent, findTopicOverrides, hasSameArchives, indexStoredPartitions } from '../restore/context.ts'
+import { assignPartitionsToShards, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
+import { compareBoundaryRecords, samplePartitionPlans } from '../restore/verify.ts'
+import { createCoordinatorCheck } from './monitors.ts'
+
+export interface RestoreWorkerOptions {
+  readonly ports: ShardedLoadPorts
+  readonly shard: number
+  readonly of: number
+  /** The only run to work for, in which case the worker also compares its loaded records; null: any run. */
+  readonly run: string | null
+  /** Whether that run has a live coordinator. Throws if that cannot be read. Missing: the worker waits until its timeout. */
+  readonly hasCoordinator?: () => Promise<boolean>
+  /** null: the coordinator's limit. */
+  readonly bytesPerSecond: number | null
+  /** How long to wait for a restore to join. */
+  readonly waitTimeout: Millis
+  /** Why this is not the restore that the operator means; null: it is. */
+  readonly explainDifference: (plan: ShardedLoadPlan) => string | null
+  /** A world whose surveys read only these topics. */
+  readonly createWorld: (topics: readonly string[]) => LoadWorld
+  readonly open: (backup: string, signal: AbortSignal) => Promise<RestoreChain>
+  readonly report: (text: string) => void
+}
+
+export interface RestoreWorkerResult {
+  readonly run: string
+  readonly name: string
+  readonly partitions: number
+  /** The records that this worker has loaded. */
+  readonly records: number
+}
+
+interface PublishedLoad {
+  readonly load: ShardedLoad
+  readonly plan: ShardedLoadPlan
+  readonly partitions: readonly PartitionRestorePlan[]
+}
+
+/** False also if its offsets could not be read. */
+const isFullyLoaded = (now: Survey, plan: PartitionRestorePlan): boolean => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n
+
+/** The topics of a restore that was given up long ago have their settings back, and applications may write to them. */
+const areTopicsInLoadMode = async (world: LoadWorld, partitions: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<boolean> => {
+  for (;;) {
+    const now = await world.survey(['contents'])
+    const settings = partitions.flatMap((plan) => (isFullyLoaded(now, plan) ? [] : [findTopicOverrides(now, plan.target)]))
+    if (!settings.includes(null)) return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
+    world.reportProgress({ detail: 'waiting until kdr can read the settings of the topics' })
+    await world.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
+  }
+}
+
+/** null: its run has just ended. */
+const readPublishedLoad = async (notes: LoadMarkerStore, load: ShardedLoad, signal: AbortSignal): Promise<PublishedLoad | null> => {
+  try {
+    return { load, ...(await readLoadPlan(notes, load, signal)) }
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'no-such-object') return null
+    throw error
+  }
+}
+
+/** Why this worker cannot join that restore; null: it can. */
+const explainMismatch = ({ of, run, explainDifference }: RestoreWorkerOptions, plan: ShardedLoadPlan): string | null => {
+  // A pod that loses its shard ends its whole Job.
+  if (run === null && plan.options.pods !== undefined) return 'pods in the cluster load its records'
+  return plan.of === of ? explainDifference(plan) : `it has ${plan.of} shards, not ${of}`
+}
+
+/** Waits for a restore that is allowed to load. Throws `run-unled`. */
+const waitForNextLoad = async (options: RestoreWorkerOptions, cluster: string, handled: ReadonlySet<string>, signal: AbortSignal): Promise<PublishedLoad> => {
+  const { ports, shard, of, run, hasCoordinator, report, waitTimeout } = options
+  const reported = new Set<string>()
+  const reportOnce = (text: string): void => {
+    if (!reported.has(text)) report(text)
+    reported.add(text)
+  }
+  const checkCoordinator = run === null || hasCoordinator === undefined ? null : createCoordinatorCheck(ports.clock, run, hasCoordinator, reportOnce)
+  for (const end = ports.clock.monotonic() + waitTimeout; ports.clock.monotonic() < end; await ports.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)) {
+    const loads = await listShardedLoads(ports.markers, cluster, signal)
+    for (const load of loads.toReversed()) {
+      const found = load.over || load.claims.size === 0 || handled.has(load.id) ? null : await readPublishedLoad(ports.markers, load, signal)
+      // Until the coordinator has claimed its own shard, workers of an earlier restore may still write.
+      if (found === null || !hasShardedLoadBegun(load, found.plan) || (run !== null && found.plan.run !== run)) continue
+      const why = explainMismatch(options, found.plan)
+      if (why === null) return found
+      reportOnce(`run ${found.plan.run} is not the restore that was asked for: ${why}`)
+    }
+    reportOnce(`waiting for ${run === null ? `shard 1 of ${of}` : `run ${run}`}, which checks the cluster, asks, and creates the topics`)
+    await checkCoordinator?.()
+  }
+  throw usageError(`no restore into this cluster waits for shard ${shard} of ${of}`, `start shard 1 first: kdr backup restore … --shard 1/${of}`)
+}
+
+/** With --shard the limit applies to each process. Pods share one limit. */
+const computeWorkerRate = ({ of, options: { bytesPerSecond, pods } }: ShardedLoadPlan): number | null =>
+  bytesPerSecond === null || pods === undefined ? bytesPerSecond : Math.ceil(bytesPerSecond / of)
+
+const loadShard = async (
+  options: RestoreWorkerOptions,
+  cluster: string,
+  { load, plan, partitions }: PublishedLoad,
+  signal: AbortSignal,
+): Promise<RestoreWorkerResult | null> => {
+  const { ports, shard, of, run, report } = options
+  const { name, toTime } = plan.options
+  const world = options.createWorld([...new Set(partitions.map(({ target }) => target))])
+  const chain = await options.open(name, signal)
+  if (!hasSameArchives(chain, plan.archives))
+    throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, { code: 'archive-changed', exit: 'refused' })
+  const stored = indexStoredPartitions(chain, [...new Set(partitions.map(({ topic }) => topic))])
+  const ownPartitions = assignPartitionsToShards(partitions, stored, of, plan.options.pods !== undefined)[shard - 1] ?? []
+  // The coordinator may have died right after the last record, and a new one may begin another restore.
+  const now = await world.survey(['contents'])
+  if (run === null && partitions.every((plan) => isFullyLoaded(now, plan))) {
+    report(`run ${plan.run} has all its records; waiting for the next restore`)
+    return null
+  }
+  if (!(await areTopicsInLoadMode(world, ownPartitions, signal))) {
+    if (run === null) return null
+    // No other worker would load the shard of a pod.
+    throw new KdrError(`the topics no longer have the settings that run ${run} gave them for loading`, {
+      code: 'not-for-loading',
+      hint: 'stop what changes them, as an operator that manages topics, then run the same command again',
+    })
+  }
+  const { user, host } = plan.by
+  report(`loading shard ${shard} of ${of} of ${name} for run ${plan.run} (${user}@${host})`)
+  const source = { options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) }, stored }
+  const permit = new LoadWriteLease(load, cluster, ports)
+  try {
+    const claim = await acquireRestoreShard(permit, ports, shard, report, signal)
+    let records = 0
+    const reportProgress = (progress: ProgressUpdate): void => {
+      records = progress.measure?.done ?? records
+      world.reportProgress(progress)
+    }
+    const shared = { mayWrite: claim.mayWrite, producer: plan.producer }
+    await loadPlannedPartitions({ ...world, reportProgress }, source, ownPartitions, shared, signal)
+      .catch(async (error: unknown) => {
+        // The coordinator may have seen the last record before this worker got the response.
+        const now = isLoadEndedError(error) ? await world.survey(['contents']) : null
+        if (now === null || !ownPartitions.every((plan) => isFullyLoaded(now, plan))) throw error
+      })
+      .finally(() => claim.release())
+    if (run !== null) await compareBoundaryRecords(world, { options: plan.options, stored }, samplePartitionPlans(ownPartitions), signal)
+    return { run: plan.run, name, partitions: ownPartitions.length, records }
+  } finally {
+    permit.close()
+  }
+}
+
+/** Throws `shard-taken` (exit 8) if another process claims the shard, `run-unled` (exit 8), and the errors of loading. */
+export const runRestoreWorker = async (options: RestoreWorkerOptions, signal: AbortSignal): Promise<RestoreWorkerResult> => {
+  const { ports, report } = options
+  const cluster = await ports.cluster(signal)
+  if (cluster === null) throw new KdrError('the brokers do not tell the id of the cluster', { code: 'not-seen', exit: 'unknown' })
+  const handled = new Set<string>()
+  for (;;) {
+    const found = await waitForNextLoad(options, cluster, handled, signal)
+    handled.add(found.load.id)
+    try {
+      const result = await loadShard(options, cluster, found, signal)
+      if (result !== null) return result
+    } catch (error) {
+      if (!isLoadEndedError(error)) throw error
+      if (options.run !== null) throw new KdrError(`run ${options.run} has been stopped`, { code: 'load-over', exit: 'locked', cause: error })
+      report(`run ${found.plan.run} has stopped; waiting until it goes on`)
+    }
+  }
+}

@@ -1,0 +1,241 @@
+// Details that only some recoveries need: the log end offset and the lag of every replica, replication throttles, and
+// open transactions.
+import { KdrError } from '../errors.ts'
+import type { Known } from '../model/known.ts'
+import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
+import type { LaggingReplica, LogEndOffsets, OpenTransaction, ReplicationThrottle, Survey } from '../model/survey.ts'
+import type { Clock } from '../ports/clock.ts'
+import type { KafkaReader, MetadataView, OffsetResult, ProducerState, TopicPartition, TransactionState } from '../ports/kafka.ts'
+import { minutes } from '../units.ts'
+
+/** Asks every registered broker for its own replicas. Replicas without an answer are omitted. */
+export const readLogEndOffsets = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<ReadonlyMap<string, LogEndOffsets>> => {
+  const rows = [...view.partitions.rows()]
+  const high = await kafka.offsets({ ask: 'high-watermark' }, rows, signal)
+  const hostedBy = (id: number) => rows.filter(({ replicas }) => replicas.includes(id))
+  const copies = await Promise.all(view.brokers.map(({ id }) => readBrokerLogEnds(kafka, id, hostedBy(id), signal)))
+  const local = new PartitionMap<ReplicaLogEnd[]>(rows.map((row) => [row, []]))
+  for (const [at, copy] of copies.flat()) local.get(at)?.push(copy)
+  return new Map(
+    rows.map((row, at) => {
+      const offset = high[at]?.offset
+      const highWatermark = offset?.known === true ? Number(offset.value) : null
+      return [formatPartition(row), { highWatermark, leaderEpoch: row.leaderEpoch, local: local.get(row) ?? [] }]
+    }),
+  )
+}
+
+type ReplicaLogEnd = LogEndOffsets['local'][number]
+type HostedLogEnd = readonly [at: TopicPartition, copy: ReplicaLogEnd]
+
+const readBrokerLogEnds = async (
+  kafka: KafkaReader,
+  broker: number,
+  hosted: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly HostedLogEnd[]> => {
+  if (hosted.length === 0) return []
+  const [ends, epochs] = await Promise.all([
+    kafka.offsets({ ask: 'local-end', broker }, hosted, signal),
+    kafka.offsets({ ask: 'local-epoch', broker }, hosted, signal),
+  ])
+  return ends.flatMap((answer, at): HostedLogEnd[] =>
+    answer.offset.known ? [[answer, { broker, end: Number(answer.offset.value), epoch: epochs[at]?.leaderEpoch ?? null }]] : [],
+  )
+}
+
+/** KIP-73. The lists can be set without a rate, and rates without a list: each of them is a leftover. */
+export const THROTTLE_KEYS = {
+  broker: ['leader.replication.throttled.rate', 'follower.replication.throttled.rate'],
+  topic: ['leader.replication.throttled.replicas', 'follower.replication.throttled.replicas'],
+} as const
+
+/** Kafka's defaults are no rate and an empty list. */
+const isThrottleSet = (value: string): boolean => value !== '' && value !== '9223372036854775807'
+
+/** Throws the reason if one of them could not be read: an unread throttle does not count as removed. */
+export const readReplicationThrottles = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<readonly ReplicationThrottle[]> => {
+  const named = { broker: view.brokers.map(({ id }) => String(id)), topic: view.partitions.topics.map(({ name }) => name) }
+  const read = async (type: 'broker' | 'topic'): Promise<readonly ReplicationThrottle[]> => {
+    const answers = await kafka.configs(type, named[type], THROTTLE_KEYS[type], signal)
+    return [...answers].flatMap(([name, configs]) => {
+      if (!configs.known) throw new Error(`${type} ${name}: ${configs.why}`)
+      const values = Object.fromEntries([...configs.value].flatMap(([key, value]) => (value !== null && isThrottleSet(value) ? [[key, value]] : [])))
+      return Object.keys(values).length === 0 ? [] : [{ type, name, values }]
+    })
+  }
+  return (await Promise.all([read('broker'), read('topic')])).flat()
+}
+
+/** The longest time that a coordinator leaves a transaction open. This is the default; where checkpoints commit streams it is hours. */
+const MAX_TRANSACTION_TIMEOUT = { key: 'transaction.max.timeout.ms', otherwise: minutes(15) } as const
+
+type OpenProducer = TopicPartition & ProducerState & { readonly openSince: bigint }
+
+const readOpenProducers = async (kafka: KafkaReader, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly OpenProducer[]> =>
+  (await kafka.producers(partitions, signal)).flatMap(({ producers, ...at }) => {
+    if (!producers.known) throw new Error(`${formatPartition(at)}: ${producers.why}`)
+    return producers.value.flatMap((producer) => (producer.openSince === null ? [] : [{ ...at, ...producer, openSince: producer.openSince }]))
+  })
+
+/**
+ * An open transaction keeps the last stable offset below the high watermark. Both are read at the same time. A record between the two
+ * answers only makes kdr ask for the producers of one partition more.
+ */
+const findUnstablePartitions = async (kafka: KafkaReader, led: readonly TopicPartition[], signal: AbortSignal): Promise<readonly TopicPartition[]> => {
+  const [high, stable] = await Promise.all([kafka.offsets({ ask: 'high-watermark' }, led, signal), kafka.offsets({ ask: 'last-stable' }, led, signal)])
+  return led.filter((_, at) => {
+    const [end, last] = [high[at]?.offset, stable[at]?.offset]
+    return end?.known !== true || last?.known !== true || last.value < end.value
+  })
+}
+
+const readBrokerConfig = async (kafka: KafkaReader, view: MetadataView, key: string, signal: AbortSignal): Promise<string | null | undefined> => {
+  const names = view.brokers.slice(0, 1).map(({ id }) => String(id))
+  const [configs] = (await kafka.configs('broker', names, [key], signal)).values()
+  return configs?.known === true ? (configs.value.get(key) ?? null) : undefined
+}
+
+/** Coordinators hide transactions that a principal may not describe. Without an authorizer they hide none. */
+const seesAllTransactions = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<boolean> => {
+  const authorizer = await readBrokerConfig(kafka, view, 'authorizer.class.name', signal)
+  return authorizer !== undefined && (authorizer ?? '') === ''
+}
+
+/** Transactions by producer; null before Kafka 3.0, where coordinators do not list transactions (KIP-664). */
+const readCoordinatorStates = async (kafka: KafkaReader, signal: AbortSignal): Promise<ReadonlyMap<bigint, TransactionState> | null> => {
+  try {
+    return new Map((await kafka.transactions(signal)).map((each) => [each.producerId, each]))
+  } catch (error) {
+    if (error instanceof KdrError && error.code === 'api-not-offered') return null
+    throw error
+  }
+}
+
+const classifyTransaction = (open: OpenProducer, coordinated: TransactionState | undefined, hidden: boolean): OpenTransaction => {
+  const partition = formatPartition(open)
+  const one = { partition, producerId: open.producerId, openSince: open.openSince, state: coordinated?.state ?? null }
+  if (coordinated === undefined) return { ...one, hangs: hidden ? 'unclear' : true }
+  return coordinated.partitions === undefined ? one : { ...one, hangs: !coordinated.partitions.includes(partition) }
+}
+
+/** Without coordinators to ask: a transaction younger than the longest allowed one does not hang. An old time proves nothing, because the producer sets it. */
+const classifyByAge = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  now: number,
+  stillOpen: readonly OpenProducer[],
+  signal: AbortSignal,
+): Promise<readonly OpenTransaction[]> => {
+  const longest = Number((await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise)
+  return stillOpen.map((each) => ({ ...classifyTransaction(each, undefined, true), hangs: now - each.lastTimestamp < longest ? false : 'unclear' }))
+}
+
+/**
+ * Open transactions of partitions that have a leader. Throws the reason if one of those could not be asked. Leaders are asked before and after the
+ * coordinators, so a transaction in both answers was open when its coordinator was asked (TransactionsCommand.filterHangingTransactions).
+ */
+export const readOpenTransactions = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  clock: Pick<Clock, 'now'>,
+  signal: AbortSignal,
+): Promise<readonly OpenTransaction[]> => {
+  const led = [...view.partitions.rows()].filter(({ leader }) => leader >= 0)
+  const first = await readOpenProducers(kafka, await findUnstablePartitions(kafka, led, signal), signal)
+  if (first.length === 0) return []
+  const coordinated = await readCoordinatorStates(kafka, signal)
+  const key = (each: OpenProducer) => `${formatPartition(each)} ${each.producerId} ${each.openSince}`
+  const still = new Set((await readOpenProducers(kafka, first, signal)).map(key))
+  const stillOpen = first.filter((each) => still.has(key(each)))
+  if (coordinated === null) return classifyByAge(kafka, view, clock.now(), stillOpen, signal)
+  const hidden = stillOpen.some(({ producerId }) => !coordinated.has(producerId)) && !(await seesAllTransactions(kafka, view, signal))
+  return stillOpen.map((each) => classifyTransaction(each, coordinated.get(each.producerId), hidden))
+}
+
+// Live replicas outside the ISR, and how many records each one still has to copy. This shows that a copy of terabytes makes progress, long
+// before the partition is in sync.
+
+const indexOffsets = (answers: readonly OffsetResult[]): PartitionMap<number> => {
+  const offsets = new PartitionMap<number>()
+  for (const answer of answers) if (answer.offset.known) offsets.set(answer, Number(answer.offset.value))
+  return offsets
+}
+
+const isOutOfSync = (id: number, { replicas, isr }: PartitionRow): boolean => replicas.includes(id) && !isr.includes(id)
+
+/** Only for partitions with a leader to copy from. */
+export const readLaggingReplicas = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<readonly LaggingReplica[]> => {
+  const live = view.brokers.map(({ id }) => id)
+  const rows = [...view.partitions.rows()].filter((row) => row.leader >= 0 && live.some((id) => isOutOfSync(id, row)))
+  if (rows.length === 0) return []
+  const ends = indexOffsets(await kafka.offsets({ ask: 'high-watermark' }, rows, signal))
+  const copies = live.map(async (broker): Promise<readonly LaggingReplica[]> => {
+    const own = rows.filter((row) => isOutOfSync(broker, row))
+    if (own.length === 0) return []
+    const local = indexOffsets(await kafka.offsets({ ask: 'local-end', broker }, own, signal))
+    return own.map((row) => {
+      const [end, copied] = [ends.get(row), local.get(row)]
+      return { partition: formatPartition(row), broker, behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied) }
+    })
+  })
+  return (await Promise.all(copies)).flat()
+}
+
+/** The total number of records that these replicas still have to copy; empty if one of them is not known. */
+export const countRecordsToCopy = ({ lagging }: Survey, isIncluded: (one: LaggingReplica) => boolean): { readonly left?: number } => {
+  const behind = lagging.known ? lagging.value.filter(isIncluded).map((one) => one.behind) : []
+  const left = behind.reduce<number | null>((sum, each) => (sum === null || each === null ? null : sum + each), 0)
+  return behind.length === 0 || left === null ? {} : { left }
+}
+
+// kdr asks for the offsets of a large cluster in parts. Without a memory of silent brokers, each part would wait for them again.
+
+type LeaderOffsetKind = 'last-stable' | 'high-watermark' | 'log-start'
+
+export interface PartitionWithLeader extends TopicPartition {
+  /** -1 if the partition has no leader. */
+  readonly leader: number
+}
+
+/** Partitions in one request: the responses take ten times the memory of what kdr keeps. */
+export const LIST_OFFSETS_CHUNK_SIZE = 5000
+
+/** An error code of Kafka is an answer of the broker. */
+const KAFKA_ERROR_PATTERN = /^[A-Z][A-Z_\d]+$/
+
+/** A reason from Metadata means that kdr did not ask the broker. */
+const isUnanswered = (offset: Known<bigint>): boolean => !offset.known && offset.by !== 'Metadata' && !KAFKA_ERROR_PATTERN.test(offset.why)
+
+/** The leaders that were silent for all their partitions, with the reason. */
+const findSilentLeaders = (rows: readonly PartitionWithLeader[], answers: readonly OffsetResult[]): ReadonlyMap<number, Known<bigint>> => {
+  const silent = new Map<number, Known<bigint>>()
+  const others = new Set([-1])
+  for (const [at, { leader }] of rows.entries()) {
+    const offset = answers[at]?.offset
+    if (offset !== undefined && isUnanswered(offset)) silent.set(leader, offset)
+    else others.add(leader)
+  }
+  for (const leader of others) silent.delete(leader)
+  return silent
+}
+
+/**
+ * Asks leaders for offsets; the answers are in the order of `rows`. A leader that was silent is not asked again by the same function: its
+ * partitions are unknown for the same reason.
+ */
+export const createLeaderOffsetReader = (kafka: Pick<KafkaReader, 'offsets'>, signal: AbortSignal) => {
+  const silent = new Map<number, Known<bigint>>()
+  return async (ask: LeaderOffsetKind, rows: readonly PartitionWithLeader[]): Promise<readonly (OffsetResult | undefined)[]> => {
+    // A parallel request may find another silent leader meanwhile.
+    const skipped = new Map(silent)
+    const asked = rows.filter(({ leader }) => !skipped.has(leader))
+    const answers = asked.length === 0 ? [] : await kafka.offsets({ ask }, asked, signal)
+    for (const [leader, why] of findSilentLeaders(asked, answers)) silent.set(leader, why)
+    const next = answers.values()
+    return rows.map(({ topic, partition, leader }) => {
+      const offset = skipped.get(leader)
+      return offset === undefined ? next.next().value : { topic, partition, offset, leaderEpoch: null }
+    })
+  }
+}

@@ -1,0 +1,232 @@
+// Takes the survey that `kdr assess` compares with, and finds where logs have diverged since. Taking it needs only a
+// few requests to each broker, for any number of partitions.
+import { type Known, valueOr } from '../model/known.ts'
+import { formatPartition } from '../model/partitions.ts'
+import { isLogRecreated, iterateSavedPartitions, type SavedGroup, type SavedPartition, type SavedSurvey, type SavedTopic } from '../model/saved-survey.ts'
+import type { EpochEndResult, KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
+import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
+import type { ReadPorts } from '../ports/world.ts'
+import { type Instant, type Millis, minutes, plural, seconds } from '../units.ts'
+import { createTimeBudget, mapConcurrently, readKnown, readOrThrow, type SurveyTimeBudget } from './requests.ts'
+
+const CLEANUP_POLICY_KEY = 'cleanup.policy'
+/** Coordinators create this topic for the first transaction. */
+const TRANSACTION_STATE_TOPIC = '__transaction_state'
+
+type SavedSurveyPorts = Pick<ReadPorts, 'clock' | 'kafka' | 'backup'>
+
+interface SavedSurveyRequest {
+  /** The cluster's name in kdr. */
+  readonly cluster: string
+  /** The deadline for a small cluster. */
+  readonly timeout: Millis
+  /** The operator chose the deadline: it does not grow with the cluster. */
+  readonly fixed?: boolean
+}
+
+const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null => (answer?.offset.known === true ? answer.offset.value : null)
+
+const toSavedGroup = ({ group, offsets }: GroupOffsets): SavedGroup => ({
+  group,
+  offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
+})
+
+const describeUnanswered = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[]): readonly string[] => {
+  const unanswered = rows.filter((_, at) => ends[at] === null)
+  const [first] = unanswered
+  return first === undefined ? [] : [`${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(first)}`]
+}
+
+const describeGaps = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[], complete: Known<true>, groups: Known<unknown>): readonly string[] => [
+  ...describeUnanswered(rows, ends),
+  ...(complete.known ? [] : [`topics may be hidden: ${complete.why}`]),
+  ...(groups.known ? [] : [`consumer groups: ${groups.why}`]),
+]
+
+/** Reads committed offsets before log end offsets, so that none looks higher than the log end. */
+const collectSavedSurvey = async (
+  { clock, kafka, backup }: SavedSurveyPorts,
+  cluster: string,
+  budget: SurveyTimeBudget,
+  signal: AbortSignal,
+): Promise<SavedSurvey> => {
+  const takenAt = clock.now()
+  const [listing, groups] = await Promise.all([
+    backup.topics(null, signal).then((all) => {
+      budget.setPartitionCount(all.topics.reduce((sum, { partitions }) => sum + partitions.length, 0))
+      return all
+    }),
+    readKnown(
+      { clock, surveySignal: signal },
+      budget.timeLeft('first'),
+      'OffsetFetch',
+      (requestSignal) => backup.groupOffsets(null, requestSignal),
+      budget.extension('first'),
+    ),
+  ])
+  const topics = [...listing.topics].sort((a, b) => (a.name < b.name ? -1 : 1))
+  const rows = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
+  const ask = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
+  // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record covers every record before it.
+  const ends = await ask({ ask: 'high-watermark' })
+  const [starts, stable, latest, policies] = await Promise.all([
+    ask({ ask: 'log-start' }),
+    ask({ ask: 'last-stable' }),
+    ask({ ask: 'latest-time' }),
+    kafka.configs(
+      'topic',
+      topics.map(({ name }) => name),
+      [CLEANUP_POLICY_KEY],
+      signal,
+    ),
+  ])
+  const toSavedTopic = ({ name, id, partitions }: TopicMetadata): SavedTopic => {
+    const configs = policies.get(name)
+    return { name, id, cleanupPolicy: configs?.known === true ? (configs.value.get(CLEANUP_POLICY_KEY) ?? null) : null, partitions: partitions.length }
+  }
+  const highWatermark = ends.map(toOffsetOrNull)
+  return {
+    takenAt,
+    cluster,
+    clusterId: listing.clusterId,
+    complete: listing.complete.known,
+    transactions: topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC) ? true : listing.complete.known ? false : null,
+    topics: topics.map(toSavedTopic),
+    columns: {
+      logStart: starts.map(toOffsetOrNull),
+      highWatermark,
+      lastStable: stable.map(toOffsetOrNull),
+      leaderEpoch: topics.flatMap(({ partitions }) => partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch))),
+      lastTimestamp: latest.map(({ timestamp }) => timestamp ?? null),
+    },
+    groups: valueOr(groups, null)?.map(toSavedGroup) ?? null,
+    missing: describeGaps(rows, highWatermark, listing.complete, groups),
+  }
+}
+
+/** Throws `no-broker-answered`, and at its deadline. */
+export const takeSavedSurvey = (
+  ports: SavedSurveyPorts,
+  { cluster, timeout, fixed = false }: SavedSurveyRequest,
+  surveySignal: AbortSignal,
+): Promise<SavedSurvey> => {
+  const { clock } = ports
+  const budget = createTimeBudget(clock, { deadline: timeout, fixed }, 0)
+  return readOrThrow({ clock, surveySignal }, timeout, (signal) => collectSavedSurvey(ports, cluster, budget, signal), budget.extension('last'))
+}
+
+// For partitions that may have lost records since a saved survey: up to which offset their log is still the same.
+
+export interface DivergencePoint {
+  /** The next offset after the last earlier record; null: not known. */
+  readonly end: bigint | null
+  /** Timestamp of that record; null: it was not read. */
+  readonly until: Instant | null
+  /** Why `end` is null. */
+  readonly why: string | null
+}
+
+/** The number of partitions whose last earlier record is read. Each one costs a request. */
+const MAX_TIMESTAMP_FETCHES = 2000
+const FETCH_CONCURRENCY = 16
+
+interface PartitionThenAndNow extends TopicPartition {
+  readonly was: SavedPartition
+  readonly now: SavedPartition
+}
+
+/** With the same leader epoch, a log that is not shorter has lost nothing. */
+export const isLogUnbroken = ({ was, now }: Pick<PartitionThenAndNow, 'was' | 'now'>): boolean =>
+  was.leaderEpoch !== null && was.leaderEpoch === now.leaderEpoch && (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
+
+const pairPartitions = (was: SavedSurvey, now: SavedSurvey): readonly PartitionThenAndNow[] => {
+  const current = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatPartition({ topic: row.topic.name, partition: row.partition }), row]))
+  return Array.from(iterateSavedPartitions(was)).flatMap((row): PartitionThenAndNow[] => {
+    const at = { topic: row.topic.name, partition: row.partition }
+    const found = current.get(formatPartition(at))
+    return found === undefined || row.highWatermark === null || found.highWatermark === null ? [] : [{ ...at, was: row, now: found }]
+  })
+}
+
+/**
+ * OffsetForLeaderEpoch returns the earlier epoch, or the next lower one, with its end offset. Records that a later leader lacked were deleted
+ * there, even if the log has grown past that offset since (KIP-101).
+ */
+const findDivergenceByEpoch = async (kafka: KafkaReader, pairs: readonly PartitionThenAndNow[], signal: AbortSignal): Promise<readonly DivergencePoint[]> => {
+  const asked = pairs.filter(({ was }) => was.leaderEpoch !== null)
+  const answers =
+    asked.length === 0
+      ? []
+      : await kafka.endOfEpoch(
+          asked.map(({ topic, partition, was }) => ({ topic, partition, epoch: was.leaderEpoch ?? 0 })),
+          signal,
+        )
+  const found = new Map(answers.map((answer): [string, EpochEndResult] => [formatPartition(answer), answer]))
+  return pairs.map((pair) => {
+    const { endOffset: end, epoch = null } = found.get(formatPartition(pair)) ?? {}
+    // A lower epoch ended at or before the earlier log end. If it reaches further in this log, its last records are other ones.
+    if (end?.known === true && epoch !== null && epoch < (pair.was.leaderEpoch ?? 0) && end.value > (pair.was.highWatermark ?? 0n))
+      return { end: null, until: null, why: `the log has no record of leader epoch ${pair.was.leaderEpoch}, and more records of epoch ${epoch} than it had` }
+    if (end?.known === true) return { end: end.value, until: null, why: null }
+    return { end: null, until: null, why: end?.why ?? 'the leader epoch could not be read' }
+  })
+}
+
+/** Records written while a survey or a backup is taken also count as earlier ones. A time further ahead is a producer's error. */
+const SURVEY_WINDOW_MS = minutes(10)
+
+const findLatestTimestamp = ({ takenAt, columns }: SavedSurvey): Instant =>
+  columns.lastTimestamp.reduce<Instant>((latest, at) => (at !== null && at > latest && at < takenAt + SURVEY_WINDOW_MS ? at : latest), takenAt)
+
+/** In a recreated topic only the timestamps show which records are the earlier ones. */
+const findDivergenceByTime = async (
+  kafka: KafkaReader,
+  pairs: readonly PartitionThenAndNow[],
+  last: Instant,
+  signal: AbortSignal,
+): Promise<readonly DivergencePoint[]> => {
+  const answers = pairs.length === 0 ? [] : await kafka.offsets({ ask: 'since', time: last + 1 }, pairs, signal)
+  return pairs.map(({ now }, at) => {
+    const offset = answers[at]?.offset
+    if (offset?.known !== true) return { end: null, until: null, why: offset?.why ?? 'no answer' }
+    return { end: offset.value < 0n ? now.highWatermark : offset.value, until: null, why: null }
+  })
+}
+
+const readLastKeptTimestamp = async (
+  kafka: KafkaReader,
+  { topic, partition, now }: PartitionThenAndNow,
+  end: bigint,
+  signal: AbortSignal,
+): Promise<Instant | null> => {
+  if (end <= (now.logStart ?? 0n)) return null
+  if (end === now.highWatermark) return now.lastTimestamp
+  const { records } = await kafka.fetch({ topic, partition }, end - 1n, { maxBytes: 1, maxWait: seconds(1) }, signal).catch(() => {
+    // If the time cannot be read, it stays unknown. Nothing else depends on it.
+    signal.throwIfAborted()
+    return { records: [] }
+  })
+  return records.find(({ offset }) => offset === end - 1n)?.timestamp ?? null
+}
+
+/** By partition name. Partitions that cannot have lost anything have none. Throws `no-broker-answered`. */
+export const readDivergencePoints = async (
+  kafka: KafkaReader,
+  was: SavedSurvey,
+  now: SavedSurvey,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, DivergencePoint>> => {
+  const pairs = pairPartitions(was, now)
+  const recreated = pairs.filter((pair) => isLogRecreated(pair.was, pair.now))
+  const led = pairs.filter((pair) => !isLogRecreated(pair.was, pair.now) && !isLogUnbroken(pair))
+  const [ends, times] = await Promise.all([findDivergenceByEpoch(kafka, led, signal), findDivergenceByTime(kafka, recreated, findLatestTimestamp(was), signal)])
+  const all = [...led.map((pair, at) => ({ pair, trace: ends[at] })), ...recreated.map((pair, at) => ({ pair, trace: times[at] }))]
+  const short = all.filter(({ pair, trace }) => trace?.end != null && (trace.end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)))
+  const until = new Map<PartitionThenAndNow, Instant | null>()
+  await mapConcurrently(short.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async ({ pair, trace }) => {
+    until.set(pair, await readLastKeptTimestamp(kafka, pair, trace?.end ?? 0n, signal))
+  })
+  return new Map(
+    all.flatMap(({ pair, trace }) => (trace === undefined ? [] : [[formatPartition(pair), { ...trace, until: until.get(pair) ?? null }] as const])),
+  )
+}

@@ -1,0 +1,292 @@
+// What can go wrong around a backup of a live cluster: retention overtakes it, groups move on, topics are recreated,
+// compaction drops tombstones, Ctrl-C, targets do not fit, brokers do not answer. kdr must name each case, and none may pass silently.
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { createServer, type Socket } from 'node:net'
+import path from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { LabVersion } from '../../src/model/lab.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
+import { isWritingArchive } from './backup-harness.ts'
+import { type KdrResult, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { openTestProducer, type TestProducer } from './test-producer.ts'
+
+const { Kafka, logLevel } = createRequire(import.meta.url)('kafkajs') as typeof import('kafkajs')
+
+const MB = 1_000_000
+const DAY_MS = 86_400_000
+const RESTORE_FLAGS = ['--non-interactive', '--allow', 'change'] as const
+
+/** `thorough` adds the tests that take too long for CI. */
+export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } = {}): void => {
+  describe(`traps of backups on Kafka ${kafka}`, () => {
+    const name = `traps${kafka.replace('.', '')}`
+    let lab: ProcessLab
+    let store: string
+    let producer: TestProducer
+    const newDeadline = (length = 30_000) => AbortSignal.timeout(length)
+    beforeAll(async () => {
+      lab = await startProcessLab(name, kafka)
+      store = path.join(lab.sandbox.home, 'store')
+      producer = await openTestProducer(lab.clients.kafka)
+    })
+    afterAll(() => stopProcessLab(lab))
+
+    const backup = (args: readonly string[], options?: Parameters<ProcessLab['sandbox']['kdr']>[1]): Promise<KdrResult> =>
+      lab.sandbox.kdr(['backup', ...args, '--cluster', name, '--store', store, '--output', 'json'], options)
+    const create = async (topic: string, code = 0, ...flags: readonly string[]) => {
+      const result = await backup(['create', '--topic', topic, ...flags])
+      expect(result.code, result.out + result.err).toBe(code)
+      return JSON.parse(result.out)
+    }
+    const restore = async (backedUp: string, code: number, ...flags: readonly string[]) => {
+      const result = await backup(['restore', backedUp, 'all', ...RESTORE_FLAGS, ...flags])
+      expect(result.code, result.out + result.err).toBe(code)
+      return JSON.parse(result.out)
+    }
+    const commit = (group: string, topic: string, offset: bigint) =>
+      lab.clients.kafka.commitOffsets(group, [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: null }], newDeadline(60_000))
+    const committed = async (group: string, topic: string) => {
+      const [found] = await lab.clients.kafka.groupOffsets([group], newDeadline())
+      return found?.offsets.find((row) => row.topic === topic)?.offset
+    }
+    /** Calls `then` once the backup has begun to read records. */
+    const whileWriting = (then: () => unknown) => ({
+      started: () => {
+        void waitUntil('it is being written', () => isWritingArchive(store), 60_000).then(then)
+      },
+    })
+
+    it('retention that is quicker leaves a gap with a name, in a backup that has all there was', async () => {
+      await producer.createTopic('retained')
+      await producer.writeBulk('retained', 2 * MB)
+      const cut = () => lab.clients.kafka.deleteRecords([{ topic: 'retained', partition: 0, before: 1900n }], newDeadline())
+      const result = await backup(['create', '--topic', 'retained', '--rate', '500KB'], whileWriting(cut))
+      expect(result.code, result.out + result.err).toBe(0)
+      const created = JSON.parse(result.out)
+      expect(created).toMatchObject({
+        status: 'complete',
+        gaps: [{ topic: 'retained', partition: 0, to: '1900', why: expect.stringContaining('retention') }],
+      })
+      expect(created.records).toBe(2000 - (1900 - Number(created.gaps[0].from)))
+      const verified = await backup(['verify', created.name, '--level', 'record'])
+      expect(verified.code, verified.out).toBe(0)
+      const restored = await restore(created.name, 0, '--topic-prefix', 'gap.')
+      expect(restored).toMatchObject({ status: 'complete', records: created.records })
+    })
+
+    it('keeps to a rate, and groups stay where they were when it began', async () => {
+      await producer.createTopic('paced')
+      await producer.writeBulk('paced', 3 * MB)
+      await commit('pacing', 'paced', 1500n)
+      const writeMore = async () => {
+        await producer.writeBulk('paced', MB)
+        await commit('pacing', 'paced', 3800n)
+      }
+      const result = await backup(['create', '--topic', 'paced', '--rate', '1MB'], whileWriting(writeMore))
+      expect(result.code, result.out + result.err).toBe(0)
+      const created = JSON.parse(result.out)
+      expect(created.records).toBe(3000)
+      const rate = created.bytes / created.seconds
+      expect(rate).toBeLessThan(1.1 * MB)
+      // Not stalled: a busy machine may be slower than the limit.
+      expect(rate).toBeGreaterThan(0.3 * MB)
+      const began = performance.now()
+      await restore(created.name, 0, '--topic-prefix', 'paced.', '--rate', '1MB')
+      const took = (performance.now() - began) / 1000
+      expect(took).toBeGreaterThan(created.bytes / MB / 1.1)
+      expect(await committed('pacing', 'paced.paced')).toBe(1500n)
+    })
+
+    it('a topic made again with fewer records is another one; one cut beyond what was kept goes on, with a gap', async () => {
+      await producer.createTopic('again')
+      await producer.writeValues('again', ['old 0', 'old 1', 'old 2'])
+      await create('again')
+      await lab.clients.kafka.deleteTopics(['again'], newDeadline())
+      // With ZooKeeper the name stays taken for a moment, and the new leader may not know yet that it leads.
+      await waitUntil('the name is free', () => producer.createTopic('again').then(() => true))
+      await waitUntil('it has a leader', () => producer.writeValues('again', ['new 0']).then(() => true))
+      expect(await create('again', 0, '--incremental')).toMatchObject({ type: 'full', records: 1, forcedFull: expect.stringContaining('recreated') })
+      await producer.writeValues('again', ['new 1', 'new 2', 'new 3'])
+      await lab.clients.kafka.deleteRecords([{ topic: 'again', partition: 0, before: 3n }], newDeadline())
+      expect(await create('again', 0, '--incremental')).toMatchObject({
+        type: 'incremental',
+        records: 1,
+        gaps: [{ topic: 'again', partition: 0, from: '1', to: '3' }],
+      })
+    })
+
+    it('compaction that may have forgotten deletes forces a full backup', async () => {
+      await producer.createTopic('forgetful', { 'cleanup.policy': 'compact', 'delete.retention.ms': '1' })
+      await producer.writeValues('forgetful', ['one'])
+      await create('forgetful')
+      await producer.writeValues('forgetful', ['two'])
+      expect(await create('forgetful', 0, '--incremental')).toMatchObject({ type: 'full', forcedFull: expect.stringContaining('tombstones') })
+    })
+
+    it.each(['SIGINT', 'SIGTERM'] as const)('%s stops a backup within two seconds, not with 0, and leaves nothing', async (signal) => {
+      const filesBefore = readdirSync(store)
+      let stopped = 0
+      const result = await backup(['create', '--topic', 'paced', '--rate', '500KB'], {
+        started: (child) => {
+          void waitUntil('it is being written', () => isWritingArchive(store), 60_000).then(() => {
+            stopped = performance.now()
+            child.kill(signal)
+          })
+        },
+      })
+      expect((performance.now() - stopped) / 1000).toBeLessThan(2)
+      expect(result.code, result.out + result.err).toBe(signal === 'SIGINT' ? 130 : 143)
+      expect(readdirSync(store)).toEqual(filesBefore)
+    })
+
+    it('Ctrl-C stops a restore within two seconds, resumable, and the same command goes on with it', async () => {
+      const { name: full } = await create('paced', 0, '--full')
+      let stopped = 0
+      const args = ['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'stopped.']
+      const loading = async () => {
+        const [end] = await lab.clients.kafka.offsets({ ask: 'high-watermark' }, [{ topic: 'stopped.paced', partition: 0 }], newDeadline())
+        return end?.offset.known === true && end.offset.value > 0n
+      }
+      const result = await backup([...args, '--rate', '500KB'], {
+        started: (child) =>
+          void waitUntil('it is loaded', loading, 60_000).then(() => {
+            stopped = performance.now()
+            child.kill('SIGINT')
+          }),
+      })
+      expect((performance.now() - stopped) / 1000).toBeLessThan(2)
+      expect(result.code, result.out + result.err).toBe(6)
+      const again = await backup(args)
+      expect(again.code, again.out + again.err).toBe(0)
+      expect(await producer.count('stopped.paced')).toBe(4000)
+      expect(await producer.readValues('stopped.paced')).toEqual(await producer.readValues('paced'))
+    })
+
+    it('a target with more partitions is refused, and nothing is created', async () => {
+      const { name: full } = await create('again')
+      await producer.createTopic('more.again', {}, 2)
+      const result = await backup(['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'more.'])
+      expect(result.code, result.out + result.err).toBe(5)
+      expect(result.out + result.err).toContain('it has 2 partitions')
+    })
+
+    it('fewer replicas than have to be in sync are capped, and said', async () => {
+      await producer.createTopic('capped', { 'min.insync.replicas': '2' })
+      await producer.writeValues('capped', ['x'])
+      const { name: full } = await create('capped')
+      const restored = await restore(full, 0, '--topic-prefix', 'capped.', '--replication-factor', '1')
+      expect(restored.notRestored.map(({ what }: { what: string }) => what).join()).toContain('min.insync.replicas')
+      expect(await producer.count('capped.capped')).toBe(1)
+    })
+
+    it('records past their retention come back whole, and it is said beforehand that they will go', async () => {
+      await producer.createTopic('expiring', { 'retention.ms': String(DAY_MS) })
+      await producer.writeValues('expiring', ['a year old', 'as old'], Date.now() - 365 * DAY_MS)
+      const { name: full } = await create('expiring')
+      const result = await lab.sandbox.kdr(['backup', 'restore', full, 'all', '--dry-run', '--cluster', name, '--store', store, '--topic-prefix', 'old.', '-v'])
+      expect(result.code, result.err).toBe(0)
+      expect(result.out.replace(/\s+/g, ' ')).toContain('2 records of old.expiring exceed its retention')
+      expect(await restore(full, 0, '--topic-prefix', 'old.')).toMatchObject({ records: 2 })
+    })
+
+    it('a group that somebody is in is left alone: said, incomplete, and mended by the same command once it is empty', async () => {
+      await producer.createTopic('busy')
+      await producer.writeValues('busy', ['a', 'b', 'c'])
+      await commit('busy-group', 'busy', 2n)
+      const { name: full } = await create('busy')
+      const client = new Kafka({ brokers: [...lab.clients.endpoints], logLevel: logLevel.NOTHING })
+      const consumer = client.consumer({ groupId: 'busy-group' })
+      await consumer.connect()
+      await consumer.subscribe({ topic: 'busy' })
+      const joined = new Promise((resolve) => consumer.on(consumer.events.GROUP_JOIN, resolve))
+      await consumer.run({ autoCommit: false, eachMessage: async () => {} })
+      await joined
+      try {
+        const restored = await restore(full, 20, '--topic-prefix', 'busy.')
+        expect(restored).toMatchObject({ status: 'incomplete' })
+        expect(restored.notRestored).toContainEqual({
+          what: 'group busy-group',
+          why: expect.stringMatching(/a group without running consumers.*stop its consumers/),
+        })
+        expect(await producer.count('busy.busy')).toBe(3)
+      } finally {
+        await consumer.disconnect()
+      }
+      expect(await restore(full, 0, '--topic-prefix', 'busy.')).toMatchObject({ status: 'complete', groups: 1 })
+      expect(await committed('busy-group', 'busy.busy')).toBe(2n)
+    })
+
+    it('text of the old script comes back only as what it is, and knowingly', async () => {
+      const old = 'full_backup_20250102_030405'
+      const at = path.join(lab.sandbox.home, old, 'legacy')
+      for (const folder of [store, at]) mkdirSync(folder, { recursive: true })
+      const lines = [0, 1, 2].map((n) => `CreateTime:170000000000${n}\tPartition:0\tOffset:${n + 5}\tk${n}\tvalue ${n}`)
+      writeFileSync(path.join(at, 'legacy-metadata.txt'), 'Topic: legacy\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: \n')
+      writeFileSync(path.join(at, 'legacy-data.jsonl.gz'), gzipSync(`${lines.join('\n')}\n`))
+      const manifest = { backup_date: '20250102_030405', backup_type: 'full', kafka_brokers: 'k:9092', topics_count: 1, topics: ['legacy'] }
+      writeFileSync(path.join(lab.sandbox.home, old, 'backup-manifest.json'), JSON.stringify(manifest))
+      execFileSync('tar', ['-czf', path.join(store, `${old}.tar.gz`), '-C', lab.sandbox.home, old])
+      const result = await backup(['restore', old, 'all', ...RESTORE_FLAGS])
+      expect(result.code, result.out + result.err).toBe(5)
+      expect(result.out + result.err).toContain('--lossy')
+      expect((await lab.clients.kafka.topics(['legacy'], newDeadline())).topics).toEqual([])
+      expect(await restore(old, 20, '--lossy')).toMatchObject({ status: 'incomplete', records: 3, offsets: 'preserved' })
+      expect(await producer.readValues('legacy')).toEqual(['value 0', 'value 1', 'value 2'])
+    })
+
+    const testOnlyReplica = async () => {
+      await producer.createTopic('alone')
+      await producer.writeBulk('alone', 6 * MB)
+      const { name: full } = await create('alone')
+      const at = [{ topic: 'last.alone', partition: 0 }]
+      const begun = async () =>
+        (await lab.clients.kafka.offsets({ ask: 'high-watermark' }, at, newDeadline())).some(({ offset }) => offset.known && offset.value > 0n)
+      let killed: { readonly broker: number; readonly at: number } | null = null
+      let namedAt = 0
+      const running = backup(['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'last.', '--replication-factor', '1', '--rate', '500KB'], {
+        started: (child) =>
+          void child.stderr?.on('data', (text: Buffer) => {
+            if (killed !== null && namedAt === 0 && String(text).includes(`waiting for broker ${killed.broker}, which led last.alone-0`))
+              namedAt = performance.now()
+          }),
+      })
+      await waitUntil('it loads', begun, 60_000)
+      const broker = (await lab.clients.rows()).find(({ topic }) => topic === 'last.alone')?.leader ?? 0
+      killed = { broker, at: performance.now() }
+      const broke = await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', String(broker), '--name', name])
+      expect(broke.code, broke.err).toBe(0)
+      await waitUntil('the broker is named', async () => namedAt > 0, 30_000)
+      expect((namedAt - killed.at) / 1000).toBeLessThan(10)
+      await lab.clients.platform.start({ name: `kafka${broker}`, uid: null }, newDeadline(120_000))
+      const result = await running
+      expect(result.code, result.out + result.err).toBe(0)
+      expect(await producer.readValues('last.alone')).toEqual(await producer.readValues('alone'))
+    }
+    if (thorough) it('the broker of an only copy is named within ten seconds of its death, waited for, and gone on with', testOnlyReplica)
+
+    describe('a broker that cannot be had is named within ten seconds, and it is no success', () => {
+      const sockets = new Set<Socket>()
+      const silent = createServer((socket) => void sockets.add(socket.on('error', () => {})))
+      afterAll(() => {
+        for (const socket of sockets) socket.destroy()
+        silent.close()
+      })
+      it.each(['closed', 'no-such-host.invalid:9092', 'silent'])('%s', async (given) => {
+        await new Promise<void>((listening) => (silent.listening ? listening() : silent.listen(0, '127.0.0.1', listening)))
+        const address = silent.address()
+        const endpoint =
+          given === 'silent' && typeof address === 'object' ? `127.0.0.1:${address?.port}` : given === 'closed' ? await findClosedAddress() : given
+        const config = path.join(lab.sandbox.home, 'unreachable.yaml')
+        const state = path.join(lab.sandbox.home, 'kdr', 'labs', name, 'lab.json')
+        writeFileSync(config, `clusters:\n  away:\n    platform: { process: { state: "${state}" } }\n    kafka: { bootstrap: ['${endpoint}'] }\n`)
+        const result = await lab.sandbox.kdr(['backup', 'create', '--cluster', 'away', '--config', config, '--store', path.join(lab.sandbox.home, 'away')])
+        expect(result.code).not.toBe(0)
+        expect(result.err).toContain(endpoint)
+        expect(result.seconds).toBeLessThan(10)
+      })
+    })
+  })
+}

@@ -1,0 +1,243 @@
+// Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, and another incident happens
+// while kdr waits at a gate. Whatever the outcome, kdr must not make anything worse, and no good news may be false.
+import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import type { MisbehaviourOptions } from '../../src/adapters/simulated/misbehaviour.ts'
+import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
+import type { AcknowledgedRecord } from '../../src/adapters/simulated/state.ts'
+import { listGateLosses } from '../../src/engine/accepted-loss.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
+import type { Approver, RunResult } from '../../src/engine/interaction.ts'
+import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import type { Runbook } from '../../src/engine/step.ts'
+import { formatPartition } from '../../src/model/partitions.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { SCENARIOS } from '../../src/scenarios/index.ts'
+import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import { seconds } from '../../src/units.ts'
+import {
+  checkAssessmentClaims,
+  checkDiagnosisClaims,
+  checkResultClaims,
+  checkVerificationClaims,
+  getRecordId,
+  type SavedBaseline,
+  saveBaseline,
+} from './false-claims.ts'
+import { composeRun, findEffectsWithoutIntent } from './harness.ts'
+import {
+  drawIncidentPlan,
+  FOLDER_INCIDENTS,
+  type IncidentKind,
+  type IncidentPlan,
+  injectIncident,
+  injectIncidents,
+  LOSS_INCIDENTS,
+  OUTAGE_INCIDENTS,
+  pickRandom,
+} from './incidents.ts'
+
+/** Most of a run is polling, which is not under test here. */
+const SLOW_POLLING = { poll: seconds(10), heartbeat: seconds(60) }
+const HANGING_CALLS = ['kafka.metadata', 'platform.members', 'kafka.ping', 'coordination.get', 'kafka.quorum', 'kafka.endOfEpoch', 'platform.replicas']
+
+export interface ChaosCase extends IncidentPlan {
+  readonly scenario: string
+  readonly broker: number | null
+  /** Runs the command that `kdr diagnose` advises instead, if there is one. */
+  readonly advised: boolean
+  /** An incident that happens while kdr waits at its first gate. */
+  readonly meanwhile: IncidentKind | null
+  /** kdr is killed after this journal line, and resumed. */
+  readonly crash: number | null
+  /** The operator forces every guard that can be forced as a loss, and confirms every loss. */
+  readonly acceptsLoss: boolean
+}
+
+const drawPortFaults = (random: SeededRandom, ids: readonly number[]): MisbehaviourOptions => {
+  const probability = random.next() < 0.5 ? 0 : random.next() / 10
+  return {
+    hang: HANGING_CALLS.map((call) => ({ call, probability })),
+    silentPing: { probability },
+    ...(random.next() < 0.2 ? { exitAfterStart: { after: 3000, times: 1 } } : {}),
+    ...(random.next() < 0.2 ? { slowStart: { by: 40_000 }, slowCatchUp: { by: 20_000, probability: 0.5 } } : {}),
+    ...(random.next() < 0.08 ? { hiddenDisks: [pickRandom(random, ids)] } : {}),
+    ...(random.next() < 0.04 ? { hiddenTopics: ['orders'] } : {}),
+  }
+}
+
+/**
+ * Some topics allow unclean election. Not on combined nodes: while their quorum is lost it is unknown which replicas are
+ * in sync, and Kafka itself loses records, with kdr or without.
+ */
+const drawUncleanTopics = ({ shape, options }: IncidentPlan, random: SeededRandom): Pick<SimulationOptions, 'topics'> => {
+  const loose = random.next() < 0.5 && !['combined', 'half combined'].includes(shape)
+  if (!loose || options.topics === undefined) return {}
+  const unclean = { 'unclean.leader.election.enable': 'true' }
+  return { topics: options.topics.map((topic) => (topic.name === 'loose' ? { ...topic, configs: { ...topic.configs, ...unclean } } : topic)) }
+}
+
+/** `overrides` replace what is drawn, to test one particular case. */
+export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}): ChaosCase => {
+  const random = createSeededRandom(seed, 'bad night')
+  const incidents =
+    overrides.incidents ?? Array.from({ length: random.between(1, 3) }, () => pickRandom(random, [...OUTAGE_INCIDENTS, ...LOSS_INCIDENTS, ...FOLDER_INCIDENTS]))
+  const plan = drawIncidentPlan(seed, { incidents, ...(overrides.shape === undefined ? {} : { shape: overrides.shape }) })
+  const scenario = pickRandom(random, SCENARIOS).id
+  const ids = plan.options.ids ?? [1, 2, 3]
+  // A broker that restarts by itself on an empty disk may lose records that kdr cannot protect.
+  const revives = incidents.some(isLossIncident) ? 'never' : (plan.options.revives ?? 'never')
+  // kdr cannot detect a broker that already runs without its records if it may not read the disk.
+  const visible = incidents.includes('led empty') ? { hiddenDisks: [] } : {}
+  const options = {
+    ...plan.options,
+    ...drawUncleanTopics(plan, random),
+    registries: scenario === 'schema-registry' ? 2 : 0,
+    revives,
+    ...overrides.options,
+    faults: { ...drawPortFaults(random, ids), ...visible, ...overrides.options?.faults },
+  }
+  const drawn = {
+    broker: pickRandom(random, [null, ...ids]),
+    advised: random.next() < 0.6,
+    meanwhile: random.next() < 0.3 ? pickRandom(random, OUTAGE_INCIDENTS) : null,
+    crash: random.next() < 0.3 ? random.between(1, 60) : null,
+    acceptsLoss: random.next() < 0.3,
+  }
+  // kdr cannot stop the platform from starting a broker on an empty mount point.
+  const alone = drawn.meanwhile === 'unmounted' ? { revives: 'never' as const } : {}
+  return { ...plan, scenario, ...drawn, ...overrides, options: { ...options, ...alone } }
+}
+
+const isLossIncident = (incident: IncidentKind): boolean =>
+  incident === 'unmounted' || [...LOSS_INCIDENTS, ...FOLDER_INCIDENTS].some((loss) => loss === incident)
+
+/** Acknowledged records that a disk still holds, and that no leader has given up. */
+const listRetainedRecords = ({ world }: Simulation): ReadonlySet<string> =>
+  new Set(world.acknowledged().flatMap((record) => (record.copies > 0 && record.readable !== false ? [getRecordId(record)] : [])))
+
+/** Injects the `meanwhile` incident before its first answer. Approves everything, but a loss of records only with `acceptsLoss`. */
+const makeSlowApprover = (
+  simulation: Simulation,
+  { meanwhile, acceptsLoss }: ChaosCase,
+  random: SeededRandom,
+  onIncident: (description: string) => void,
+  accepted: Set<string>,
+): Approver => {
+  const { ask } = createDrillApprover(acceptsLoss)
+  let left = meanwhile
+  return {
+    ask: async (gate, signal) => {
+      const incident = left
+      left = null
+      if (incident !== null) {
+        onIncident((await injectIncident(simulation, incident, random)).description)
+        await simulation.clock.sleep(pickRandom(random, [1000, 30_000]))
+      }
+      const answer = await ask(gate, signal)
+      if (answer.approved) for (const name of listGateLosses(gate)) accepted.add(name)
+      return answer
+    },
+  }
+}
+
+const readAdvice = async (simulation: Simulation): Promise<Pick<ChaosCase, 'scenario' | 'broker'> | null> => {
+  const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal))
+  const broker = next.indexOf('--broker')
+  return next[0] === 'recover' && next[1] !== undefined ? { scenario: next[1], broker: broker < 0 ? null : Number(next[broker + 1]) } : null
+}
+
+export interface ChaosResult {
+  readonly simulation: Simulation
+  readonly story: readonly string[]
+  readonly result: RunResult | null
+  readonly problems: readonly string[]
+}
+
+interface StateBeforeRun {
+  readonly kept: ReadonlySet<string>
+  /** Records that a leader of their partition had already lacked. */
+  readonly givenUp: ReadonlySet<string>
+  /** Of those, the ones that a stopped broker still had, in topics that allow no unclean election. */
+  readonly stranded: ReadonlySet<string>
+  readonly emptied: boolean
+}
+
+const captureStateBeforeRun = (simulation: Simulation, { meanwhile, options }: ChaosCase): StateBeforeRun => {
+  const { world } = simulation
+  const givenUp = world.acknowledged().filter(({ readable }) => readable === false)
+  const isLoose = (topic: string) =>
+    options.faults?.files !== undefined || options.topics?.some(({ name, configs = {} }) => name === topic && 'unclean.leader.election.enable' in configs)
+  const isAlone = ({ topic, partition }: AcknowledgedRecord) =>
+    world.partitions().some((each) => each.topic.name === topic && each.index === partition && each.isr.length === 1)
+  const wasLedWithout = ({ topic, partition }: AcknowledgedRecord) =>
+    world.elections.some((each) => each.topic === topic && each.partition === partition && each.missing > 0)
+  // kdr reads a disk for this only while the leader is alone in the ISR, and cannot read a hidden one.
+  const isFound = (record: AcknowledgedRecord) => meanwhile === null && (options.faults?.hiddenDisks ?? []).length === 0 && isAlone(record)
+  return {
+    kept: listRetainedRecords(simulation),
+    givenUp: new Set([...givenUp, ...world.lost().filter(wasLedWithout)].map(getRecordId)),
+    stranded: new Set(givenUp.filter((record) => record.copies > 0 && !isLoose(record.topic) && isFound(record)).map(getRecordId)),
+    emptied: world.emptied() || meanwhile === 'emptied',
+  }
+}
+
+/** `accepted`: partitions whose loss the operator has confirmed. */
+const listHarms = (simulation: Simulation, before: StateBeforeRun, accepted: ReadonlySet<string>): readonly string[] => {
+  const { world } = simulation
+  const kept = listRetainedRecords(simulation)
+  const isGone = (record: AcknowledgedRecord, key = getRecordId(record)) =>
+    (before.kept.has(key) && !kept.has(key)) || (before.stranded.has(key) && record.copies === 0)
+  const lost = world.acknowledged().filter((record) => isGone(record) && !accepted.has(formatPartition(record)))
+  return [
+    ...world.harms,
+    ...(lost.length > 0 ? [`acknowledged records are gone that were there when kdr began: ${lost.map(getRecordId).join(', ')}`] : []),
+    ...(world.emptied() && !before.emptied ? ['an empty disk was elected by the quorum'] : []),
+    ...findEffectsWithoutIntent(simulation),
+  ]
+}
+
+/** These cases also end with `kdr assess` and `kdr verify`. */
+const ASSESS_EVERY_NTH = 4
+
+/** `build` changes the runbook, for example to remove a safeguard. */
+export const runChaosCase = async (chaosCase: ChaosCase, build = (runbook: Runbook<RecoveryOptions>) => runbook): Promise<ChaosResult> => {
+  const saved: SavedBaseline[] = []
+  const { simulation, injected } = await injectIncidents(chaosCase, async (healthy) => {
+    if (chaosCase.seed % ASSESS_EVERY_NTH === 0) saved.push(await saveBaseline(healthy))
+  })
+  const story = injected.map(({ description }) => description)
+  await simulation.clock.sleep(seconds(60))
+  const claims = [...(await checkDiagnosisClaims(simulation))]
+  const before = captureStateBeforeRun(simulation, chaosCase)
+  const accepted = new Set<string>()
+  const random = createSeededRandom(chaosCase.seed, 'meanwhile')
+  const advised = chaosCase.advised ? await readAdvice(simulation) : null
+  const broker = advised === null ? chaosCase.broker : advised.broker
+  const entry = SCENARIOS.find(({ id }) => id === (advised?.scenario ?? chaosCase.scenario))
+  if (entry === undefined) throw new Error(`there is no scenario ${chaosCase.scenario}`)
+  const scenario = build(await loadRunbook(entry))
+  const force = chaosCase.acceptsLoss ? ['UNCLEAN', 'G2'] : []
+  const logIncident = (description: string) => void story.push(`meanwhile: ${description}`)
+  const composeDeps = (current: Simulation) =>
+    composeRun(current, {
+      scenario,
+      force,
+      pace: SLOW_POLLING,
+      approver: makeSlowApprover(simulation, chaosCase, random, logIncident, accepted),
+      ...(broker === null ? {} : { broker }),
+    }).deps
+  if (chaosCase.crash !== null) simulation.crashAfterLine(chaosCase.crash)
+  const first = await startRun(composeDeps(simulation)).catch(() => null)
+  const after = first === null ? simulation.reboot() : simulation
+  const [id] = after.store.list()
+  const result = first ?? (id === undefined ? null : await resumeRun(composeDeps(after), id).catch(() => null))
+  await after.clock.sleep(seconds(15))
+  const harms = listHarms(after, before, accepted)
+  claims.push(...checkResultClaims(after, result, before.givenUp))
+  // A crash that was planned for the recovery must not hit these.
+  const later = after.reboot()
+  claims.push(...(await checkDiagnosisClaims(later)))
+  for (const baseline of saved) claims.push(...(await checkAssessmentClaims(later, baseline)), ...(await checkVerificationClaims(later)))
+  return { simulation: later, story, result, problems: [...harms, ...claims] }
+}

@@ -1,0 +1,140 @@
+// Disasters beyond the faults of a real lab, each with the repair that an operator would make by hand.
+import { getSimNode, type SimCluster } from '../../src/adapters/simulated/cluster.ts'
+import { reconcileCluster } from '../../src/adapters/simulated/controller.ts'
+import { type DiskFillOptions, fillSimDisk } from '../../src/adapters/simulated/disks.ts'
+import { injectSimKill, injectSimTotalLoss } from '../../src/adapters/simulated/faults.ts'
+import { crashWithFault, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+import type { Simulation } from '../../src/adapters/simulated/open.ts'
+import type { FolderDamage, StartupFault } from '../../src/adapters/simulated/state.ts'
+import { KdrError } from '../../src/errors.ts'
+
+export interface Disasters {
+  /** Kills all nodes at once, or only these. */
+  cutPower(nodes?: readonly string[]): void
+  /**
+   * The same, and brokers also lose records that they had not flushed. At least one replica of each partition keeps everything.
+   */
+  blackout(): void
+  /** Starts the node, as a platform or an operator may do. */
+  revive(node: string): void
+  /** The node runs on, but does not reach the others of its quorum. */
+  cutOff(node: string, apart: boolean): void
+  /**
+   * Breaks the second of two log directories: the broker runs on with the first. After a repair, its next start uses it again.
+   */
+  failDirectory(node: string, broken: boolean): void
+  /** Fills a disk of a broker: see `DiskFillOptions`. */
+  fill(node: string, filling: DiskFillOptions): void
+  /** Sends clients to an address where no program listens. The brokers still reach each other. */
+  mislead(node: string, misled: boolean): void
+  /** The node dies of this, and again at every start, until it is mended. */
+  ail(node: string, of: StartupFault): void
+  /** Repairs the node. Its log keeps the old errors. */
+  mend(node: string): void
+  /** The node dies, and its disk, which keeps its data, is no longer mounted. */
+  unmount(node: string): void
+  /** Damages the folder of one partition on a broker that does not run. A `shortened` log loses the second half of its records. */
+  damageFolder(node: string, at: { readonly topic: string; readonly partition: number }, kind: FolderDamage): void
+  /** Every node dies, and every mounted disk is emptied. Applications run on. */
+  loseEverything(): void
+  /**
+   * Every node of the quorum dies, and starts again on an empty disk with the old cluster id. Brokers serve on from memory. Not for combined nodes.
+   * kdr cannot repair this: to stop or start a broker is harm from now on.
+   */
+  forgetQuorum(): void
+  /** The node dies, and its volume claim is deleted. Its volume is kept, as with reclaim policy Retain. */
+  release(node: string): void
+  /** Gives the volume back to its claim, so that the node may start. */
+  giveBack(node: string): void
+  /** Only for a node that does not run. */
+  mount(node: string): void
+}
+
+export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
+  cutPower: (names) => {
+    for (const node of cluster.nodes) if (names === undefined || names.includes(node.name)) injectSimKill(cluster, node)
+  },
+  revive: (name) => {
+    const node = getSimNode(cluster, name)
+    if (node.state === 'stopped') startSimNode(cluster, node)
+  },
+  blackout: () => {
+    cluster.poweredSince = cluster.now
+    for (const node of cluster.nodes) injectSimKill(cluster, node)
+    for (const partition of cluster.partitions()) {
+      const whole = partition.isr[cluster.random.between(0, partition.isr.length - 1)]
+      for (const id of partition.isr) if (id !== whole) cluster.getLog(id, partition).dropLastRecords(cluster.random.between(0, 2))
+    }
+  },
+  cutOff: (name, apart) => {
+    getSimNode(cluster, name).cutOff = apart
+    cluster.ensemble.reconcile()
+  },
+  failDirectory: (name, broken) => {
+    const { secondLogDir } = getSimNode(cluster, name)
+    if (cluster.logDirs === 1) throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
+    Object.assign(secondLogDir, { broken, offline: broken || secondLogDir.offline })
+    reconcileCluster(cluster)
+  },
+  fill: (name, filling) => fillSimDisk(cluster, getSimNode(cluster, name), filling),
+  mislead: (name, misled) => {
+    getSimNode(cluster, name).misadvertised = misled
+  },
+  ail: (name, of) => {
+    const node = getSimNode(cluster, name)
+    node.startupFault = of
+    crashWithFault(cluster, node, of)
+  },
+  mend: (name) => {
+    getSimNode(cluster, name).startupFault = null
+  },
+  unmount: (name) => {
+    const node = getSimNode(cluster, name)
+    injectSimKill(cluster, node)
+    Object.assign(node, { unmounted: true, disk: 'blank' })
+    cluster.unmount(node.id)
+  },
+  damageFolder: (name, at, kind) => {
+    const node = getSimNode(cluster, name)
+    const partition = cluster.partition(at.topic, at.partition)
+    if (node.state !== 'stopped' || partition?.replicas.includes(node.id) !== true)
+      throw new KdrError(`${name} runs, or has no replica of ${at.topic}-${at.partition}`, { code: 'nothing-to-break', exit: 'usage' })
+    const highWatermark = cluster.getCheckpoint(node.id, partition)
+    if (kind === 'missing') cluster.drop(node.id, partition)
+    const log = cluster.getLog(node.id, partition)
+    if (kind === 'shortened') log.dropLastRecords(Math.ceil(log.end / 2))
+    log.damage = { kind: kind === 'shortened' ? (log.damage?.kind ?? kind) : kind, highWatermark }
+  },
+  loseEverything: () => {
+    injectSimTotalLoss(cluster)
+  },
+  forgetQuorum: () => {
+    const { ensemble } = cluster
+    if (ensemble.nodes.some(({ combined }) => combined))
+      throw new KdrError(`the quorum of ${cluster.name} has combined nodes`, { code: 'not-on-this-platform', exit: 'usage' })
+    for (const node of ensemble.nodes) {
+      injectSimKill(cluster, node)
+      cluster.recordEffect('fault', 0, 'wipe', node.name)
+      Object.assign(node, { disk: 'blank', formatted: true })
+    }
+    ensemble.keepsId = true
+    for (const node of ensemble.nodes) startSimNode(cluster, node)
+  },
+  release: (name) => {
+    const node = getSimNode(cluster, name)
+    injectSimKill(cluster, node)
+    Object.assign(node, { released: true, claimed: false, disk: 'blank' })
+    if (node.role === 'broker') cluster.unmount(node.id)
+  },
+  giveBack: (name) => {
+    const node = getSimNode(cluster, name)
+    Object.assign(node, { released: false, claimed: true, disk: 'intact' })
+    if (node.role === 'broker') cluster.mount(node.id)
+  },
+  mount: (name) => {
+    const node = getSimNode(cluster, name)
+    if (node.state !== 'stopped') throw new KdrError(`${name} runs on another folder in place of its disk`, { code: 'member-changed', exit: 'refused' })
+    Object.assign(node, { unmounted: false, disk: 'intact' })
+    cluster.mount(node.id)
+  },
+})

@@ -1,0 +1,79 @@
+// Whole runs in the simulation, composed as src/cli composes them: the same scenario, engine, survey
+// and judgement, with virtual time.
+import { createSimulation, type Simulation, type SimulationOptions } from '../../src/adapters/simulated/open.ts'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { RunDeps } from '../../src/engine/interaction.ts'
+import { readJournal } from '../../src/engine/journal.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { seconds } from '../../src/units.ts'
+import { singleBrokerRunbook } from '../helpers/runbooks.ts'
+
+export const openSimulation = (options: Partial<SimulationOptions> = {}): Simulation => createSimulation({ seed: 1, mode: 'zookeeper', ...options })
+
+export interface ComposedRun {
+  readonly deps: RunDeps<RecoveryOptions>
+  readonly events: RunEvent[]
+}
+
+export const composeRun = (
+  simulation: Simulation,
+  given: Partial<RunDeps<RecoveryOptions>> & {
+    readonly broker?: number
+    readonly gone?: readonly number[]
+    readonly schemas?: RecoveryOptions['schemas']
+    readonly snapshot?: RecoveryOptions['snapshot']
+  } = {},
+): ComposedRun => {
+  const events: RunEvent[] = []
+  const { broker = null, gone = [], schemas = null, snapshot = null, ...overrides } = given
+  const deps: RunDeps<RecoveryOptions> = {
+    scenario: singleBrokerRunbook,
+    options: { broker, gone, schemas, snapshot, thresholds: DEFAULT_HEALTH_THRESHOLDS, stability: seconds(5) },
+    diagnose: diagnoseCluster,
+    ports: simulation.ports,
+    write: simulation.write,
+    store: simulation.store,
+    lock: simulation.lock,
+    observe: createSurveyTaker(simulation.ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) }),
+    events: (event) => events.push(event),
+    interrupt: { signal: new AbortController().signal, cause: () => null },
+    redact: (text) => text,
+    actor: { user: 'ada', host: 'laptop', pid: 1 },
+    force: [],
+    approver: createDrillApprover(),
+    failureHandler: { by: 'policy', choose: async () => ({ choice: 'stop' }) },
+    mode: 'drill',
+    takeOver: null,
+    pastRunsSeconds: [],
+    pace: { poll: 500, heartbeat: seconds(15) },
+    ...overrides,
+  }
+  return { deps, events }
+}
+
+export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'change' | 'stop')[]) =>
+  createGrantApprover({ allow, confirm: cluster, acceptLoss: [] }, cluster)
+
+/** Each start and stop must have a durable intent before it. */
+export const findEffectsWithoutIntent = ({ world, store }: Simulation): readonly string[] => {
+  const intents = store.list().flatMap((run) => readJournal(store.find(run)).lines.filter(({ type }) => type === 'step.intent')).length
+  const effects = world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).length
+  return effects > intents ? [`${effects} effects, but only ${intents} intents`] : []
+}
+
+/** The invariants that must hold for every seed, after any fault. */
+export const listViolations = (simulation: Simulation): readonly string[] => {
+  const { world } = simulation
+  const problems: string[] = []
+  for (const { topic, partition, unclean, missing } of world.elections) {
+    if (unclean || missing > 0) problems.push(`${topic}-${partition} was given a leader that lacked ${missing} acknowledged records`)
+  }
+  for (const { topic, partition, offset } of world.lost()) problems.push(`acknowledged record ${offset} of ${topic}-${partition} is gone`)
+  problems.push(...findEffectsWithoutIntent(simulation))
+  if (world.emptied()) problems.push('an empty disk was elected by the quorum')
+  return problems
+}

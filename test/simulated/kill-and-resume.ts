@@ -1,0 +1,85 @@
+// Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be applied twice.
+// One file per scenario lists the cases.
+import { describe, expect, it } from 'vitest'
+import type { Simulation } from '../../src/adapters/simulated/open.ts'
+import type { RunOutcome } from '../../src/engine/events.ts'
+import type { RunResult } from '../../src/engine/interaction.ts'
+import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import type { PlainWord } from '../../src/model/evidence.ts'
+import { seconds } from '../../src/units.ts'
+import { composeRun, listViolations } from './harness.ts'
+
+export interface KillCase {
+  readonly name: string
+  /** Creates a new simulation for every journal line, broken and prepared for the branch. */
+  readonly broken: () => Promise<Simulation>
+  /** Scenario, options, approver and the other input of `composeRun`. */
+  readonly given?: Parameters<typeof composeRun>[1]
+  /** How the run ends if it is not killed, and so must every run that was killed and resumed; omitted: `recovered`. */
+  readonly outcome?: PlainWord<RunOutcome>
+  /** The state that must be equal wherever the run was killed. `always` is the default state. */
+  readonly same?: (simulation: Simulation, always: ReturnType<typeof snapshotEndState>) => unknown
+  /** Invariants that must hold after each run; default: `listViolations`. A case that accepts a loss may exempt only that loss. */
+  readonly invariants?: (simulation: Simulation) => readonly string[]
+}
+
+/** Leaders, ISRs, registrations, what kdr started and stopped, and the number of partitions that it left behind. */
+const snapshotEndState = ({ world }: Simulation) => ({
+  isr: world.partitions().map(({ topic, index, isr, leader }) => `${topic.name}-${index} ${leader} [${[...isr].sort().join()}]`),
+  registered: world.registered(),
+  kdr: world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).map(({ what, target }) => `${what} ${target}`),
+  leftovers: world.partitions().filter(({ topic }) => topic.name.startsWith('__kdr_')).length,
+})
+
+/** Continues in a new process. Returns null if the run had finished before it was killed. */
+const resumeAfterKill = async (second: Simulation, given: KillCase['given']): Promise<RunResult | null> => {
+  const [id] = second.store.list()
+  const { deps } = composeRun(second, { pace: SLOW_POLLING, ...given, ...(id === undefined ? {} : { takeOver: id }) })
+  const lines = id === undefined ? [] : second.store.find(id).read().lines
+  if (id === undefined || lines.length === 0) return startRun(deps)
+  return lines.at(-1)?.includes('"type":"run.finished"') === true ? null : resumeRun(deps, id)
+}
+
+/** Polls less often than at a terminal: most of a run is polling, which is not under test here. */
+const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(15) }
+
+/** Between other lines kdr only reads. */
+const EFFECT_LINE_TYPES: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
+const KILL_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
+
+/** The first line of each type. `after` adds the lines around effects, or every line with KDR_KILLS=all. */
+const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[]): readonly number[] => {
+  const types = lines.map((line) => (JSON.parse(line) as { readonly type: string }).type)
+  return types.flatMap((type, at) => (types.indexOf(type) === at || (kind === 'after' && (KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type))) ? [at + 1] : []))
+}
+
+const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | 'torn') => {
+  const first = await killCase.broken()
+  if (kind === 'after') first.crashAfterLine(line)
+  else first.crashBeforeLine(line)
+  await startRun(composeRun(first, { pace: SLOW_POLLING, ...killCase.given }).deps).catch(() => {})
+  const second = first.reboot()
+  return { second, result: await resumeAfterKill(second, killCase.given) }
+}
+
+export const describeKills = (cases: readonly KillCase[]): void =>
+  describe.each(cases)('killed around each effect: $name', (killCase) => {
+    const { outcome = 'recovered', invariants = listViolations } = killCase
+    const end = (simulation: Simulation) => killCase.same?.(simulation, snapshotEndState(simulation)) ?? snapshotEndState(simulation)
+    it.each(['after', 'torn'] as const)(
+      'line durable or torn: %s',
+      async (kind) => {
+        const unkilled = await killCase.broken()
+        const { run, outcome: ended, why } = await startRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
+        expect(ended, why).toBe(outcome)
+        expect(invariants(unkilled), 'not killed').toEqual([])
+        for (const line of selectKillLines(kind, unkilled.store.find(run).read().lines)) {
+          const { second, result } = await killAndResume(killCase, line, kind)
+          expect(result?.outcome ?? outcome, `line ${line}: ${result?.why}`).toBe(outcome)
+          expect(end(second), `line ${line}`).toEqual(end(unkilled))
+          expect(invariants(second), `line ${line}`).toEqual([])
+        }
+      },
+      900_000,
+    )
+  })

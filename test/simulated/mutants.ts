@@ -1,0 +1,38 @@
+// Runbooks with one safeguard removed from all their steps, to check that the chaos tests would notice.
+import { isWriteStep, type Runbook, type RunbookPart, type Step } from '../../src/engine/step.ts'
+import { mapKnown } from '../../src/model/known.ts'
+
+/** `change` removes a step by returning an empty list. */
+const mutateSteps =
+  (change: (step: Step) => readonly Step[]) =>
+  <Options>(scenario: Runbook<Options>): Runbook<Options> => {
+    const mutateParts = (parts: readonly RunbookPart[]): readonly RunbookPart[] => parts.flatMap(mutatePart)
+    const mutatePart = (part: RunbookPart): readonly RunbookPart[] => {
+      switch (part.kind) {
+        case 'step':
+          return change(part)
+        case 'phase':
+          return [{ ...part, parts: mutateParts(part.parts) }]
+        case 'choose':
+          return [{ ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mutateParts(branch.parts) })) }]
+        case 'forEach':
+          return [{ ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mutateParts(item.parts) })) }]
+      }
+    }
+    return { ...scenario, steps: (options) => mutateParts(scenario.steps(options)) }
+  }
+
+export const withoutGuards = (guards: readonly string[]) =>
+  mutateSteps((step) => [isWriteStep(step) ? { ...step, guards: step.guards.filter(({ name }) => !guards.includes(name)) } : step])
+
+/** Starts a broker without comparing the replicas on the disks. That guard is the last one of a start; all others stay. */
+export const withoutDiskComparison = mutateSteps((step) => {
+  if (step.id === 'elect-whole' || step.id === 'elect-furthest') return []
+  return [isWriteStep(step) && (step.id === 'start-broker' || step.id === 'start-member') ? { ...step, guards: step.guards.slice(0, -1) } : step]
+})
+
+/** Reports a loss of 0 wherever a step counts one, as if the ISRs proved that. */
+export const withoutLossCounting = mutateSteps((step) => {
+  const { loss } = step
+  return [loss === undefined ? step : { ...step, loss: (now, target) => mapKnown(loss(now, target), () => 0) }]
+})

@@ -4,6 +4,7 @@
 import { createHash } from 'node:crypto'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import * as v from 'valibot'
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { formatPartition } from '../model/partitions.ts'
 import {
@@ -333,10 +334,10 @@ const KDR_TOPIC_PREFIX = '__kdr_'
 const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest): readonly string[] => {
   const topics = left_out.filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !topic.startsWith(KDR_TOPIC_PREFIX))
   const [first] = topics
-  return [
-    ...(first === undefined ? [] : [`the backup left out ${plural(topics.length, 'topic')}, ${first.topic} first`]),
+  return compact([
+    first !== undefined && `the backup left out ${plural(topics.length, 'topic')}, ${first.topic} first`,
     ...(status === 'complete' || incomplete.length > 0 ? incomplete : ['the backup is incomplete']),
-  ]
+  ])
 }
 
 /** Lets kdr assess count losses against a backup as against a survey. Cleanup policies stay unknown: topic settings are in entries that may be encrypted. */

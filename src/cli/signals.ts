@@ -1,6 +1,7 @@
 // Ctrl-C and SIGTERM. The first signal lets the current step finish or ends its wait. The second exits at once and says
 // what is still going on. Neither undoes anything.
 import { setMaxListeners } from 'node:events'
+import { compact } from '../collections.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
 import type { InterruptSource } from '../engine/interaction.ts'
 import { EXIT_CODES, KdrError } from '../errors.ts'
@@ -45,12 +46,13 @@ const trackRunEvent = (state: RunProgressState, event: RunEvent): void => {
   if (event.type === 'run.finished') state.finished = true
 }
 
-const formatForcedExit = (state: RunProgressState): readonly string[] => [
-  'kdr stopped at once.',
-  ...(state.effect === null ? [] : [`Still going on without kdr: ${state.effect}.`]),
-  ...(state.effect === null && state.title !== null ? [`The current step was: ${state.title}.`] : []),
-  ...(state.run === null ? [] : [`Show the run: kdr runs show ${shellQuote(state.run)}`, `Go on:        ${state.resumeCommand}`]),
-]
+const formatForcedExit = (state: RunProgressState): readonly string[] =>
+  compact([
+    'kdr stopped at once.',
+    state.effect !== null && `Still going on without kdr: ${state.effect}.`,
+    state.effect === null && state.title !== null && `The current step was: ${state.title}.`,
+    ...(state.run === null ? [] : [`Show the run: kdr runs show ${shellQuote(state.run)}`, `Go on:        ${state.resumeCommand}`]),
+  ])
 
 /** Exit code of a command that a signal ended. */
 export const getSignalExitCode = (cause: SignalName, acted: boolean): number =>

@@ -3,6 +3,7 @@
 import { createPrivateKey } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { compact, omitUndefined } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { shellQuote } from '../model/escaping.ts'
@@ -154,7 +155,7 @@ const readSaslLogin = (properties: ClientPropertiesReader): KafkaLogin => {
   const text = get('sasl.jaas.config')
   const jaas = text === undefined ? null : parseJaas(text)
   const secrets = [...(jaas?.options ?? [])].flatMap(([key, value]) => (/^(?:username|clientId|scope|awsProfileName)$/i.test(key) ? [] : [value]))
-  registerSecrets([...(text === undefined ? [] : [text]), ...secrets.filter((value) => value !== '')])
+  registerSecrets(compact([text, ...secrets.filter((value) => value !== '')]))
   // Kafka's own default is GSSAPI.
   const mechanismName = get('sasl.mechanism') ?? 'GSSAPI'
   if (!SUPPORTED_MECHANISMS.includes(mechanismName))
@@ -206,7 +207,7 @@ const extractCertificates = (text: string): string | null => extractPemBlocks(te
 const extractPrivateKey = (text: string, passphrase: string | undefined): string | null => {
   const [key] = extractPemBlocks(text, /PRIVATE KEY$/)
   if (key === undefined) return null
-  return createPrivateKey({ key, ...(passphrase === undefined ? {} : { passphrase }) })
+  return createPrivateKey({ key, ...omitUndefined({ passphrase }) })
     .export({ type: 'pkcs8', format: 'pem' })
     .toString()
 }

@@ -3,6 +3,7 @@
 import { createRequire } from 'node:module'
 import * as v from 'valibot'
 import type { Document, LineCounter, Node } from 'yaml'
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
@@ -159,7 +160,7 @@ export class ConfigError extends KdrError {
     const shown = complaints
       .slice(0, MAX_PROBLEMS)
       .map(({ path, line, says }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${says}`)
-    const lines = [...shown, ...(more > 0 ? [`and ${more} more`] : [])]
+    const lines = compact([...shown, more > 0 && `and ${more} more`])
     super(lines.join('\n     '), {
       lines,
       code: 'bad-config',

@@ -1,5 +1,6 @@
 // The settings of one cluster in effect, from its section of the configuration file, with every reference resolved:
 // secrets become text, files are read.
+import { omitUndefined } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
@@ -159,7 +160,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     connect: cluster.connect === undefined ? null : resolveRestService(cluster.connect, `${path}.connect`, resolver),
     schemaRegistry: resolveRegistry(cluster.schemaRegistry, `${path}.schemaRegistry`, resolver),
     thresholds: cluster.thresholds ?? {},
-    ...(cluster.readiness === undefined ? {} : { readiness: cluster.readiness }),
+    ...omitUndefined({ readiness: cluster.readiness }),
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
     rebuild: resolveRebuild(cluster, absolute),

@@ -1,6 +1,7 @@
 // The files that `kdr config init` writes: an example with every key and its meaning, or a configuration for the
 // clusters that kdr found, with the keys that most clusters need next as comments.
 import { stringify } from 'yaml'
+import { compact } from '../collections.ts'
 
 export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After every change: kdr config check
 # kdr reads the first file that exists: --config, $KDR_CONFIG, ./kdr.yaml, $XDG_CONFIG_HOME/kdr/config.yaml (or .yml).
@@ -218,13 +219,13 @@ const renderPlatformLines = ({ platform }: DiscoveredPlatform): readonly string[
         '  # Default: DOCKER_HOST, then the current Docker context.',
         '  # host: ssh://ops@kafka-host',
       ]
-    : [
+    : compact([
         'kubernetes:',
         `  namespace: ${toYamlScalar(platform.namespace)}`,
-        ...(platform.context === null ? [] : [`  context: ${toYamlScalar(platform.context)}`]),
+        platform.context !== null && `  context: ${toYamlScalar(platform.context)}`,
         '  # Default: KUBECONFIG, then ~/.kube/config.',
         '  # kubeconfig: /home/me/.kube/config',
-      ]
+      ])
 
 const KAFKA_SECTION_COMMENT = `    # Needed if the brokers want TLS or a login. Without bootstrap, kdr asks the platform for the addresses.
     # kafka:

@@ -8,7 +8,7 @@ import { writeSavedSurvey } from '../backup/saved-surveys.ts'
 import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import { joinTruncated } from '../judgement/findings.ts'
-import { isKnownTrue } from '../model/known.ts'
+import { isKnownTrue, valueOr } from '../model/known.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { isCanarySubject, type RegistryView, type SchemaManifest, type SchemaVersion } from '../model/schema-registry.ts'
 import type { Survey } from '../model/survey.ts'
@@ -83,7 +83,7 @@ const sendRecords = async ({ ports, write: { probe } }: RunDeps<RecoveryOptions>
 
 /** Exports the manifest like `kdr schemas export`, when every instance has all schemas. Throws `not-exported`. */
 const exportWhenComplete = async ({ ports }: RunDeps<RecoveryOptions>, view: RegistryView, healthy: Survey, signal: AbortSignal): Promise<SchemaManifest> => {
-  const clusterId = healthy.clusterId.known ? healthy.clusterId.value : null
+  const clusterId = valueOr(healthy.clusterId, null)
   for (const end = ports.clock.monotonic() + SCHEMA_SYNC_TIMEOUT_MS; ; await ports.clock.sleep(seconds(0.5), signal)) {
     const manifest = await exportSchemas(ports, view, clusterId, signal)
     if (manifest.missing.length === 0) return manifest
@@ -103,7 +103,7 @@ export const prepareDrillSchemas =
   (deps: RunDeps<RecoveryOptions>, saveFile: (name: string, text: string) => string) =>
   async (healthy: Survey): Promise<PreparedDrill<RecoveryOptions>> => {
     const { signal } = deps.interrupt
-    const view = healthy.registry.known ? healthy.registry.value : null
+    const view = valueOr(healthy.registry, null)
     const url = view?.instances.find(({ reads }) => isKnownTrue(reads))?.url
     if (view === null || url === undefined)
       throw new KdrError('the cluster has no Schema Registry, so the drill cannot lose schemas', { code: 'nothing-to-break', exit: 'usage' })

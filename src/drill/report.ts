@@ -1,5 +1,6 @@
 // The result of a drill: the fault, the diagnosis, the outcome of the recovery, and the losses in the ledger.
 import { removeIfPermitted, toObjectSource } from '../backup/write/marker-files.ts'
+import { compact } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../model/evidence.ts'
@@ -82,16 +83,13 @@ const listLossProblems = (
   const unaccepted = accepted.has(ALL_PARTITIONS) ? [] : names.filter((name) => !accepted.has(name))
   const exceeded = names.filter((name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY))
   const unreadable = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
-  return [
-    ...(unaccepted.length === 0
-      ? []
-      : [
-          `${lost} of ${acknowledged} acknowledged records were lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
-        ]),
-    ...(lostSaved === 0 ? [] : [`${lostSaved} lost records are in a backup`]),
+  return compact([
+    unaccepted.length > 0 &&
+      `${lost} of ${acknowledged} acknowledged records were lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
+    lostSaved !== 0 && `${lostSaved} lost records are in a backup`,
     ...exceeded.map((name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`),
-    ...(unreadable.length === 0 ? [] : [`kdr could not read the whole ledger: ${unreadable.join('; ')}`]),
-  ]
+    unreadable.length > 0 && `kdr could not read the whole ledger: ${unreadable.join('; ')}`,
+  ])
 }
 
 export const buildDrillReport = <Options>(
@@ -104,12 +102,12 @@ export const buildDrillReport = <Options>(
   const right = got.verdict === expected && named.every((node) => broken.includes(node))
   const accepted = listAcceptedLosses(run)
   const records = toEvidence(score.acknowledged, 'acknowledged record')
-  const problems = [
-    ...(right ? [] : [`diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ${broken.join(', ')}: ${got.because}`]),
-    ...(run.outcome === expectedOutcome ? [] : [`the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`]),
+  const problems = compact([
+    !right && `diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ${broken.join(', ')}: ${got.because}`,
+    run.outcome !== expectedOutcome && `the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`,
     ...listLossProblems(score, accepted),
-    ...(records === null ? ['no record was acknowledged: the ledger proves nothing'] : []),
-  ]
+    records === null && 'no record was acknowledged: the ledger proves nothing',
+  ])
   return {
     schema: 'kdr/drill/1',
     scenario: deps.scenario.id,

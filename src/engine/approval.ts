@@ -1,5 +1,6 @@
 // Turns a target into a permission: guards, preview, gate, then all of it again with a fresh survey. An approval is
 // valid only for the facts that it was given for.
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { getGuardName } from '../model/guards.ts'
@@ -43,7 +44,7 @@ export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'
 /** What to do instead, or how to make missing information readable, and what a forced step would risk. */
 export const formatRefusalHint = ({ guard, force, lacksData, instead = lacksData === true ? DOCTOR_HINT : undefined }: GuardRefusal): string | null => {
   const forceEffect = force === null ? null : force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
-  const hints = [...(instead === undefined ? [] : [instead]), ...(forceEffect === null ? [] : [`--force=${getGuardName(guard)} ${forceEffect}`])]
+  const hints = compact([instead, forceEffect !== null && `--force=${getGuardName(guard)} ${forceEffect}`])
   return hints.length === 0 ? null : hints.join('; ')
 }
 

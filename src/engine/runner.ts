@@ -1,6 +1,7 @@
 // Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and
 // `resumeRun` differ only in their initial state.
 import { createHash } from 'node:crypto'
+import { omitUndefined } from '../collections.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../errors.ts'
 import { splitChecksum, withChecksum } from '../model/checksum.ts'
 import { shellQuote } from '../model/escaping.ts'
@@ -157,7 +158,7 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
       fence: lock.holder.fence,
       planDigest: computePlanDigest(parts),
       ...(deps.config ? { config: deps.config } : {}),
-      ...(deps.clusterFlags === undefined ? {} : { clusterFlags: deps.clusterFlags }),
+      ...omitUndefined({ clusterFlags: deps.clusterFlags }),
     })
     if (deps.reason) journal.record({ type: 'note', text: `reason: ${deps.reason}` })
     return await executeRun(deps, folder, journal, parts, true)

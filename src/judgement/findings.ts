@@ -1,5 +1,6 @@
 // The forms in which a judgement is given: evidence for and against a verdict, the results of health checks, and the
 // refusals of guards.
+import { omitUndefined } from '../collections.ts'
 import type { GuardRefusal } from '../engine/step.ts'
 import { claimGoodNews, type Evidence, type GoodNews, type PlainWord, toEvidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
@@ -109,7 +110,7 @@ export const buildRefusal = (guard: GuardId, because: string, protects: readonly
   because,
   protects,
   force: null,
-  ...(instead === undefined ? {} : { instead }),
+  ...omitUndefined({ instead }),
 })
 
 /** Missing information refuses too. Without `instead`, the engine says where to look for the cause. */

@@ -1,6 +1,8 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. A check passes only on what
 // it has examined, and UNKNOWN never becomes PASS.
+import { compact } from '../collections.ts'
 import { toEvidence } from '../model/evidence.ts'
+import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
@@ -87,7 +89,7 @@ const groupUnderReplicated = ({ partitions }: Survey, repaired: readonly number[
  * `restarted` ones can get a log directory or an address back. Values that could not be read do not count as problems.
  */
 export const findPreexistingProblems = (before: Survey, repaired: readonly number[], restarted: readonly number[] = repaired): PreexistingProblems => {
-  const all = before.brokers.known ? before.brokers.value : []
+  const all = valueOr(before.brokers, [])
   const running = all.filter(({ id }) => !restarted.includes(id))
   const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
   return {
@@ -121,12 +123,12 @@ export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProble
 /** A text for the start of a run; null: there was no other problem. */
 export const describePreexisting = ({ brokers, directories, misadvertised, lacking }: PreexistingProblems): string | null => {
   const count = lacking.reduce((sum, { partitions }) => sum + Object.values(partitions).reduce((all, each) => all + each.length, 0), 0)
-  const text = [
-    ...(brokers.length > 0 ? [`broker ${brokers.join(', ')} is not up`] : []),
-    ...(directories.length > 0 ? [`log directory ${directories.join(', ')} has failed`] : []),
-    ...(misadvertised.length > 0 ? [`broker ${misadvertised.join(', ')} does not answer at its advertised address`] : []),
-    ...(count > 0 ? [`${count} partitions lack replicas of other brokers, or a leader`] : []),
-  ]
+  const text = compact([
+    brokers.length > 0 && `broker ${brokers.join(', ')} is not up`,
+    directories.length > 0 && `log directory ${directories.join(', ')} has failed`,
+    misadvertised.length > 0 && `broker ${misadvertised.join(', ')} does not answer at its advertised address`,
+    count > 0 && `${count} partitions lack replicas of other brokers, or a leader`,
+  ])
   return text.length === 0 ? null : text.join('; ')
 }
 
@@ -171,7 +173,7 @@ interface LogDirHealth {
 const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; readonly blind: readonly string[] } => {
   const seen: LogDirHealth[] = []
   const unreadable: string[] = []
-  for (const broker of survey.brokers.known ? survey.brokers.value : []) {
+  for (const broker of valueOr(survey.brokers, [])) {
     if (!broker.logDirs.known || broker.logDirs.value.length === 0) {
       unreadable.push(`broker ${broker.id}${broker.logDirs.known ? '' : ` (${broker.logDirs.why})`}`)
       continue

@@ -1,4 +1,5 @@
 // Advice for Kubernetes: the Role that grants missing permissions, and warnings about operators that manage topics.
+import { compact } from '../collections.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isKnownTrue } from '../model/known.ts'
 import type { ManagingTool } from '../model/node.ts'
@@ -31,15 +32,16 @@ const renderRules = (permissions: readonly PlatformPermission[]): readonly strin
 
 const ROLE_NAME = 'kdr-missing'
 
-const renderRole = (kind: 'Role' | 'ClusterRole', namespace: string | null, permissions: readonly PlatformPermission[]): readonly string[] => [
-  'apiVersion: rbac.authorization.k8s.io/v1',
-  `kind: ${kind}`,
-  'metadata:',
-  `  name: ${ROLE_NAME}`,
-  ...(namespace === null ? [] : [`  namespace: ${namespace}`]),
-  'rules:',
-  ...renderRules(permissions),
-]
+const renderRole = (kind: 'Role' | 'ClusterRole', namespace: string | null, permissions: readonly PlatformPermission[]): readonly string[] =>
+  compact([
+    'apiVersion: rbac.authorization.k8s.io/v1',
+    `kind: ${kind}`,
+    'metadata:',
+    `  name: ${ROLE_NAME}`,
+    namespace !== null && `  namespace: ${namespace}`,
+    'rules:',
+    ...renderRules(permissions),
+  ])
 
 /** YAML with a Role for each namespace and a ClusterRole for cluster-wide permissions, with only the missing ones; empty: none is missing. */
 export const renderMissingRoles = (permissions: readonly PlatformPermission[]): string => {
@@ -83,13 +85,11 @@ export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]
   const here = now.contents.known ? filterOperatorTopics(now.contents.value.topics.keys()) : []
   const there = filterOperatorTopics(source)
   const stop = "stop Strimzi's Topic Operator (the entity operator) until the restore is over"
-  return [
+  return compact([
     ...listOwnerWarnings(now),
-    ...(here.length > 0 ? [`this cluster has ${here.join(' and ')}: its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`] : []),
-    ...(here.length === 0 && there.length > 0
-      ? [
-          `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, and create its KafkaTopic resources before it runs again`,
-        ]
-      : []),
-  ]
+    here.length > 0 && `this cluster has ${here.join(' and ')}: its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`,
+    here.length === 0 &&
+      there.length > 0 &&
+      `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, and create its KafkaTopic resources before it runs again`,
+  ])
 }

@@ -3,7 +3,7 @@
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { toEvidence } from '../model/evidence.ts'
-import { isKnownFalse, isKnownTrue } from '../model/known.ts'
+import { isKnownFalse, isKnownTrue, valueOr } from '../model/known.ts'
 import type { ClusterNode, NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
 import { describeSchemaVersion, type RegistryInstance, type RegistryView, type SchemaKey, toSchemaIdentity } from '../model/schema-registry.ts'
@@ -15,7 +15,7 @@ import { type CheckOutcome, failCheck, type HealthCheck, joinTruncated, passChec
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
 const REGISTRY_STARTUP_MS = minutes(2)
 
-export const getRegistryView = ({ registry }: Survey): RegistryView | null => (registry.known ? registry.value : null)
+export const getRegistryView = ({ registry }: Survey): RegistryView | null => valueOr(registry, null)
 
 /** A missing dependency, which makes every restart fail. `blind`: it could not be read. */
 interface RegistryDependencyProblem {

@@ -1,6 +1,7 @@
 // For the faults of every platform: chooses the nodes that a fault hits, and waits for its effect. A fault hits the
 // broker that was asked for, or the running one with the highest id.
 import { setTimeout as sleep } from 'node:timers/promises'
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import type { ClusterNode, NodeState } from '../model/node.ts'
 import { ALL_FAULTS, type Fault, impossibleFaultError } from '../ports/faults.ts'
@@ -40,7 +41,7 @@ export const chooseFaultTargets = <Target>(
   if (requested !== undefined && !from.includes(requested.state))
     throw impossibleFaultError(`broker ${requested.id} of ${cluster} is ${requested.state}`, 'nothing-to-break')
   const others = brokers.filter((broker) => broker.state === 'running' && broker !== requested)
-  const chosen = [...(requested === undefined ? [] : [requested]), ...others].slice(0, count)
+  const chosen = compact([requested, ...others]).slice(0, count)
   if (chosen.length < count) throw impossibleFaultError(`only ${chosen.length} brokers of ${cluster} run; ${count} are needed`, 'nothing-to-break')
   return chosen.map((broker) => broker.target)
 }

@@ -9,6 +9,7 @@ import { type ProcessTableRow, readProcessTable } from '../adapters/process/proc
 import { writeStartScript } from '../adapters/process/start-script.ts'
 import { type ProcessNode, type ProcessState, readProcessState, writeProcessState } from '../adapters/process/state-file.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
+import { compact } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { LabProfile, LabService, LabStatus, LabVersion } from '../model/lab.ts'
 import { formatDuration } from '../units.ts'
@@ -187,10 +188,7 @@ const canReuseLab = async (folder: string, options: LabUpOptions): Promise<boole
   if (actual !== requested) throw labExistsError(options.name, `a ${actual} cluster`, `a ${requested} one`)
   const { registries, application } = toServiceFlags(options)
   const roles = state.nodes.flatMap((node) => node.roles)
-  const missing = [
-    ...(registries && !roles.includes('schema-registry') ? ['Schema Registry'] : []),
-    ...(application && !roles.includes('service') ? ['application'] : []),
-  ]
+  const missing = compact([registries && !roles.includes('schema-registry') && 'Schema Registry', application && !roles.includes('service') && 'application'])
   if (state.kafka === version && missing.length === 0) return true
   const without = missing.length === 0 ? '' : ` without ${missing.join(' and ')}`
   throw labExistsError(options.name, `Kafka ${state.kafka}${without}`, `${version}${without && ' with it'}`)

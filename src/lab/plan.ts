@@ -3,6 +3,7 @@
 // All nodes listen on 127.0.0.1 only.
 import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
+import { compact } from '../collections.ts'
 import { LAB_APPLICATION_TOPIC } from '../model/lab.ts'
 import { INSTALL_PATHS } from './installed.ts'
 import {
@@ -123,20 +124,21 @@ export interface ProcessLabPlan {
 }
 
 /** Options of every JVM of a lab. `-Dkdr.lab` marks the lab's processes in the process table. */
-const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): readonly string[] => [
-  input.java,
-  `-Xmx${heap}`,
-  '-XX:+UseSerialGC',
-  '-XX:TieredStopAtLevel=1',
-  ...(input.classArchive === null ? [] : [`-XX:SharedArchiveFile=${input.classArchive}`]),
-  '-Djava.awt.headless=true',
-  `-Dkdr.lab=${input.id}`,
-  `-Dkdr.level=${level}`,
-  `-Dlog4j.configuration=file:${input.folder}/log4j.properties`,
-  `-Dlog4j2.configurationFile=${input.folder}/log4j2.properties`,
-  '-cp',
-  `${input.jars}/*`,
-]
+const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): readonly string[] =>
+  compact([
+    input.java,
+    `-Xmx${heap}`,
+    '-XX:+UseSerialGC',
+    '-XX:TieredStopAtLevel=1',
+    input.classArchive !== null && `-XX:SharedArchiveFile=${input.classArchive}`,
+    '-Djava.awt.headless=true',
+    `-Dkdr.lab=${input.id}`,
+    `-Dkdr.level=${level}`,
+    `-Dlog4j.configuration=file:${input.folder}/log4j.properties`,
+    `-Dlog4j2.configurationFile=${input.folder}/log4j2.properties`,
+    '-cp',
+    `${input.jars}/*`,
+  ])
 
 const buildServerArgv = (input: ProcessLabInput, heap: string, main: string, file: string): string[] => {
   const [java = '', ...options] = buildJvmArgs(input, heap, 'INFO')

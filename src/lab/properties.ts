@@ -1,5 +1,6 @@
 // The fewest properties with which a lab's brokers, controllers and ZooKeeper servers behave like real
 // ones: they listen on loopback only, sessions last 6 s, and no topic is created by accident.
+import { compact, omitUndefined } from '../collections.ts'
 import { capsMinIsrAtReplicas, type KafkaRelease, type LabProfileSpec } from './versions.ts'
 
 /** `combined`: KRaft brokers are also the voters, for tests of guard G5. */
@@ -51,12 +52,12 @@ export const listLabPortOffsets = (topology: Omit<LabTopology, 'base'>, { regist
     topology.release.mode === 'zookeeper'
       ? LAB_NODE_NUMBERS.flatMap((id) => [at.zookeeper(id), at.peer(id), at.election(id)])
       : listVoters(topology).map(([id]) => at.controller(id))
-  return [
+  return compact([
     ...listLabBrokerNumbers(topology.profile).map(at.broker),
     ...quorum,
     ...(registries ? LAB_REGISTRY_NUMBERS.map(at.registry) : []),
-    ...(application ? [at.application] : []),
-  ]
+    application && at.application,
+  ])
 }
 
 export const renderLabProperties = (properties: LabProperties): string =>
@@ -139,7 +140,7 @@ export const buildBrokerProperties = (topology: LabTopology, number: number, log
         }
   return {
     ...coordination,
-    ...(rack === undefined ? {} : { 'broker.rack': rack }),
+    ...omitUndefined({ 'broker.rack': rack }),
     ...buildTopicDefaults(topology),
     'log.dirs': logDirs.join(','),
     'group.initial.rebalance.delay.ms': 0,

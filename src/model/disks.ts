@@ -1,6 +1,7 @@
 // What the disks of a node hold: whether they have data, whether they are full, and which replicas are on them.
+import { omitUndefined } from '../collections.ts'
 import type { Instant } from '../units.ts'
-import { type Known, known, unknown } from './known.ts'
+import { type Known, known, unknown, valueOr } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
 
@@ -102,7 +103,7 @@ const PARTITION_DIR_PATTERN = /^\S+-\d+(?:\.\w+-stray)?$/
 
 const computeBrokerDirStatus = (dir: DataDirListing, by: string): DataDirStatus => {
   const partitionFolder = dir.names?.find((name) => PARTITION_DIR_PATTERN.test(name) && name !== METADATA_LOG_DIR && !isProbeTopic(name))
-  return { state: classifyBrokerDir(dir, by), ...(partitionFolder === undefined ? {} : { partitionFolder }) }
+  return { state: classifyBrokerDir(dir, by), ...omitUndefined({ partitionFolder }) }
 }
 
 /** The state of the directory for the controller's log. */
@@ -146,7 +147,7 @@ export const isDiskFull = (usable: number | null, total: number | null): boolean
   usable !== null && total !== null && total > 0 && usable < Math.min(ENOUGH_FREE_BYTES, total * MIN_FREE_RATIO)
 
 export const isFullVolume = ({ usableBytes, totalBytes, readOnly }: Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>): boolean =>
-  readOnly !== true && isDiskFull(usableBytes.known ? usableBytes.value : null, totalBytes.known ? totalBytes.value : null)
+  readOnly !== true && isDiskFull(valueOr(usableBytes, null), valueOr(totalBytes, null))
 
 // The replica of a partition on the disks of one broker is read from its files, for when the broker does not answer.
 

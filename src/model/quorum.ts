@@ -1,6 +1,6 @@
 // The metadata quorum in a survey: the controllers of KRaft, or a ZooKeeper ensemble with the answer of each server.
 import { type Millis, seconds } from '../units.ts'
-import { isKnownTrue, type Known, known, unknown } from './known.ts'
+import { isKnownTrue, type Known, known, unknown, valueOr } from './known.ts'
 import { type ClusterNode, findCommonSetting } from './node.ts'
 
 interface QuorumVoterListener {
@@ -56,7 +56,7 @@ export const isVoterActive = ({ leaderId }: Pick<KraftView, 'leaderId'>, { id, l
 
 /** Whether the leader has lately answered a fetch of this node. It refuses a node of a later epoch, and one whose log differs from its own. */
 export const isFollowingLeader = (view: KraftView, id: number): boolean =>
-  [...(view.voters.known ? view.voters.value : []), ...(view.observers ?? [])].some((replica) => replica.id === id && isVoterActive(view, replica) === true)
+  [...valueOr(view.voters, []), ...(view.observers ?? [])].some((replica) => replica.id === id && isVoterActive(view, replica) === true)
 
 export interface ZooKeeperServer {
   readonly member: string

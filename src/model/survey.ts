@@ -3,7 +3,7 @@
 import type { Instant, Millis } from '../units.ts'
 import type { AccessAndGroups, ClusterContents, GroupProgress } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
-import type { Known, ValueSource } from './known.ts'
+import { type Known, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { OngoingReassignment, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
@@ -210,7 +210,7 @@ export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefi
 
 /** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
 export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): readonly string[] => {
-  const matched = new Set((brokers.known ? brokers.value : []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
+  const matched = new Set(valueOr(brokers, []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
   const all = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('broker')) : []
   return all.filter((node) => !matched.has(node.name) && !isScaleDownLeftover(node)).map(({ name }) => name)
 }

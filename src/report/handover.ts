@@ -1,4 +1,5 @@
 // What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next, and what not to do.
+import { compact } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import {
@@ -96,14 +97,14 @@ const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): read
   const cause = findIncidentCause(lines).text
   const done = lines.filter(isLineType('step.settled')).filter(isChangeLine)
   const failed = lines.findLast(isLineType('step.failed'))
-  return [
-    ...(unreadable === null ? [] : [`The journal is damaged: ${unreadable}`]),
-    ...(cause === null ? [] : [cause]),
-    ...(unreadable !== null || lines.filter(isLineType('step.intent')).some(isChangeLine) ? [] : ['kdr has changed nothing']),
+  return compact([
+    unreadable !== null && `The journal is damaged: ${unreadable}`,
+    cause,
+    unreadable === null && !lines.filter(isLineType('step.intent')).some(isChangeLine) && 'kdr has changed nothing',
     ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
-    ...(finished === null && failed !== undefined ? [`Failed: ${describeStepFailure(lines, failed)}`] : []),
-    ...(finished === null ? [] : [`The run ended${describeLastStep(lines, finished)}: ${finished.why}`]),
-  ]
+    finished === null && failed !== undefined && `Failed: ${describeStepFailure(lines, failed)}`,
+    finished !== null && `The run ended${describeLastStep(lines, finished)}: ${finished.why}`,
+  ])
 }
 
 const closesIntent = isLineType('step.settled', 'step.nothing', 'step.skipped')
@@ -137,11 +138,11 @@ const findNextAction = (request: HandoverRequest): string | null => {
 
 const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
-  return [
-    ...(isWorking(request) ? ['do not start another recovery of this cluster'] : []),
-    ...(open === undefined || isWorking(request) ? [] : [`do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`]),
+  return compact([
+    isWorking(request) && 'do not start another recovery of this cluster',
+    open !== undefined && !isWorking(request) && `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`,
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
-  ]
+  ])
 }
 
 const getHandoverState = (request: HandoverRequest): Handover['state'] => {

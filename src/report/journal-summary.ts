@@ -1,5 +1,6 @@
 // What every reader of a journal needs: selecting lines, names of steps and actors, times as text, and the result of
 // the run.
+import { compact } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isRunFinal } from '../engine/run-state.ts'
@@ -121,13 +122,13 @@ export const listRunCaveats = (
   { rpoRecords, rpoSeconds, rtoSeconds, exitCode }: JournalLineOf<'run.finished'>,
 ): readonly string[] => {
   const target = lines.find(isLineType('run.started'))?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY
-  const caveats = [
-    ...(findDrillFailure(lines) === null ? [] : ['the drill failed']),
+  const caveats = compact([
+    findDrillFailure(lines) !== null && 'the drill failed',
     ...(rpoRecords ? [`${plural(rpoRecords, 'record')} lost`] : []),
     ...(rpoSeconds && !rpoRecords ? [`the records of ${formatSeconds(rpoSeconds)} lost`] : []),
-    ...(isIncompleteRestore(lines) ? ['the restore is incomplete'] : []),
-    ...(rtoSeconds !== null && rtoSeconds > target ? ['time target missed'] : []),
-  ]
+    isIncompleteRestore(lines) && 'the restore is incomplete',
+    rtoSeconds !== null && rtoSeconds > target && 'time target missed',
+  ])
   return caveats.length === 0 && exitCode === EXIT_CODES.breached.code ? ['a target was missed'] : caveats
 }
 

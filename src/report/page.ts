@@ -1,5 +1,6 @@
 // The order and the text of the lessons-learned page, once for Markdown and HTML, and its rendering as Markdown. The
 // headings are those of the runbook's template.
+import { compact } from '../collections.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { plural } from '../units.ts'
@@ -41,11 +42,11 @@ const describePartitionHealth = (samples: readonly ReportSample[]): string => {
   const peak = findPeakSample(samples, 'underReplicated')
   if (peak === null) return 'The run could not see the partitions.'
   const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
-  return [
+  return compact([
     ...describeBlindPeriod(samples),
     describeUnderReplication(samples, peak),
-    ...(leaderless === 0 ? [] : [`Up to ${plural(leaderless, 'partition')} had no leader.`]),
-  ].join(' ')
+    leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
+  ]).join(' ')
 }
 
 const describeLag = (samples: readonly ReportSample[]): string => {
@@ -137,15 +138,15 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt } = report
   const cluster = ['Cluster', `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`]
   if (startedAt !== null && !hasObjectives(report.kind)) return [cluster, ['Started', formatUtcTimestamp(startedAt)], ['Run', report.run]]
-  return [
-    ...(report.cause.text === null ? [] : [['What failed', report.cause.text]]),
+  return compact([
+    report.cause.text !== null && ['What failed', report.cause.text],
     cluster,
     ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
     ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
     ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],
-    ...(detectedAt === null || resolvedAt === null ? [] : [['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))]]),
-    ...(budget === null ? [] : [['Recovery time (RTO)', `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`]]),
-    ...(loss === null ? [] : [['Records lost (RPO)', describeRpo(loss)]]),
+    detectedAt !== null && resolvedAt !== null && ['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))],
+    budget !== null && ['Recovery time (RTO)', `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`],
+    loss !== null && ['Records lost (RPO)', describeRpo(loss)],
     ...(earlier === null
       ? []
       : [
@@ -153,15 +154,15 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
           ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
         ]),
     ['Run', report.run],
-  ]
+  ])
 }
 
 const describeIdleTime = ({ budget }: IncidentReport): string => {
   if (budget === null) return ''
-  const parts = [
-    ...(budget.answersSeconds >= 1 ? [`kdr waited ${formatSeconds(budget.answersSeconds)} for answers.`] : []),
-    ...(budget.interruptedSeconds >= 1 ? [`kdr did not run for ${formatSeconds(budget.interruptedSeconds)}.`] : []),
-  ]
+  const parts = compact([
+    budget.answersSeconds >= 1 && `kdr waited ${formatSeconds(budget.answersSeconds)} for answers.`,
+    budget.interruptedSeconds >= 1 && `kdr did not run for ${formatSeconds(budget.interruptedSeconds)}.`,
+  ])
   return parts.join(' ')
 }
 
@@ -186,18 +187,19 @@ const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] =>
 const buildPhasesSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.phases.length === 0) return []
   const time = describeIdleTime(report)
-  return [
+  return compact([
     buildHeading(3, 'Where the time went'),
     { kind: 'picture', picture: 'phases', table: { title: 'Time of each phase', head: ['Phase', 'Time'], rows: buildPhaseRows(report) } },
-    ...(time === '' ? [] : [{ kind: 'text', text: time } as const]),
-  ]
+    time !== '' && ({ kind: 'text', text: time } as const),
+  ])
 }
 
-const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] => [
-  buildHeading(3, 'Partitions and consumers'),
-  { kind: 'text', text: summarizeSamples(report.samples) },
-  ...(report.samples.length === 0 ? [] : [{ kind: 'picture', picture: 'partitions', table: buildSampleTable(report) } as const]),
-]
+const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] =>
+  compact([
+    buildHeading(3, 'Partitions and consumers'),
+    { kind: 'text', text: summarizeSamples(report.samples) },
+    report.samples.length > 0 && ({ kind: 'picture', picture: 'partitions', table: buildSampleTable(report) } as const),
+  ])
 
 const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.decisions.length === 0) return []
@@ -205,10 +207,8 @@ const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] =
   return [buildHeading(3, 'Decisions'), { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows }]
 }
 
-const buildListWithBlank = (items: ReportCells, question: string): readonly ReportBlock[] => [
-  ...(items.length === 0 ? [] : [{ kind: 'list', items } as const]),
-  { kind: 'room', for: question },
-]
+const buildListWithBlank = (items: ReportCells, question: string): readonly ReportBlock[] =>
+  compact([items.length > 0 && ({ kind: 'list', items } as const), { kind: 'room', for: question }])
 
 /** A run that was refused, for example, ends before it finds a cause. */
 const describeCause = ({ cause, why }: IncidentReport): string => {
@@ -218,18 +218,18 @@ const describeCause = ({ cause, why }: IncidentReport): string => {
 
 const buildAnalysisSection = (report: IncidentReport): readonly ReportBlock[] => {
   const { cause, factors, detectionGaps } = report
-  return [
+  return compact([
     buildHeading(2, 'Root cause analysis'),
     buildHeading(3, 'Primary cause'),
     { kind: 'text', text: describeCause(report) },
-    ...(cause.evidence.length === 0 ? [] : [{ kind: 'list', items: cause.evidence } as const]),
-    ...(cause.files.length === 0 ? [] : [{ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const]),
+    cause.evidence.length > 0 && ({ kind: 'list', items: cause.evidence } as const),
+    cause.files.length > 0 && ({ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const),
     { kind: 'room', for: 'Why did it happen?' },
     buildHeading(3, 'Contributing factors'),
     ...buildListWithBlank(factors, 'What else contributed?'),
     buildHeading(3, 'Detection gaps'),
     ...buildListWithBlank(detectionGaps, 'Who noticed it, how, and what should have noticed it earlier?'),
-  ]
+  ])
 }
 
 const buildLessonsSection = ({ actions, prevention }: IncidentReport): readonly ReportBlock[] => [
@@ -245,17 +245,18 @@ const buildLessonsSection = ({ actions, prevention }: IncidentReport): readonly 
 
 export const formatReportTitle = ({ title, mode }: IncidentReport): string => `Lessons learned: ${title}${mode === 'drill' ? ' (drill)' : ''}`
 
-export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[] => [
-  { kind: 'text', text: report.summary },
-  ...(report.missing.length === 0 ? [] : [{ kind: 'notice', items: report.missing } as const]),
-  { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
-  ...buildTimelineSection(report),
-  ...buildPhasesSection(report),
-  ...buildPartitionsSection(report),
-  ...buildDecisionsSection(report),
-  ...buildAnalysisSection(report),
-  ...buildLessonsSection(report),
-]
+export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[] =>
+  compact([
+    { kind: 'text', text: report.summary },
+    report.missing.length > 0 && ({ kind: 'notice', items: report.missing } as const),
+    { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
+    ...buildTimelineSection(report),
+    ...buildPhasesSection(report),
+    ...buildPartitionsSection(report),
+    ...buildDecisionsSection(report),
+    ...buildAnalysisSection(report),
+    ...buildLessonsSection(report),
+  ])
 
 // The page as Markdown. Every text from the journal is escaped here, so that a topic named `**x**` stays a name.
 
@@ -277,7 +278,7 @@ const renderBlock = (block: ReportBlock): readonly string[] => {
     case 'text':
       return [escapeMarkdown(block.text)]
     case 'notice':
-      return block.items.flatMap((item, at) => [...(at === 0 ? [] : ['>']), `> **Note:** ${escapeMarkdown(item)}.`])
+      return block.items.flatMap((item, at) => compact([at !== 0 && '>', `> **Note:** ${escapeMarkdown(item)}.`]))
     case 'list':
       return block.items.map((item) => `- ${escapeMarkdown(item)}`)
     case 'table':

@@ -1,5 +1,6 @@
 // Drafts the lessons-learned page from the journal of a run. Pure. A damaged or unfinished journal gives a page that
 // says what is missing.
+import { compact } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { getGuardName } from '../model/guards.ts'
@@ -44,15 +45,13 @@ const listContributingFactors = (lines: readonly JournalLine[], { budget }: Inci
     .filter(isLineType('guard.refused'))
     .map(({ guard, because, forced }) => `The guard ${getGuardName(guard)} ${forced ? 'was overridden' : 'refused'}: ${because}`)
   const failed = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind !== 'refused')
-  return [
-    ...(earlier === null ? [] : [`Already wrong before the run: ${earlier}`]),
+  return compact([
+    earlier !== null && `Already wrong before the run: ${earlier}`,
     ...unique(refused),
     ...unique(failed.map((line) => `Failed: ${describeStepFailure(lines, line)}`)),
-    ...(budget !== null && budget.interruptedSeconds > 0
-      ? [`kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`]
-      : []),
-    ...(budget !== null && budget.answersSeconds >= 30 ? [`kdr waited ${formatSeconds(budget.answersSeconds)} for answers`] : []),
-  ]
+    budget !== null && budget.interruptedSeconds > 0 && `kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`,
+    budget !== null && budget.answersSeconds >= 30 && `kdr waited ${formatSeconds(budget.answersSeconds)} for answers`,
+  ])
 }
 
 /** Logs that could not be saved. An empty log hides nothing. */
@@ -70,12 +69,12 @@ const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportD
   const late = computeAlertDelay(draft)
   const logs = listUnsavedLogs(lines)
   const unknownFailures = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind === 'unknown')
-  return [
-    ...(late === null ? [] : [`${formatSeconds(late)} passed from the first alert until kdr was started`]),
-    ...(logs.length === 0 ? [] : [`These logs could not be saved: ${logs.join(', ')}`]),
+  return compact([
+    late !== null && `${formatSeconds(late)} passed from the first alert until kdr was started`,
+    logs.length > 0 && `These logs could not be saved: ${logs.join(', ')}`,
     ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
     ...lines.filter(isLineType('note')).flatMap(({ text }) => (text.startsWith('no survey was saved') ? [capitalizeSentence(text)] : [])),
-  ]
+  ])
 }
 
 const findLongestPhase = ({ phases }: IncidentReportDraft): { readonly title: string; readonly seconds: number } | undefined =>
@@ -86,11 +85,11 @@ const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
   if (budget === null || !hasObjectives(draft.kind)) return []
   const longestPhase = findLongestPhase(draft)
   const late = budget.usedSeconds > budget.targetSeconds
-  return [
-    ...(late && longestPhase !== undefined ? [`Shorten the recovery: the phase “${longestPhase.title}” took ${formatSeconds(longestPhase.seconds)}`] : []),
-    ...(budget.answersSeconds >= 30 ? [`Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`] : []),
-    ...((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0 ? ['Back up more often, so that fewer records can be lost'] : []),
-  ]
+  return compact([
+    late && longestPhase !== undefined && `Shorten the recovery: the phase “${longestPhase.title}” took ${formatSeconds(longestPhase.seconds)}`,
+    budget.answersSeconds >= 30 && `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
+    ((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0) && 'Back up more often, so that fewer records can be lost',
+  ])
 }
 
 const listMonitoringActions = (delay: number | null): readonly string[] => {
@@ -101,12 +100,12 @@ const listMonitoringActions = (delay: number | null): readonly string[] => {
 const listActionItems = (lines: readonly JournalLine[], draft: IncidentReportDraft, next: string | null): IncidentReport['actions'] => {
   const earlier = findEarlierProblems(lines)
   return {
-    immediate: [
-      ...(next === null ? [] : [next]),
-      ...(draft.cause.text === null ? [] : [`Find out why this happened: ${draft.cause.text}`]),
-      ...(earlier === null ? [] : [`Repair what was wrong before the run: ${earlier}`]),
+    immediate: compact([
+      next,
+      draft.cause.text !== null && `Find out why this happened: ${draft.cause.text}`,
+      earlier !== null && `Repair what was wrong before the run: ${earlier}`,
       ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),
-    ],
+    ]),
     process: listProcessActions(draft),
     monitoring: listMonitoringActions(computeAlertDelay(draft)),
   }
@@ -161,12 +160,13 @@ const computeLoss = (lines: ReportRequest['lines'], started: JournalLineOf<'run.
   }
 }
 
-const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] => [
-  ...(broken === null ? [] : [`The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`]),
-  ...(broken !== null || unreadable === null ? [] : [`kdr does not go by this journal: ${unreadable}`]),
-  ...(torn ? ['A crash cut off the last line of the journal. The change in that line did not happen'] : []),
-  ...(finished === null && broken === null ? ['The run has not finished: this page shows it up to the last line of its journal'] : []),
-]
+const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] =>
+  compact([
+    broken !== null && `The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`,
+    broken === null && unreadable !== null && `kdr does not go by this journal: ${unreadable}`,
+    torn && 'A crash cut off the last line of the journal. The change in that line did not happen',
+    finished === null && broken === null && 'The run has not finished: this page shows it up to the last line of its journal',
+  ])
 
 const formatSummary = ({ finished, unreadable, lines }: ReportRequest, budget: RtoUsage | null, isTimed: boolean, caveats: readonly string[]): string => {
   if (budget === null) return 'The beginning of the journal is missing.'

@@ -2,6 +2,7 @@
 // suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has no page for it.
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
+import { omitUndefined } from '../collections.ts'
 import { phase, type Runbook } from '../engine/step.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
@@ -36,13 +37,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     steps: (options) => {
       const seen = trackRestoreTopics(options, opening(options.name))
       const { open } = seen
-      const from = {
-        options,
-        open,
-        chosen: chooseBackupChain(options, open),
-        plan: checkRestoreTarget(options, open),
-        ...(sharing === undefined ? {} : { sharing }),
-      }
+      const from = { options, open, chosen: chooseBackupChain(options, open), plan: checkRestoreTarget(options, open), ...omitUndefined({ sharing }) }
       const alone = stopEarlierLoadsFirst(sharing)
       topics = () => seen.topics(from.plan.valueOrNull())
       const groups = translateGroupOffsets(from)

@@ -1,5 +1,6 @@
 // Builds every expected broker from its node, its registration, Metadata and its own answer. A node is matched by the
 // id on its disk and by the address that the broker advertises, never by its name.
+import { compact } from '../collections.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
@@ -52,7 +53,7 @@ const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
 const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly string[] => {
   const registration = getRegistrations(sources).find((candidate) => candidate.id === id)
   const view = sources.metadata.known ? sources.metadata.value.brokers.find((broker) => broker.id === id) : undefined
-  return [...new Set([...(view === undefined ? [] : [view.endpoint]), ...(registration?.endpoints ?? [])])]
+  return [...new Set(compact([view !== undefined && view.endpoint, ...(registration?.endpoints ?? [])]))]
 }
 
 const matchBrokerToNode = (id: number, endpoints: readonly string[], nodes: Known<readonly ClusterNode[]>): Known<string> => {

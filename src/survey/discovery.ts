@@ -1,6 +1,6 @@
 // What a survey reads first: the platform, Metadata, the quorum and Connect. These answers decide what kdr asks next
 // about brokers and partitions, and what it may trust.
-import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import type { ClusterNode, TargetIdentity } from '../model/node.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import { type ConnectWorker, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
@@ -40,7 +40,7 @@ const readConnect = async (context: SurveyContext, listing: Promise<Known<readon
   const urls = context.settings.connect ?? null
   if (urls === null && !nodes.known) return nodes
   const timeout = context.timeLeft('second')
-  const workers = await mapConcurrently(listConnectWorkers(urls, nodes.known ? nodes.value : []), 8, async ({ member: node, url }): Promise<ConnectWorker> => {
+  const workers = await mapConcurrently(listConnectWorkers(urls, valueOr(nodes, [])), 8, async ({ member: node, url }): Promise<ConnectWorker> => {
     if (url === null) return { member: node, connectors: unknown('its address is not known', 'platform') }
     const by = `GET ${url}/connectors`
     return { member: node, connectors: await readKnown(context, timeout, by, (signal) => connect.connectors(url, signal)) }

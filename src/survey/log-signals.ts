@@ -1,6 +1,6 @@
 // Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery, and how a survey reads them. The patterns come
 // from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
-import { type Known, known, mapKnown } from '../model/known.ts'
+import { type Known, known, mapKnown, valueOr } from '../model/known.ts'
 import type { ClusterNode, LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently, readKnown, type SurveyContext } from './requests.ts'
@@ -100,7 +100,7 @@ export const readLogSignals = async (
     before.find((old) => old.name === node.name && old.uid.known && node.uid.known && old.uid.value === node.uid.value)
   if (!context.wants('signals')) return mapKnown(nodes, (all) => all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })))
   const up = new Set(
-    (brokers.known ? brokers.value : []).flatMap((broker) =>
+    valueOr(brokers, []).flatMap((broker) =>
       broker.member.known && broker.registered.known && broker.registered.value && broker.reachable.known && broker.reachable.value
         ? [broker.member.value]
         : [],

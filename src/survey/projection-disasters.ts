@@ -1,6 +1,6 @@
 // Projects a disaster, or the rebuild after one, onto the survey of a real cluster: for the rehearsal on a printed page
 // and for dry runs. kdr changes nothing on the cluster itself.
-import { type Known, known, unknown } from '../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../model/known.ts'
 import type { NodeRole } from '../model/node.ts'
 import { PartitionTable } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
@@ -77,7 +77,7 @@ export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null =>
 
 /** All nodes with every disk. A disk that is not marked as lost could still have its data. */
 export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null => {
-  const nodes = survey.members.known ? survey.members.value : []
+  const nodes = valueOr(survey.members, [])
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
   const quorum = projectQuorumLost(projectBrokersDown(survey, ids))
   if (nodes.length === 0 || quorum === null) return null
@@ -115,7 +115,7 @@ const listRebuiltBrokers = ({ members }: Survey): readonly SurveyedBroker[] => {
 }
 
 export const projectRebuiltCluster = (now: Survey): Survey => {
-  const nodes = now.members.known ? now.members.value : []
+  const nodes = valueOr(now.members, [])
   const running = { state: known('running' as const, PROJECTED_SOURCE), uid: known(PROJECTED_SOURCE, PROJECTED_SOURCE), waiting: known(null, PROJECTED_SOURCE) }
   const quorum = nodes.filter(({ roles }) => roles.includes('zookeeper') || roles.includes('controller'))
   const voting = quorum.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)

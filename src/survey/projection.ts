@@ -1,7 +1,7 @@
 // Predicts the survey after a step has worked, for `expect`: a dry run continues with it. Every value written here has
 // the source "projected", so that it is never mistaken for an observed one.
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
-import { type Known, known, unknown } from '../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, parsePodOrdinal } from '../model/node.ts'
 import { formatPartition, type PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
@@ -38,7 +38,7 @@ const projectIntactDisk = (node: ClusterNode, id: number): ClusterNode => ({
 
 /** The disks have the expected data. If the broker of a disk is not known, kdr can only guess: in the order of both lists. */
 export const projectDisksInspected = (survey: Survey, names: readonly string[]): Survey => {
-  const all = survey.brokers.known ? survey.brokers.value : []
+  const all = valueOr(survey.brokers, [])
   const owners = new Map(all.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])))
   const left = all.filter(({ member: node }) => !node.known).map(({ id }) => id)
   const ids = new Map(names.map((name) => [name, owners.get(name) ?? left.shift() ?? parsePodOrdinal(name) + 1]))
@@ -133,7 +133,7 @@ export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
   })
   const before = survey.members.known ? survey.members.value.find((node) => node.name === name) : undefined
   const now = before === undefined ? survey : projectNode(survey, name, asRunning(before))
-  const nodes = now.members.known ? now.members.value : []
+  const nodes = valueOr(now.members, [])
   const running = nodes.filter(({ state }) => state.known && state.value === 'running')
   return {
     ...now,
@@ -269,7 +269,7 @@ export const projectReassigned = (
 /** These reassignments are cancelled: the replicas that they added are gone again. */
 export const projectCancelledMoves = (survey: Survey, cancelled: readonly { readonly topic: string; readonly partition: number }[]): Survey => {
   const names = new Set(cancelled.map(formatPartition))
-  const running = survey.reassigning.known ? survey.reassigning.value : []
+  const running = valueOr(survey.reassigning, [])
   const added = new Map(running.flatMap((each) => (names.has(formatPartition(each)) ? [[formatPartition(each), each.adding]] : [])))
   const now = projectRows(survey, (row) => {
     const adding = added.get(formatPartition(row)) ?? []

@@ -1,5 +1,6 @@
 // Takes the survey that `kdr assess` compares with, and finds where logs have diverged since. Taking it needs only a
 // few requests to each broker, for any number of partitions.
+import { compact } from '../collections.ts'
 import { type Known, valueOr } from '../model/known.ts'
 import { formatPartition } from '../model/partitions.ts'
 import { isLogRecreated, iterateSavedPartitions, type SavedGroup, type SavedPartition, type SavedSurvey, type SavedTopic } from '../model/saved-survey.ts'
@@ -37,11 +38,8 @@ const describeUnanswered = (rows: readonly TopicPartition[], ends: readonly (big
   return first === undefined ? [] : [`${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(first)}`]
 }
 
-const describeGaps = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[], complete: Known<true>, groups: Known<unknown>): readonly string[] => [
-  ...describeUnanswered(rows, ends),
-  ...(complete.known ? [] : [`topics may be hidden: ${complete.why}`]),
-  ...(groups.known ? [] : [`consumer groups: ${groups.why}`]),
-]
+const describeGaps = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[], complete: Known<true>, groups: Known<unknown>): readonly string[] =>
+  compact([...describeUnanswered(rows, ends), !complete.known && `topics may be hidden: ${complete.why}`, !groups.known && `consumer groups: ${groups.why}`])
 
 /** Reads committed offsets before log end offsets, so that none looks higher than the log end. */
 const collectSavedSurvey = async (

@@ -1,5 +1,6 @@
 // Reads what ZooKeeper has of the cluster: registrations, cluster id, controller and topics. Paths and JSON as in
 // kafka.zk.ZkData.
+import { compact } from '../collections.ts'
 import { formatHostPort } from '../model/connection.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
@@ -114,7 +115,7 @@ const chooseChroot = ({ trees, incompleteReason }: ChrootSearch, ids: readonly s
   if (own && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
   const why =
     incompleteReason !== null ? `kdr could not search all of ZooKeeper: ${incompleteReason}` : own ? null : 'this ZooKeeper may be that of another cluster'
-  return { unsure: [CHROOT_HINT, ...(trees.length === 0 ? [] : [`found: ${formatChroots(trees)}`]), ...(why === null ? [] : [why])].join('; ') }
+  return { unsure: compact([CHROOT_HINT, trees.length > 0 && `found: ${formatChroots(trees)}`, why]).join('; ') }
 }
 
 /** A broker's registration in /brokers/ids. */
@@ -228,7 +229,7 @@ export const findAndReadClusterZnodes = async (
   if (!clusterId.known || (clusterId.value !== null && disks.includes(clusterId.value))) return found
   const searching = clusterId.value === null ? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)) : null
   const answered = await hints.clusterId
-  const ids = [...new Set([...(answered === null ? [] : [answered]), ...disks])]
+  const ids = [...new Set(compact([answered, ...disks]))]
   if (clusterId.value !== null && (ids.length === 0 || ids.includes(clusterId.value))) return found
   const search = await (searching ?? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)))
   const choice = chooseChroot(search.known ? search.value : { trees: [], incompleteReason: search.why }, ids, isOwnEnsemble(servers, hints))

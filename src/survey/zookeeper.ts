@@ -1,6 +1,6 @@
 // Asks ZooKeeper for everything at once, and judges whether its servers have quorum and what their answers are worth
 // without one. `srvr` shows a quorum. `ruok` never does, because it only proves that a process runs.
-import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover } from '../model/node.ts'
 import { countConfiguredVotes, type ZooKeeperServer, type ZooKeeperView } from '../model/quorum.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
@@ -188,7 +188,7 @@ const listPeerAddresses = (named: readonly ClusterNode[], all: readonly ClusterN
  * could not match its answers to a node, and the platform could not be the second witness.
  */
 export const resolveZooKeeperAddresses = (configured: readonly string[], nodes: Known<readonly ClusterNode[]>): readonly string[] => {
-  const all = nodes.known ? nodes.value : []
+  const all = valueOr(nodes, [])
   const own = all.flatMap(({ roles, addresses }) => (roles.includes('zookeeper') ? addresses.slice(0, 1) : []))
   const named = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
   if (named.length > 0) return [...configured, ...listPeerAddresses(named, all, configured)]

@@ -233,7 +233,7 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
   unmounted: async (simulation, random) => {
     const names = pickSeveral(random, listRunningBrokers(simulation), random.between(1, 2))
     for (const name of names) getDisasters(simulation).unmount(name)
-    return { description: `unmounted the disks of ${names.join(', ')}`, repair: ({ disasters }) => void names.map(disasters.mount) }
+    return { description: `unmounted the disks of ${names.join(', ')}`, repair: (later) => void names.map(getDisasters(later).mount) }
   },
 }
 

@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { constants } from 'node:fs'
 import { type FileHandle, link, lstat, open, rename, unlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type ByteRange, type ChunkSource, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
@@ -41,7 +42,7 @@ export const toDirectoryStoreError = (error: unknown, path: string, action: stri
       : DISK_FULL_HINTS[code] !== undefined
         ? ['store-full', DISK_FULL_HINTS[code]]
         : ['store-failed', undefined]
-  return new KdrError(`cannot ${action} ${path}: ${errorMessage(error)}`, { code: kind, cause: error, ...(hint === undefined ? {} : { hint }) })
+  return new KdrError(`cannot ${action} ${path}: ${errorMessage(error)}`, { code: kind, cause: error, ...omitUndefined({ hint }) })
 }
 
 /** Runs `operation` and translates its errors. */

@@ -1,5 +1,6 @@
 // The compose services that use a cluster: finds them, stops them for a rebuild, and starts them again. Their
 // containers stay, and a marker on the engine stores how many ran.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
@@ -55,7 +56,7 @@ const groupByService = (project: string, all: readonly DockerContainer[]): reado
 const listServices = ({ all, wanted }: Pick<ComposeSnapshot, 'all' | 'wanted'>, project: string): readonly ProjectService[] => [
   ...groupByService(project, all),
   ...findAbsentServices(wanted, all).map(({ service, name, env, args, scale, restart, hostname }) => {
-    const names = [service, name, ...(hostname === null ? [] : [hostname])]
+    const names = compact([service, name, hostname])
     return { project, service, containers: [], env, args, desiredReplicas: scale, restart, names }
   }),
 ]

@@ -1,4 +1,5 @@
 // The platform port over one compose project of a Docker engine, with the docker commands that an operator would type.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
@@ -133,7 +134,7 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
   const disk = createContainerDiskReader(engine)
   const exits = new Map<string, NodeExitStatus>()
   let last: LastContainerList = { all: [], absent: [] }
-  const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => [name, service, ...(hostname === null ? [] : [hostname])])
+  const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
   const dial = createDockerDialer(engine, project, absentNames)
 
   const readSnapshot = async (signal: AbortSignal) => {

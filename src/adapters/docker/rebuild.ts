@@ -4,6 +4,7 @@
 import { createHash } from 'node:crypto'
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { classifyZooKeeperFiles, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -135,7 +136,7 @@ const diffContainer = ({ wanted, container }: DockerRebuildNode): readonly strin
     ...(image === wanted.image ? [] : [`-image: ${image}`, `+image: ${wanted.image}`]),
     ...changed.flatMap(([key, value]) => {
       const before = container.env.get(key)
-      return [...(before === undefined ? [] : [`-${formatVariable(key, before)}`]), `+${formatVariable(key, value)}`]
+      return compact([before !== undefined && `-${formatVariable(key, before)}`, `+${formatVariable(key, value)}`])
     }),
   ]
 }

@@ -4,6 +4,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { lstatSync, mkdirSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
@@ -51,7 +52,7 @@ export const lastSshErrorLine = (text: string): string => text.trim().split('\n'
 
 /** The signal kills the process. Throws nothing: errors arrive as events of the process. */
 const spawnSsh = (host: string, command: readonly string[], signal?: AbortSignal, options: readonly string[] = []): ChildProcessWithoutNullStreams =>
-  spawn('ssh', buildSshArgs(host, command, options), { stdio: ['pipe', 'pipe', 'pipe'], ...(signal === undefined ? {} : { signal }) })
+  spawn('ssh', buildSshArgs(host, command, options), { stdio: ['pipe', 'pipe', 'pipe'], ...omitUndefined({ signal }) })
 
 /**
  * As root where this login may become root without a password: nodes' files often belong to a user of their own. The remote login

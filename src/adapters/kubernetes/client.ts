@@ -20,6 +20,7 @@ import {
   type RequestContext,
   ServerConfiguration,
 } from '@kubernetes/client-node'
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { VERSION } from '../../version.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
@@ -131,7 +132,7 @@ const toKubeError = (error: unknown, action: string, server: string): KdrError =
   const statusMessage = getKubeStatusBody(error)?.['message']
   const text = error.code === 401 ? KUBE_UNAUTHORIZED.words : String(statusMessage ?? `HTTP ${error.code}`)
   const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : HINT_BY_ERROR_CODE[code]
-  return new KdrError(`cannot ${action}: ${text}`, { code, ...(hint === undefined ? {} : { hint }), cause: error })
+  return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
 /** The library creates an agent, and so a TLS handshake, for every request. This one keeps connections and replaces it. */

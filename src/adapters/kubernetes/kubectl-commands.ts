@@ -1,4 +1,5 @@
 // The kubectl commands that a person would type.
+import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
@@ -38,8 +39,8 @@ const getToolScript = (tool: string, image: string): string => {
 export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
 
 export const createKubectlFormatter = ({ namespace, context, kubeconfig }: Omit<KubectlTarget, 'seen'>): KubectlFormatter => {
-  const where = [...(context === null ? [] : [`--context ${shellQuote(context)}`]), ...(kubeconfig === null ? [] : [`--kubeconfig ${shellQuote(kubeconfig)}`])]
-  return (command, scope = 'namespace') => ['kubectl', ...(scope === 'cluster' ? [] : [`-n ${shellQuote(namespace)}`]), ...where, command].join(' ')
+  const where = compact([context !== null && `--context ${shellQuote(context)}`, kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`])
+  return (command, scope = 'namespace') => compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...where, command]).join(' ')
 }
 
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {

@@ -1,4 +1,5 @@
 // The permissions that kdr needs on Kubernetes, and whether this principal has them: one SelfSubjectAccessReview for each.
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
@@ -91,7 +92,7 @@ export const listRequiredRbacVerbs = (need: PermissionScope): readonly RbacVerb[
 const parseResource = (text: string): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
   const [whole = '', subresource] = text.split('/')
   const [resource = '', ...group] = whole.split('.')
-  return { group: group.join('.'), resource, ...(subresource === undefined ? {} : { subresource }) }
+  return { group: group.join('.'), resource, ...omitUndefined({ subresource }) }
 }
 
 const reviewAccess = async (client: KubeClient, verb: string, resource: string, namespace: string | null, signal: AbortSignal): Promise<PlatformPermission> => {

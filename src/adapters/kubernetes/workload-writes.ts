@@ -3,6 +3,7 @@
 // it also rises with the status, which the controller writes whenever a pod becomes ready.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet } from '@kubernetes/client-node'
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Millis } from '../../units.ts'
@@ -110,7 +111,7 @@ export const setOrdinalRange = async (
     const body = { metadata: { resourceVersion }, spec: { ordinals: first === 0 ? null : { start: first }, replicas } }
     return client.call(signal, { verb: 'patch', resource: 'statefulsets.apps', name }, (options) =>
       apps.patchNamespacedStatefulSet(
-        { name, namespace, body, fieldManager: KDR_FIELD_MANAGER, ...(dryRun === undefined ? {} : { dryRun }) },
+        { name, namespace, body, fieldManager: KDR_FIELD_MANAGER, ...omitUndefined({ dryRun }) },
         setHeaderOptions('Content-Type', PatchStrategy.StrategicMergePatch, options),
       ),
     )
@@ -210,7 +211,7 @@ const toCreatableManifest = ({ metadata, spec }: V1StatefulSet): V1StatefulSet =
   const kept = Object.fromEntries(
     Object.entries({ name, namespace, labels, annotations, ownerReferences, finalizers }).filter(([, value]) => value !== undefined),
   )
-  return { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: kept, ...(spec === undefined ? {} : { spec }) }
+  return { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: kept, ...omitUndefined({ spec }) }
 }
 
 const withSpecChange = (statefulSet: V1StatefulSet, change: StatefulSetSpecChange): V1StatefulSet => ({

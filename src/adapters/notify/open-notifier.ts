@@ -1,4 +1,5 @@
 // Sends pages through the channels of the configuration: Slack, PagerDuty, Opsgenie, a webhook, email or a command.
+import { compact } from '../../collections.ts'
 import { errorMessage, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
 import type { Notifier } from '../../ports/services.ts'
@@ -26,11 +27,11 @@ const SUBJECT_BY_CAUSE: Readonly<Record<PageMessage['cause'], string>> = {
 const formatSubject = ({ cause, cluster }: PageMessage): string => `${SUBJECT_BY_CAUSE[cause]}: ${cluster}`
 
 const formatBody = (page: PageMessage): string =>
-  [
+  compact([
     page.cause === 'test' ? `TEST: ${page.text}` : page.text,
-    ...(page.run === null ? [] : [`Run ${page.run}, started by ${page.by}. Its timeline: kdr runs show ${page.run}`]),
-    ...(page.run === null ? [`Sent by ${page.by}.`] : []),
-  ].join('\n')
+    page.run !== null && `Run ${page.run}, started by ${page.by}. Its timeline: kdr runs show ${page.run}`,
+    page.run === null && `Sent by ${page.by}.`,
+  ]).join('\n')
 
 const getSeverity = ({ cause, percent, outcome }: PageMessage): 'info' | 'warning' | 'error' | 'critical' => {
   if (cause === 'test') return 'info'

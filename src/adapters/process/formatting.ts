@@ -2,6 +2,7 @@
 // only be unmounted.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
 import type { StorageFormat } from './start-script.ts'
@@ -76,7 +77,7 @@ export const planNewClusterFormat = async (state: ProcessState, node: ProcessNod
   const tool = [join(state.tools, 'kafka-storage'), 'format', '--cluster-id', clusterId, '--config', node.file]
   const base = node.format === null ? tool : replaceClusterIdArg(node.format, clusterId)
   const voters = dynamic ? ['--initial-controllers', await formatInitialVoters(state, clusterId)] : []
-  const argv = [...base, ...(base.includes(IGNORE_FORMATTED_FLAG) ? [] : [IGNORE_FORMATTED_FLAG]), ...voters]
+  const argv = compact([...base, !base.includes(IGNORE_FORMATTED_FLAG) && IGNORE_FORMATTED_FLAG, ...voters])
   return { argv, dirs: resolveLogDirs(properties, node).paths, guarded: true }
 }
 

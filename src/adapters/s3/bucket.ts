@@ -4,6 +4,7 @@
 import { setMaxListeners } from 'node:events'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
+import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Millis, seconds } from '../../units.ts'
@@ -111,7 +112,7 @@ export const toS3StoreError = (error: unknown, location: S3Location, action: str
   return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${status === 0 ? 'did not answer' : `answered ${status}`} (${message})`, {
     code,
     cause: error,
-    ...(hint === undefined ? {} : { hint }),
+    ...omitUndefined({ hint }),
   })
 }
 

@@ -2,6 +2,7 @@
 // object.
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetObjectCommandOutput } from '@aws-sdk/client-s3'
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { ByteRange } from '../../ports/backup-store.ts'
 import { getS3Status, isS3KeyMissing, noSuchS3ObjectError, type S3Bucket, toS3StoreError } from './bucket.ts'
@@ -11,7 +12,7 @@ const PREFETCH_RANGES = 4
 const MAX_ATTEMPTS = 5
 
 const downloadError = ({ where }: S3Bucket, name: string, why: string, hint?: string): KdrError =>
-  new KdrError(`${name} in ${where} ${why}`, { code: 'store-failed', ...(hint === undefined ? {} : { hint }) })
+  new KdrError(`${name} in ${where} ${why}`, { code: 'store-failed', ...omitUndefined({ hint }) })
 
 const truncatedObjectError = (bucket: S3Bucket, name: string, end: number): KdrError =>
   downloadError(bucket, name, `ends before byte ${end}`, 'the object was cut: kdr backup verify shows what is left')
@@ -29,7 +30,7 @@ const requestRange = async (
   etag: string | undefined,
   signal: AbortSignal,
 ): Promise<GetObjectCommandOutput> => {
-  const request = { Bucket: bucket.options.bucket, Key: bucket.key(name), Range: `bytes=${start}-${end - 1}`, ...(etag === undefined ? {} : { IfMatch: etag }) }
+  const request = { Bucket: bucket.options.bucket, Key: bucket.key(name), Range: `bytes=${start}-${end - 1}`, ...omitUndefined({ IfMatch: etag }) }
   return bucket.run(`read ${name}`, signal, async ({ sdk, client }) => {
     try {
       return await client.send(new sdk.GetObjectCommand(request), { abortSignal: signal })

@@ -2,6 +2,7 @@
 // it) and unfinished uploads. Credentials come only from the usual sources: environment, profile, web identity,
 // container and instance roles.
 import type { HeadObjectCommandOutput, ListMultipartUploadsCommandOutput, ListObjectsV2CommandOutput, MultipartUpload } from '@aws-sdk/client-s3'
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant } from '../../units.ts'
@@ -92,7 +93,7 @@ const readLastPartTime = async (
   let newest = 0
   let from: string | undefined
   do {
-    const page = await client.send(new sdk.ListPartsCommand({ ...what, ...(from === undefined ? {} : { PartNumberMarker: from }) }), { abortSignal })
+    const page = await client.send(new sdk.ListPartsCommand({ ...what, ...omitUndefined({ PartNumberMarker: from }) }), { abortSignal })
     for (const { LastModified } of page.Parts ?? []) newest = Math.max(newest, LastModified?.getTime() ?? 0)
     from = page.IsTruncated === true ? page.NextPartNumberMarker : undefined
   } while (from !== undefined)
@@ -134,7 +135,7 @@ async function* listObjects(bucket: S3Bucket, prefix: string, signal: AbortSigna
   if (inside !== '') requireObjectName(inside.slice(0, -1))
   let from: string | undefined
   do {
-    const what = { Bucket: bucket.options.bucket, Prefix: bucket.under(prefix), Delimiter: '/', ...(from === undefined ? {} : { ContinuationToken: from }) }
+    const what = { Bucket: bucket.options.bucket, Prefix: bucket.under(prefix), Delimiter: '/', ...omitUndefined({ ContinuationToken: from }) }
     const page: ListObjectsV2CommandOutput = await bucket.run('list', signal, ({ sdk, client }) =>
       client.send(new sdk.ListObjectsV2Command(what), { abortSignal: signal }),
     )

@@ -4,6 +4,7 @@
 // the object exists. After a failure, kdr removes what it has written.
 import { randomBytes } from 'node:crypto'
 import type { CompletedPart } from '@aws-sdk/client-s3'
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { copyIntoShared } from '../../model/memory.ts'
 import { seconds } from '../../units.ts'
@@ -66,7 +67,7 @@ interface UploadTarget {
 const UPLOAD_MARK_KEY = 'kdr-put'
 
 export const buildSseParams = ({ options: { sse } }: S3Bucket) =>
-  sse === undefined ? {} : { ServerSideEncryption: sse.kind, ...(sse.keyId === undefined ? {} : { SSEKMSKeyId: sse.keyId }) }
+  sse === undefined ? {} : { ServerSideEncryption: sse.kind, ...omitUndefined({ SSEKMSKeyId: sse.keyId }) }
 
 const buildObjectParams = ({ bucket, mark }: UploadTarget) => {
   const { storageClass, objectLock } = bucket.options

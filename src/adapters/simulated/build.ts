@@ -1,5 +1,6 @@
 // The world before anything breaks: every node has run for an hour, every replica is in sync, and every
 // leader is the preferred one.
+import { compact } from '../../collections.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
@@ -122,10 +123,8 @@ const createStatefulSet = (name: string, role: SimStatefulSet['role'], replicas:
   reconcile: () => {},
 })
 
-const createStatefulSets = ({ ids, mode }: SimClusterOptions): readonly SimStatefulSet[] => [
-  createStatefulSet('kafka', 'broker', ids.length),
-  ...(mode === 'zookeeper' ? [createStatefulSet('zookeeper', 'zookeeper', 3)] : []),
-]
+const createStatefulSets = ({ ids, mode }: SimClusterOptions): readonly SimStatefulSet[] =>
+  compact([createStatefulSet('kafka', 'broker', ids.length), mode === 'zookeeper' && createStatefulSet('zookeeper', 'zookeeper', 3)])
 
 /** The brokers lead in turn; each partition's followers are the brokers after its leader. */
 const assignRoundRobin = (ids: readonly number[], partitions: number, factor: number): readonly (readonly number[])[] =>

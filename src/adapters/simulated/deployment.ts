@@ -1,5 +1,6 @@
 // The applications of the simulated cluster, and the ports that stop them and deploy the cluster again on new disks.
 import { createHash } from 'node:crypto'
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { DeploymentChange, DeploymentPlan, KafkaApplication, UnusedVolume } from '../../model/rebuild.ts'
@@ -33,10 +34,10 @@ const RECONNECT_DELAY_MS = 400
 
 export const createSimApplications = (options: readonly SimApplicationOptions[], registries: number): readonly SimApplication[] => {
   const defaults = { held: null, version: 1, ready: true, wrote: true }
-  return [
-    ...(registries === 0 ? [] : [{ ...defaults, name: 'schema-registry', role: 'schema-registry' as const, topic: null, ails: false, replicas: registries }]),
+  return compact([
+    registries !== 0 && { ...defaults, name: 'schema-registry', role: 'schema-registry' as const, topic: null, ails: false, replicas: registries },
     ...options.map(({ name, topic, replicas = 1, ails }) => ({ ...defaults, name, role: 'application' as const, topic, replicas, ails: ails === true })),
-  ]
+  ])
 }
 
 const writeRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {

@@ -1,4 +1,5 @@
 // The Faults port over the simulated cluster: which nodes each fault hits and how, as in a lab of real processes.
+import { compact } from '../../collections.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
 import { COMMON_FAULTS, DISK_FAULTS, type Fault, type FaultInjector, impossibleFaultError, REGISTRY_FAULTS, STATEFULSET_FAULTS } from '../../ports/faults.ts'
 import type { SimCluster } from './cluster.ts'
@@ -104,7 +105,7 @@ const chooseBrokers = (cluster: SimCluster, { count, broker: brokerId, from }: S
   if (named !== undefined && !from.includes(named.state))
     throw impossibleFaultError(`broker ${named.id} of ${cluster.name} is ${named.state}`, 'nothing-to-break')
   const others = cluster.brokers.filter((broker) => broker.state === 'running' && broker !== named).sort((a, b) => b.id - a.id)
-  const chosen = [...(named === undefined ? [] : [named]), ...others].slice(0, count)
+  const chosen = compact([named, ...others]).slice(0, count)
   if (chosen.length < count) throw impossibleFaultError(`only ${chosen.length} brokers of ${cluster.name} run; ${count} are needed`, 'nothing-to-break')
   return chosen
 }

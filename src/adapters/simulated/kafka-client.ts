@@ -1,6 +1,6 @@
 // How a client reaches the simulated brokers, and what it reads from their logs: offsets, epochs and records.
 import { KdrError } from '../../errors.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { EpochEndResult, KafkaRecord, OffsetQuery, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant, Millis } from '../../units.ts'
 import { sleepVirtual } from './clock.ts'
@@ -93,7 +93,7 @@ const readOffsetByTime = async (cluster: SimCluster, since: Instant | null, at: 
   const found = await readFromSimLeader(cluster, at, signal, (partition) =>
     known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
   )
-  const record = found.known ? found.value : null
+  const record = valueOr(found, null)
   return {
     ...at,
     offset: found.known ? known(BigInt(record?.offset ?? -1), found.by) : found,

@@ -1,5 +1,6 @@
 // The platform ports of the simulation: its nodes are processes, with the same preconditions as real ones.
 import { Duplex } from 'node:stream'
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
@@ -102,7 +103,7 @@ const listStopHarms = (cluster: SimCluster, node: SimNode): readonly string[] =>
   const majority = Math.floor(ensemble.voters.length / 2) + 1
   const harms = voters.includes(node) && voters.length === majority ? [`${node.name} was stopped, and the quorum lost its majority`] : []
   const short = node.role === 'broker' && isNodeUp(node) && cluster.isLive(node.id) ? listAtMinIsr(cluster, node) : []
-  return [...harms, ...(short.length > 0 ? [`${node.name} was stopped, and ${short.join(', ')} fell below min ISR`] : [])]
+  return compact([...harms, short.length > 0 && `${node.name} was stopped, and ${short.join(', ')} fell below min ISR`])
 }
 
 /** What a start of this node destroys now: a node that joins a quorum without its old data loses its own, too. */

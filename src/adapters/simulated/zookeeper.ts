@@ -1,5 +1,6 @@
 // ZooKeeper in the simulated cluster: the znodes that Kafka writes, four-letter words, sessions that read znodes while
 // a majority serves, and snapshot files.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
@@ -96,7 +97,7 @@ const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
   const [first, second, ...rest] = path.split('/').filter((part) => part !== '')
   const folder = STATIC_ZNODES[path]
   const { emptied, keepsId } = cluster.ensemble
-  if (emptied && !(keepsId && path.startsWith('/cluster'))) return path === '/' ? { children: [...(keepsId ? ['cluster'] : []), 'zookeeper'] } : null
+  if (emptied && !(keepsId && path.startsWith('/cluster'))) return path === '/' ? { children: compact([keepsId && 'cluster', 'zookeeper']) } : null
   if (folder !== undefined) return { children: folder }
   if (path === '/cluster/id') return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
   if (path === '/controller') return buildControllerZnode(cluster)

@@ -1,6 +1,7 @@
 // Encrypts entries with age, for X25519 recipients or for a passphrase. Deriving a key from a passphrase takes 1 s, and an
 // archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive and stores in
 // it, and this identity decrypts the entries. Errors never contain secrets.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { IDENTITY_ENTRY_PATH } from './layout.ts'
@@ -54,7 +55,7 @@ export const createArchiveEncrypter = async (to: { readonly recipients: readonly
     wrapper.setPassphrase(to.passphrase)
     keys.push({ path: IDENTITY_ENTRY_PATH, content: toBuffer(await wrapper.encrypt(`${identity}\n`)) })
   }
-  const recipients = [...to.recipients, ...(to.passphrase === null ? [] : ['passphrase'])]
+  const recipients = compact([...to.recipients, to.passphrase !== null && 'passphrase'])
   if (recipients.length === 0) throw badKeyError('encryption needs a recipient or a passphrase', 'set one of them')
   return { recipients, keys, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
 }

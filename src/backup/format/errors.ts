@@ -1,4 +1,5 @@
 // Errors about damaged archives. Every message names the archive, the entry and the fault in the same form.
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 
 /** One fault. `where` names the archive, and after a colon the entry or the place in it. */
@@ -19,7 +20,7 @@ export class CorruptArchiveError extends KdrError {
       code: 'archive-corrupt',
       exit: 'corrupt',
       hint: 'kdr backup verify lists all damage; use another backup',
-      ...(cause === undefined ? {} : { cause }),
+      ...omitUndefined({ cause }),
     })
     this.problem = problem
   }

@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
+import { compact } from '../../collections.ts'
 
 export const SCRATCH_PAGE_BYTES = 64 * 1024
 const MIB = 1024 * 1024
@@ -25,7 +26,7 @@ const allocatePage = (id: number): ScratchPage => {
 }
 
 /** A folder on a disk comes first: `/tmp` is often in memory. */
-const listTempFolders = (): readonly string[] => [...(process.env['TMPDIR'] === undefined ? ['/var/tmp'] : []), os.tmpdir()]
+const listTempFolders = (): readonly string[] => compact([process.env['TMPDIR'] === undefined && '/var/tmp', os.tmpdir()])
 
 const openUnlinkedFile = (): number | null => {
   for (const folder of listTempFolders()) {

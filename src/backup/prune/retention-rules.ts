@@ -1,5 +1,6 @@
 // The rules that keep a chain. They count copies for each topic. If a copy lacks records, they also count for each
 // partition: a copy with gaps does not replace a complete one, or one that has the missing offsets.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Instant, plural } from '../../units.ts'
 import { topicGlobToRegExp } from '../topic-selection.ts'
@@ -45,7 +46,7 @@ export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies =>
     nameOf: (key) => (isFormer(key) ? withId(key) : (known.get(key)?.topic ?? '')),
     matches: (key, globs) => {
       const { topic = '' } = known.get(key) ?? {}
-      const names = [topic, withId(key), ...(isFormer(key) ? [`${topic}@former`] : [])]
+      const names = compact([topic, withId(key), isFormer(key) && `${topic}@former`])
       return key !== CLUSTER_METADATA_KEY && globs.map(topicGlobToRegExp).some((pattern) => names.some((name) => pattern.test(name)))
     },
   }

@@ -1,5 +1,6 @@
 // Opens a chain of backups, the full one first. Checks that every backup exists, continues exactly the archive that its manifest
 // names, and begins where that one ends. Otherwise a restore with a gap would look like a success.
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -11,12 +12,7 @@ import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-
 import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
 
 const brokenChainError = (what: string, cause?: unknown): KdrError =>
-  new KdrError(what, {
-    code: 'chain-broken',
-    exit: 'corrupt',
-    hint: 'restore an earlier backup of the chain, or another chain',
-    ...(cause === undefined ? {} : { cause }),
-  })
+  new KdrError(what, { code: 'chain-broken', exit: 'corrupt', hint: 'restore an earlier backup of the chain, or another chain', ...omitUndefined({ cause }) })
 
 /** Compares a partition with the one in the parent. A recreated topic has another id, and its offsets begin again. */
 const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup): string | null => {

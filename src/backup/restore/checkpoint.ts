@@ -1,5 +1,6 @@
 // Finds out how far an earlier restore of a partition came. The target itself is the checkpoint: kdr compares its last record
 // with the record that the backup has for this place. If they differ, another program wrote to the partition.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
@@ -123,11 +124,11 @@ export const readRestoreCheckpoint = async (
   loading: boolean,
   signal: AbortSignal,
 ): Promise<RestoreCheckpoint> => {
-  const bases = [
-    ...(preserve === null ? [] : [{ how: 'preserved' as const, base: preserve }]),
+  const bases = compact([
+    preserve !== null && { how: 'preserved' as const, base: preserve },
     { how: 'mapped' as const, base: start },
-    ...(loading ? [] : [{ how: 'mapped' as const, base: 0n }]),
-  ]
+    !loading && { how: 'mapped' as const, base: 0n },
+  ])
   // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
   const hasReturnedFiller = (how: 'preserved' | 'mapped', base: bigint): boolean => how === 'preserved' && start < base
   const whole = (how: 'preserved' | 'mapped', base: bigint): RestoreCheckpoint => ({

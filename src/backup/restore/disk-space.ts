@@ -1,5 +1,6 @@
 // Checks for each broker whether its disks have space for the rest of a restore: one full disk stops a partition, even if the
 // others have space. Unknown disks cause a note, not a refusal. Pure.
+import { compact } from '../../collections.ts'
 import type { LogDir } from '../../model/survey.ts'
 import { formatBytes, plural } from '../../units.ts'
 
@@ -98,12 +99,12 @@ export const checkRestoreDiskSpace = ({ needs, disks, deleted }: RestoreSpaceInp
   const unknownBrokers = disks.filter(({ freeBytes }) => freeBytes === null).map(({ broker }) => broker)
   const free = disks.reduce((all, { freeBytes }) => all + (freeBytes ?? 0), 0)
   return {
-    notes: [
+    notes: compact([
       unknownBrokers.length === 0 ? `${needed}, of ${formatBytes(free)} free` : `${needed}; the free space of broker ${unknownBrokers.join(', ')} is unknown`,
-      ...(deleted === 0 ? [] : [`kdr deletes ${plural(deleted, 'topic')} first; this may free more space`]),
+      deleted !== 0 && `kdr deletes ${plural(deleted, 'topic')} first; this may free more space`,
       ...describeLikelyShortages(needs, disks),
       ...describeShortages(needs, disks),
-    ],
+    ]),
     refused: null,
   }
 }

@@ -1,6 +1,7 @@
 // Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those to
 // continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire right
 // afterwards. Pure.
+import { compact } from '../../collections.ts'
 import type { ClusterContents, TopicContents } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -254,7 +255,7 @@ const formatExpiryNotes = ({ contents, keepOld }: RestorePlanInput, topics: read
   return beyond.map(({ topic, records }) => {
     const final = settings.get(topic) ?? {}
     const [retention, maxBytes] = [getRetentionMs(final, valueOr(contents.defaults, null)), getRetentionBytes(final, valueOr(contents.defaults, null))]
-    const limits = [...(retention === null ? [] : [formatDuration(retention)]), ...(maxBytes === null ? [] : [`${formatBytes(maxBytes)} for each partition`])]
+    const limits = compact([retention !== null && formatDuration(retention), maxBytes !== null && `${formatBytes(maxBytes)} for each partition`])
     const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limits.length === 0 ? '' : ` of ${limits.join(' and ')}`}`
     return keepOld ? `${message}: kdr keeps them until you agree that they expire` : `${message}: Kafka deletes them soon after the restore`
   })
@@ -341,24 +342,17 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       records: partitions.reduce((sum, { records }) => sum + records, 0),
       bytes,
       notRestored: [...notRestored, ...gone, ...short],
-      notes: [
+      notes: compact([
         ...(space?.notes ?? []),
         ...formatExpiryNotes(input, topics, beyond),
         ...gone.map(({ what, why }) => `${what}: ${why}`),
-        ...(short.length === 0
-          ? []
-          : [
-              `${plural(short.length, 'partition')} will end at a lower offset than the source, because the last offsets have no records (for example transaction markers): Flink or Connect may have stored a higher offset; the report names each partition`,
-            ]),
-        ...(moved === 0
-          ? []
-          : [`${plural(moved, 'partition')} had gaps at the source between two backups: the older records come back right before the others, at new offsets`]),
-        ...(mapped === 0
-          ? []
-          : [
-              `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: reset consumers that store offsets outside Kafka (Flink, Connect sinks)`,
-            ]),
-      ],
+        short.length > 0 &&
+          `${plural(short.length, 'partition')} will end at a lower offset than the source, because the last offsets have no records (for example transaction markers): Flink or Connect may have stored a higher offset; the report names each partition`,
+        moved !== 0 &&
+          `${plural(moved, 'partition')} had gaps at the source between two backups: the older records come back right before the others, at new offsets`,
+        mapped !== 0 &&
+          `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: reset consumers that store offsets outside Kafka (Flink, Connect sinks)`,
+      ]),
     },
   }
 }

@@ -1,6 +1,7 @@
 // The settings of a topic during a load and afterwards. During the load, Kafka must not delete, compact or refuse old
 // records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept,
 // and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
+import { omitUndefined } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
@@ -127,7 +128,7 @@ export const buildLoadModeConfigs = (
   const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && supportsConfig(defaults, key)).map((key) => [key, LONG_MAX])
   const { 'min.insync.replicas': minIsr } = final
   return {
-    ...(minIsr === undefined ? {} : { 'min.insync.replicas': minIsr }),
+    ...omitUndefined({ 'min.insync.replicas': minIsr }),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
     'max.message.bytes': String(maxMessageBytes),

@@ -1,6 +1,7 @@
 // Checks that a manifest is consistent, before kdr uses it or stores it: every byte of every part belongs to one entry,
 // every segment belongs to one partition and is in order, and the metadata and the manifest file match.
 import { createHash } from 'node:crypto'
+import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { splitChecksum, toCanonicalJson } from '../../model/checksum.ts'
 import { buildBackupManifest, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
@@ -127,10 +128,11 @@ const findManifestFileProblems = (text: string, backupManifest: BackupManifest, 
 }
 
 /** Checks the names of the backup and its parts, before kdr can read the manifest. */
-export const findBackupNameProblems = (backupManifest: BackupManifest, name: string): readonly string[] => [
-  ...(backupManifest.name === name ? [] : [`it belongs to ${backupManifest.name}`]),
-  ...backupManifest.parts.flatMap((part, index) => (part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
-]
+export const findBackupNameProblems = (backupManifest: BackupManifest, name: string): readonly string[] =>
+  compact([
+    backupManifest.name !== name && `it belongs to ${backupManifest.name}`,
+    ...backupManifest.parts.flatMap((part, index) => (part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
+  ])
 
 interface ManifestCheckResult {
   readonly index: ManifestIndex
@@ -146,16 +148,16 @@ export const checkManifestConsistency = (
 ): ManifestCheckResult => {
   const checks = new ManifestRowChecker(backupManifest, manifest)
   const index = buildManifestIndex(manifest, checks)
-  const problems = [
-    ...(manifest.status === 'in-progress' ? ['it is the manifest of an unfinished archive'] : []),
+  const problems = compact([
+    manifest.status === 'in-progress' && 'it is the manifest of an unfinished archive',
     ...(backupManifest.manifest.bytes <= computeMaxManifestBytes(backupManifest.manifest.length)
       ? []
       : ['its size is not plausible for a compressed manifest']),
-    ...(manifest.topics_count === manifest.topics.length ? [] : ['its number of topics is wrong']),
-    ...(manifest.consumer_groups_count === manifest.consumer_groups.length ? [] : ['its number of groups is wrong']),
+    manifest.topics_count !== manifest.topics.length && 'its number of topics is wrong',
+    manifest.consumer_groups_count !== manifest.consumer_groups.length && 'its number of groups is wrong',
     ...checks.end(),
     ...index.problems,
-  ]
+  ])
   return {
     index,
     problems: [
@@ -222,14 +224,14 @@ export const findMetadataProblems = (manifest: ArchiveManifest, metadata: Backup
   const rows = summarizeByTopic(manifest.partitions)
   const described = new Set(metadata.topics.map(({ name }) => name))
   const named = new Set(manifest.topics)
-  const topics = [
-    ...(described.size < metadata.topics.length ? ['it lists a topic twice'] : []),
+  const topics = compact([
+    described.size < metadata.topics.length && 'it lists a topic twice',
     ...[...new Set([...named, ...rows.keys()])].filter((topic) => !described.has(topic)).map((topic) => `it lacks ${topic}, which is in the manifest`),
     ...metadata.topics.flatMap((topic) => {
       const why = named.has(topic.name) ? findTopicContradiction(topic, rows.get(topic.name)) : `the manifest does not have ${topic.name}`
       return why === null ? [] : [why]
     }),
-  ]
+  ])
   const problems = [
     ...topics.map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.topics}` })),
     ...findStrayGroupOffsets(metadata, manifest.partitions).map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.groups}` })),

@@ -1,5 +1,6 @@
 // Checks every byte of a backup: the gzip members must follow each other without a gap to the last byte, each must match
 // the manifest, and segments must contain valid batches (checksums, order, offsets, number). Reports all problems.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -79,7 +80,7 @@ const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifes
   if (tar.subarray(head + bytes).some((byte) => byte !== 0)) return ['there is data after its content']
   const found = parseArchiveManifest(tar.subarray(head, head + bytes), MANIFEST_ENTRY_PATH)
   const differing = (['name', 'backup_date', 'backup_type', 'chain'] as const).filter((key) => JSON.stringify(found[key]) !== JSON.stringify(manifest[key]))
-  return [...(found.status === 'in-progress' ? [] : [`its status is ${found.status}`]), ...differing.map((key) => `its ${key} differs from the final manifest`)]
+  return compact([found.status !== 'in-progress' && `its status is ${found.status}`, ...differing.map((key) => `its ${key} differs from the final manifest`)])
 }
 
 /** Returns the problems of one entry, one line each. Throws ArchiveDamageError. */

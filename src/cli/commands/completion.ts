@@ -2,6 +2,7 @@
 // pressed. kdr computes the suggestions from the command tree, and looks up names of clusters, backups, runs and
 // faults. The shells only show them, so that all shells complete alike.
 import type { Argument, Command, Option } from 'commander'
+import { compact, omitUndefined } from '../../collections.ts'
 import { loadConfig } from '../../config/load.ts'
 import { EFFECTS } from '../../engine/step.ts'
 import { type ExitName, usageError } from '../../errors.ts'
@@ -28,7 +29,7 @@ const findFlagValue = (words: readonly string[], flag: string): string | undefin
 /** The invocation with the configuration, cluster and store that the typed words name. */
 const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invocation => {
   const [cluster, config, store] = ['--cluster', '--config', '--store'].map((flag) => findFlagValue(words, flag))
-  const globals = { ...invocation.globals, ...(cluster === undefined ? {} : { cluster }), ...(config === undefined ? {} : { config }) }
+  const globals = { ...invocation.globals, ...omitUndefined({ cluster, config }) }
   return { ...invocation, globals, options: store === undefined ? {} : { store: store.replace(/^~(?=\/|$)/, invocation.env['HOME'] ?? '~') } }
 }
 
@@ -62,7 +63,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
   const lookups: Readonly<Record<CompletionLookup, (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]>> = {
     clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
     backups: async (words) =>
-      toCompletionWords([...(words.includes('--backup') ? [] : ['latest']), ...(await listBackupNames(invocation, words).catch(() => []))]),
+      toCompletionWords(compact([!words.includes('--backup') && 'latest', ...(await listBackupNames(invocation, words).catch(() => []))])),
     runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_RUNS)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),

@@ -3,6 +3,7 @@
 import type { ExitName } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/diagnose.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
 import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
@@ -120,7 +121,7 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
     schema: 'kdr/diagnosis/1',
     takenAt: formatInstant(survey.takenAt),
     cluster,
-    clusterId: survey.clusterId.known ? survey.clusterId.value : null,
+    clusterId: valueOr(survey.clusterId, null),
     platform: survey.target.platform,
     verdict,
     brokers,

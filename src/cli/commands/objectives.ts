@@ -1,4 +1,5 @@
 // kdr objectives: prints the targets of every scenario, and the results of runs and drills on this machine.
+import { compact } from '../../collections.ts'
 import { toRpoTargets } from '../../engine/step.ts'
 import type { ExitName } from '../../errors.ts'
 import { type AchievedObjectives, computeAchievedObjectives, type RunStatistic } from '../../judgement/run-statistics.ts'
@@ -37,10 +38,10 @@ const formatObjectiveTable = (rows: readonly ObjectiveRow[], show: (row: Objecti
     ['SCENARIO', 'TARGET', 'IN', 'LAST', 'MEDIAN', 'WORST'],
     ...rows.flatMap((row) => {
       const shown = show(row)
-      const lines = [
-        ...(row.runs.runs === 0 ? [] : [[formatRunCount(row.runs, 'run'), ...shown.figures(row.runs)]]),
-        ...(row.drills.runs === 0 ? [] : [[formatRunCount(row.drills, 'drill'), ...shown.figures(row.drills)]]),
-      ]
+      const lines = compact([
+        row.runs.runs !== 0 && [formatRunCount(row.runs, 'run'), ...shown.figures(row.runs)],
+        row.drills.runs !== 0 && [formatRunCount(row.drills, 'drill'), ...shown.figures(row.drills)],
+      ])
       return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) => (at === 0 ? [row.scenario, shown.target, ...line] : ['', '', ...line]))
     }),
   ])

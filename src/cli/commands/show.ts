@@ -5,6 +5,7 @@ import type { Gate, RunEvent } from '../../engine/events.ts'
 import { type Effect, type ForEachPart, type Runbook, type RunbookPart, type Step, type StepPreview, UndecidedError } from '../../engine/step.ts'
 import { type ExitName, errorMessage, KdrError } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { loadRunbook, type Scenario } from '../../scenarios/scenario.ts'
@@ -214,7 +215,7 @@ const renderClusterPage = async (invocation: Invocation, world: World, entry: Sc
     name: world.name,
     flags: world.flags ?? ['--cluster', world.name],
     platform: byHand ? 'only Kafka can be reached' : survey.target.platform,
-    id: survey.clusterId.known ? survey.clusterId.value : null,
+    id: valueOr(survey.clusterId, null),
     example: example.words,
   }
   return renderRunbookPage({ scenario, parts, survey: example.survey, cluster, byHand, ...collected, checklist: false, notes: world.settings.notes })

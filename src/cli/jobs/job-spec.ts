@@ -6,6 +6,7 @@
 import { createRequire } from 'node:module'
 import { basename } from 'node:path'
 import type { BackupWorker } from '../../backup/shards/worker.ts'
+import { compact } from '../../collections.ts'
 import { getConfigBaseDir, loadConfig, type PlatformSettings } from '../../config/load.ts'
 import { resolveConfigPath } from '../../config/references.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
@@ -165,20 +166,20 @@ export const buildKdrPodSpec = (
       ],
       resources: KDR_POD_RESOURCES,
       securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ['ALL'] } },
-      volumeMounts: [
+      volumeMounts: compact([
         { name: 'config', mountPath: '/etc/kdr', readOnly: true },
         { name: 'state', mountPath: '/state' },
         { name: 'tmp', mountPath: '/tmp' },
-        ...(folder === null ? [] : [{ name: 'backups', mountPath: folder.path }]),
-      ],
+        folder !== null && { name: 'backups', mountPath: folder.path },
+      ]),
     },
   ],
-  volumes: [
-    { name: 'config', projected: { sources: [config, ...(own.options.length === 0 ? [] : [{ secret: { name: secret } }])] } },
+  volumes: compact([
+    { name: 'config', projected: { sources: compact([config, own.options.length > 0 && { secret: { name: secret } }]) } },
     { name: 'state', emptyDir: {} },
     { name: 'tmp', emptyDir: {} },
-    ...(folder === null ? [] : [{ name: 'backups', persistentVolumeClaim: { claimName: folder.claim } }]),
-  ],
+    folder !== null && { name: 'backups', persistentVolumeClaim: { claimName: folder.claim } },
+  ]),
 })
 
 const DEFAULT_BACKUP_CLAIM = 'kdr-backups'

@@ -1,6 +1,7 @@
 // Renderers show the events of a run: live at a terminal, as a log, as the plan of a dry run, or as ndjson. A terminal
 // and a log file get the same checklist lines; only the progress between them differs. A renderer stops rewriting
 // lines while kdr asks a question.
+import { compact } from '../../collections.ts'
 import type { EventSink, RunEvent } from '../../engine/events.ts'
 import { isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
@@ -135,12 +136,13 @@ const formatStepFailure = (layout: ChecklistLayout, event: Extract<RunEvent, { t
   ]
 }
 
-const formatRunHeader = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'run.started' }>): readonly string[] => [
-  ...wrapText(layout.style.bold(`${event.title}${event.mode === 'dry-run' ? ' (dry run: nothing is changed)' : ''}`), layout.columns(), '', '  '),
-  ...wrapText(`Cluster ${event.cluster} (${event.platform})`, layout.columns(), '', '  '),
-  ...wrapText(formatRunObjectives(event), layout.columns(), '', '  '),
-  ...(event.mode === 'dry-run' ? [] : [`Run ${event.run}`]),
-]
+const formatRunHeader = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'run.started' }>): readonly string[] =>
+  compact([
+    ...wrapText(layout.style.bold(`${event.title}${event.mode === 'dry-run' ? ' (dry run: nothing is changed)' : ''}`), layout.columns(), '', '  '),
+    ...wrapText(`Cluster ${event.cluster} (${event.platform})`, layout.columns(), '', '  '),
+    ...wrapText(formatRunObjectives(event), layout.columns(), '', '  '),
+    event.mode !== 'dry-run' && `Run ${event.run}`,
+  ])
 
 /** The permanent lines of an event; none for progress, which only the live line shows. */
 const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonly string[] => {
@@ -149,7 +151,7 @@ const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonl
     case 'run.started':
       return formatRunHeader(layout, event)
     case 'run.resumed':
-      return [style.bold('Resumed'), ...(event.reason === null ? [] : [`Reason: ${event.reason}`])]
+      return compact([style.bold('Resumed'), event.reason !== null && `Reason: ${event.reason}`])
     case 'phase.started':
       return ['', style.bold(event.title)]
     case 'choice.made':

@@ -1,4 +1,5 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
+import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { PlainWord } from '../../model/evidence.ts'
@@ -62,13 +63,11 @@ export const formatPagingEvent = (event: RunEventOfType<'page.begun'> | RunEvent
 
 /** `9 partitions lack replicas, 2 have no leader`; null if the run has sampled none of these figures. */
 export const formatClusterSample = ({ partitions, underReplicated, leaderless, consumerLag }: RunEventOfType<'cluster.sampled'>): string | null => {
-  const words = [
-    ...(underReplicated === null
-      ? []
-      : [`${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas${partitions ? `, of ${partitions} seen` : ''}`]),
-    ...(leaderless === null || leaderless === 0 ? [] : [`${leaderless} without a leader`]),
-    ...(consumerLag === null ? [] : [`consumer groups are ${plural(consumerLag, 'record')} behind`]),
-  ]
+  const words = compact([
+    underReplicated !== null && `${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas${partitions ? `, of ${partitions} seen` : ''}`,
+    leaderless !== null && leaderless !== 0 && `${leaderless} without a leader`,
+    consumerLag !== null && `consumer groups are ${plural(consumerLag, 'record')} behind`,
+  ])
   return words.length === 0 ? null : words.join(', ')
 }
 
@@ -143,10 +142,10 @@ const formatLossResult = (finished: RunEventOfType<'run.finished'>, started: Run
   const isFinal = outcome === 'recovered'
   const isShown = (loss: number | null): loss is number => loss !== null && (loss > 0 || isFinal)
   const isMet = isFinal && (rpoSeconds === 0 || lossAccepted.length > 0)
-  return [
-    ...(isShown(rpoRecords) ? [`Acknowledged records lost: ${rpoRecords}`] : []),
-    ...(isShown(rpoSeconds) && (rpoSeconds > 0 || !rpoRecords) ? [formatRpoWindow(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet)] : []),
-  ]
+  return compact([
+    isShown(rpoRecords) && `Acknowledged records lost: ${rpoRecords}`,
+    isShown(rpoSeconds) && (rpoSeconds > 0 || !rpoRecords) && formatRpoWindow(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet),
+  ])
 }
 
 /** The result of a run as lines for a person. */
@@ -156,12 +155,12 @@ export const formatRunEnding = (finished: RunEventOfType<'run.finished'>, starte
   const head = formatOutcomeHeadline(finished, dryRun, kind)
   const why = finished.why.replace(/^(declined: |stopped by the operator: |recovered and verified; )/, '')
   const isRedundant = head === 'PASSED' || head.startsWith('INTERRUPTED') || head.toLowerCase().includes(why.toLowerCase()) || why.startsWith('dry run:')
-  return [
+  return compact([
     isRedundant ? head : `${head}: ${why}`,
     ...(hasObjectives(kind) ? [...formatRtoResult(finished, started), ...formatLossResult(finished, started)] : []),
-    ...(finished.hint === null ? [] : [`Next: ${finished.hint}`]),
-    ...(dryRun || finished.run === '' ? [] : [`Record: kdr runs show ${shellQuote(finished.run)}`]),
-  ]
+    finished.hint !== null && `Next: ${finished.hint}`,
+    !dryRun && finished.run !== '' && `Record: kdr runs show ${shellQuote(finished.run)}`,
+  ])
 }
 
 /** `asks y/N` or `asks to type "kafka2"`, with the flags that grant the effect. */

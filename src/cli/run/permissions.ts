@@ -1,4 +1,5 @@
 // Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing one.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
 import { isKnownFalse } from '../../model/known.ts'
@@ -17,10 +18,10 @@ const formatPermissions = (permissions: readonly PlatformPermission[]): string =
 export const formatMissingPermissions = (permissions: readonly PlatformPermission[]): string => {
   const refused = permissions.filter(({ allowed }) => isKnownFalse(allowed))
   const unanswered = permissions.filter(({ allowed }) => !allowed.known)
-  return [
-    ...(refused.length > 0 ? [`missing: ${formatPermissions(refused)}`] : []),
-    ...(unanswered.length > 0 ? [`no answer for: ${formatPermissions(unanswered)}`] : []),
-  ].join('; ')
+  return compact([
+    refused.length > 0 && `missing: ${formatPermissions(refused)}`,
+    unanswered.length > 0 && `no answer for: ${formatPermissions(unanswered)}`,
+  ]).join('; ')
 }
 
 /**

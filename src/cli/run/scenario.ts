@@ -1,5 +1,6 @@
 // Prepares a scenario for a run: finds it by name, builds its options from the command line and the cluster's
 // configuration, and gives it the archives that it restores a lost cluster from.
+import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { decodeJournalValue, fillMissingOptions, findRedactedText, restoreRedactedOptions } from '../../engine/journal-values.ts'
@@ -56,7 +57,7 @@ export const buildScenarioOptions = async (
     gone: Array.isArray(gone) ? gone.filter((each): each is number => typeof each === 'number') : [],
     schemas,
     snapshot,
-    ...(rebuild === undefined ? {} : { rebuild }),
+    ...omitUndefined({ rebuild }),
     thresholds: { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) },
     stability: settings?.stabilityInterval ?? DEFAULT_STABILITY_WAIT_MS,
   }

@@ -1,4 +1,5 @@
 // What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and the result.
+import { compact } from '../../collections.ts'
 import { loadConfig } from '../../config/load.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -201,10 +202,10 @@ export const buildRunDeps = async <Options>(
     allow: parseGrants(invocation).allow,
   })
   const { root, inMemory } = await inspectStateFolder(invocation.env)
-  const notes = [
+  const notes = compact([
     ...describeIgnoredGrants(invocation),
-    ...(inMemory ? [`the journal is in memory (${root}): a reboot deletes it, and then this run cannot be resumed`] : []),
-  ]
+    inMemory && `the journal is in memory (${root}): a reboot deletes it, and then this run cannot be resumed`,
+  ])
   for (const note of notes) invocation.terminal.err(`note: ${note}`)
   const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, invocation.interruption.signal)
   await requireRecoveryPermissions(world, need, signal)

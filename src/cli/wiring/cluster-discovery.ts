@@ -3,6 +3,7 @@
 // flags, or say where kdr searched.
 import { existsSync } from 'node:fs'
 import type { KubeconfigChoice } from '../../adapters/kubernetes/kubeconfig-files.ts'
+import { compact } from '../../collections.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -221,7 +222,7 @@ export const listAllClusters = async (
     name,
     source,
     platform: (kind as ListedCluster['platform'] | undefined) ?? null,
-    what: [source, ...(kind === undefined ? [] : [PLATFORM_LABELS[kind] ?? kind])].join(', '),
+    what: compact([source, kind !== undefined && (PLATFORM_LABELS[kind] ?? kind)]).join(', '),
     flags: ['--cluster', name, ...(config === undefined || source === 'lab' ? [] : ['--config', config])],
   })
   const clusters = [

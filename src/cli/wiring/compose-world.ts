@@ -13,6 +13,7 @@ import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { createFileLock } from '../../adapters/system/file-lock.ts'
 import { createFileReader } from '../../adapters/system/file-reader.ts'
+import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
 import type { SurveyTaker } from '../../engine/interaction.ts'
 import { KdrError, usageError } from '../../errors.ts'
@@ -240,5 +241,5 @@ export const composeWorld = async (
           registry: pickRegistryWriter(registry),
           services: openServiceProbe({ dial, ca: null, auth: null, timeout }),
         }
-  return { ...chosen, ports, observe, write, endpoints, surveyTimeout, ...(timeoutFlag === undefined ? {} : { timeout: timeoutFlag }), lock, close }
+  return { ...chosen, ports, observe, write, endpoints, surveyTimeout, ...omitUndefined({ timeout: timeoutFlag }), lock, close }
 }

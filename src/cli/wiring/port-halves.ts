@@ -1,4 +1,5 @@
 // Splits each adapter into a read half and a write half, so that a step that only reads has no object that could write.
+import { omitUndefined } from '../../collections.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
@@ -20,8 +21,7 @@ export const pickPlatformReader = (platform: PlatformReader, cluster: string, re
   dial: (host, port, intake) => platform.dial(host, port, intake),
   permissions: (need, signal) => platform.permissions(need, signal),
   rebuild: platform.rebuild,
-  ...(platform.disks === undefined ? {} : { disks: platform.disks }),
-  ...(platform.precautions === undefined ? {} : { precautions: platform.precautions }),
+  ...omitUndefined({ disks: platform.disks, precautions: platform.precautions }),
   close: () => platform.close(),
 })
 
@@ -40,7 +40,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
   producers: (partitions, signal) => kafka.producers(partitions, signal),
   transactions: (signal) => kafka.transactions(signal),
   groups: (signal) => kafka.groups(signal),
-  ...(kafka.servers === undefined ? {} : { servers: kafka.servers }),
+  ...omitUndefined({ servers: kafka.servers }),
   describeGroup: (group, signal) => kafka.describeGroup(group, signal),
   fetch: (at, offset, options, signal) => kafka.fetch(at, offset, options, signal),
   close: () => kafka.close(),
@@ -71,7 +71,7 @@ export const pickBackupReader = ({
   authorizedOperations,
   validateTopics,
   fetchRaw,
-  ...(sizes === undefined ? {} : { sizes }),
+  ...omitUndefined({ sizes }),
 })
 
 export const pickPlatformWriter = ({
@@ -84,24 +84,13 @@ export const pickPlatformWriter = ({
   workloads,
   builder,
   diskSpace,
-}: PlatformWriter): PlatformWriter => ({
-  stop,
-  start,
-  reconnect,
-  exec,
-  inspect,
-  installZooKeeperData,
-  workloads,
-  builder,
-  ...(diskSpace === undefined ? {} : { diskSpace }),
-})
+}: PlatformWriter): PlatformWriter => ({ stop, start, reconnect, exec, inspect, installZooKeeperData, workloads, builder, ...omitUndefined({ diskSpace }) })
 export const pickKafkaWriter = ({ electLeaders, alterConfigs, reassign, append, removeVoter, addVoter }: KafkaWriter): KafkaWriter => ({
   electLeaders,
   alterConfigs,
   reassign,
   append,
-  ...(removeVoter === undefined ? {} : { removeVoter }),
-  ...(addVoter === undefined ? {} : { addVoter }),
+  ...omitUndefined({ removeVoter, addVoter }),
 })
 export const pickKafkaProbe = ({ createTopic, deleteTopic, produce }: KafkaProbe): KafkaProbe => ({ createTopic, deleteTopic, produce })
 export const pickRestoreWriter = ({

@@ -1,5 +1,6 @@
 // Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
 // Source of the classes: kafka-operations.md §1 scenario 1; the log lines behind them are the survey's `LogSignal`s.
+import { valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import {
@@ -37,7 +38,7 @@ const START_OBSTACLES: Readonly<Record<string, { readonly kind: BrokerFailureKin
 
 /** What the platform says that it waits for. */
 const classifyByPlatform: FailureRule = ({ member: node }) => {
-  const waiting = node.waiting.known ? node.waiting.value : null
+  const waiting = valueOr(node.waiting, null)
   const trouble = node.nodeTrouble.known && node.nodeTrouble.value !== null ? `: ${node.nodeTrouble.value}` : ''
   const kubernetesNode = node.node.known && node.node.value !== null ? ` (node ${node.node.value}${trouble})` : ''
   const text = waiting === null ? '' : `${waiting.reason}: ${waiting.message}`
@@ -153,7 +154,7 @@ const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register wi
 
 const classifyByExit: FailureRule = (facts) => {
   const { member: node } = facts
-  const exit = node.lastExit.known ? node.lastExit.value : null
+  const exit = valueOr(node.lastExit, null)
   const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(signal.line))
   if (quorum !== undefined) {
     const isQuorumUp = hasQuorum(facts.survey)
@@ -214,7 +215,7 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   const status = getBrokerStatus(survey, id)
   if (node === undefined) return buildUnknownFailure(status.because, broker.member.by)
   if (!node.state.known) return classifyByKubernetesNode(node) ?? buildUnknownFailure(status.because, broker.member.by)
-  const all = node.signals.known ? node.signals.value : []
+  const all = valueOr(node.signals, [])
   const started = all.findLastIndex((signal) => signal.kind === 'started')
   const facts: FailureFacts = {
     survey,

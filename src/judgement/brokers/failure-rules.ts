@@ -1,6 +1,6 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
-import { isKnownFalse, mapKnown } from '../../model/known.ts'
+import { isKnownFalse, mapKnown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
@@ -83,8 +83,8 @@ export const classifyByDiskSpace: FailureRule = ({ member: node, broker, running
       : []
   const volumes = node.volumes.map((volume) => ({
     name: volume.path,
-    usable: volume.usableBytes.known ? volume.usableBytes.value : null,
-    total: volume.totalBytes.known ? volume.totalBytes.value : null,
+    usable: valueOr(volume.usableBytes, null),
+    total: valueOr(volume.totalBytes, null),
     by: volume.usableBytes.by,
   }))
   const full = [...volumes, ...dirs].find(({ usable, total }) => isDiskFull(usable, total))

@@ -2,7 +2,7 @@
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Everything else is unknown.
 import { isFullVolume } from '../../model/disks.ts'
-import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import { type DiagnosisClue, findBrokerById, findBrokerNode, findNodeByName, type Survey, type SurveyedBroker } from '../../model/survey.ts'
@@ -49,7 +49,7 @@ export const isOutOfService = (survey: Survey, id: number): boolean => {
 export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
   if (broker === undefined || broker.member.known || !survey.members.known) return false
-  const matched = new Set((survey.brokers.known ? survey.brokers.value : []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
+  const matched = new Set(valueOr(survey.brokers, []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
   const hasUnmatchedNode = survey.members.value.some(({ name, roles }) => roles.includes('broker') && !matched.has(name))
   return !hasUnmatchedNode && isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)
 }

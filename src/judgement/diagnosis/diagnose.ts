@@ -1,7 +1,7 @@
 // Diagnoses a cluster from one survey: the runbook that fits, what to do next, and the impact on clients.
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
-import type { Known } from '../../model/known.ts'
+import { type Known, valueOr } from '../../model/known.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import { DEPENDENCY_LAYERS, type Diagnosis, type DiagnosisClue, type Incident, type Survey } from '../../model/survey.ts'
 import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
@@ -304,9 +304,7 @@ export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary)
   if (!survey.partitions.known) return buildUncountedImpact('unknown', `not known: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
-  const unreached = new Set(
-    (survey.brokers.known ? survey.brokers.value : []).flatMap(({ id, advertised }) => (advertised?.known === true && !advertised.value ? [id] : [])),
-  )
+  const unreached = new Set(valueOr(survey.brokers, []).flatMap(({ id, advertised }) => (advertised?.known === true && !advertised.value ? [id] : [])))
   const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
   const counts = new Map<PartitionProblem, number>()
   const topics = new Map<string, PartitionProblem>()

@@ -1,7 +1,7 @@
 // A diagnosis rule is a pure question to a survey, answered with yes, no, or not known. Each scenario has its own
 // rules, and `table.ts` puts them in order. This file also has what the rules about dead brokers share.
 import type { Evidence } from '../../model/evidence.ts'
-import type { ValueSource } from '../../model/known.ts'
+import { type ValueSource, valueOr } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeRole } from '../../model/node.ts'
 import {
   type DependencyLayer,
@@ -111,7 +111,7 @@ export interface DiagnosisFacts {
 }
 
 export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): DiagnosisFacts => {
-  const brokers = survey.brokers.known ? survey.brokers.value : []
+  const brokers = valueOr(survey.brokers, [])
   return {
     survey,
     context,

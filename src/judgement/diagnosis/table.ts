@@ -1,10 +1,11 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
+import { compact } from '../../collections.ts'
 import type { GuardRefusal } from '../../engine/step.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse } from '../../model/known.ts'
+import { isKnownFalse, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import {
@@ -41,9 +42,7 @@ const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set(['Ongoing', 'Prep
 
 /** Per partition, as TransactionsCommand.filterHangingTransactions finds them, including `unclear` ones. Check `transactions.known` first. */
 export const listHangingTransactions = ({ transactions }: Survey): readonly OpenTransaction[] =>
-  (transactions.known ? transactions.value : []).filter(({ hangs, state }) =>
-    hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false,
-  )
+  valueOr(transactions, []).filter(({ hangs, state }) => (hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false))
 
 // The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not answer, a failed log directory, partitions
 // that refuse writes or lag, or hanging transactions.
@@ -52,7 +51,7 @@ const AT_RISK = 'at-risk'
 
 const sortUnique = (ids: Iterable<number>): readonly number[] => [...new Set(ids)].sort((a, b) => a - b)
 
-const listBrokers = ({ survey }: DiagnosisFacts): readonly SurveyedBroker[] => (survey.brokers.known ? survey.brokers.value : [])
+const listBrokers = ({ survey }: DiagnosisFacts): readonly SurveyedBroker[] => valueOr(survey.brokers, [])
 
 /** The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the advice names the guard's reason instead. */
 const adviseRestart = (now: Survey, id: number, first: string | null): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
@@ -235,10 +234,11 @@ const HEALTHY_CONNECTOR_STATES = new Set(['RUNNING', 'PAUSED', 'STOPPED'])
 const isHealthyState = (state: string): boolean => HEALTHY_CONNECTOR_STATES.has(state.toUpperCase())
 
 /** `orders-sink task 1 is FAILED`: a connector may be RUNNING although all its tasks have failed. */
-const listConnectorProblems = ({ name, state, tasks }: Connector): readonly string[] => [
-  ...(isHealthyState(state) ? [] : [`${name} is ${state}`]),
-  ...tasks.filter((task) => !isHealthyState(task.state)).map((task) => `${name} task ${task.id} is ${task.state}`),
-]
+const listConnectorProblems = ({ name, state, tasks }: Connector): readonly string[] =>
+  compact([
+    !isHealthyState(state) && `${name} is ${state}`,
+    ...tasks.filter((task) => !isHealthyState(task.state)).map((task) => `${name} task ${task.id} is ${task.state}`),
+  ])
 
 const checkConnectWorkers = (workers: readonly ConnectWorker[], down: readonly ClusterNode[], by: string): RuleResult => {
   const reported = workers.flatMap(({ connectors }) => (connectors.known ? [connectors] : []))
@@ -252,10 +252,10 @@ const checkConnectWorkers = (workers: readonly ConnectWorker[], down: readonly C
   const all = [...new Map(reported.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const))).values()]
   const idle = all.filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING')).map(({ name }) => name)
   const running = all.length - idle.length
-  const text = [
-    ...(running > 0 ? [`${running} connectors run, with every task`] : []),
-    ...(idle.length > 0 ? [`${joinTruncated(idle)} runs no task: it is paused or stopped, or has none`] : []),
-  ]
+  const text = compact([
+    running > 0 && `${running} connectors run, with every task`,
+    idle.length > 0 && `${joinTruncated(idle)} runs no task: it is paused or stopped, or has none`,
+  ])
   return { ...ruleExcluded('connect', text.join('; ') || 'Connect has no connectors', reported[0]?.by ?? by), examined: toEvidence(running, 'connector') }
 }
 

@@ -3,6 +3,7 @@
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { GuardId } from '../../model/guards.ts'
+import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods, type ManagingTool } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
@@ -83,7 +84,7 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
       `repair ${where} first (kubectl uncordon, if it was cordoned)`,
     )
   }
-  const blockers = listBlockingPods(node, now.members.known ? now.members.value : []).map((other) => other.name)
+  const blockers = listBlockingPods(node, valueOr(now.members, [])).map((other) => other.name)
   if (blockers.length === 0) return null
   return buildForcibleRefusal(
     'RETURN',

@@ -2,7 +2,7 @@
 // takes replicas and votes away. A start can let a broker lead that lacks records. Missing information also refuses.
 // G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { isKnownTrue } from '../../model/known.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -63,7 +63,7 @@ const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean 
 
 /** Whether a majority is left without this node; null: it has no vote. */
 const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
-  const view = now.coordination.known ? now.coordination.value : null
+  const view = valueOr(now.coordination, null)
   if (view?.kind !== 'kraft') return null
   if (!view.voters.known) return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
   if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
@@ -190,7 +190,7 @@ export const listCoStartedPods = (now: Survey, name: string): readonly string[] 
   const own = findNodeByName(now, name)
   if (!own?.workload.known || own.workload.value === null || !own.waiting.known || own.waiting.value?.reason !== 'ScaledDown') return []
   const statefulSet = own.workload.value.name
-  return (now.members.known ? now.members.value : [])
+  return valueOr(now.members, [])
     .filter(({ workload }) => workload.known && workload.value?.name === statefulSet)
     .filter((other) => parsePodOrdinal(other.name) < parsePodOrdinal(name) && other.state.known && other.state.value === 'stopped')
     .map((other) => other.name)
@@ -247,7 +247,7 @@ const checkRunningEmptyNodes = ({ held, members: nodes, majority }: QuorumStatus
 
 /** An empty node that was elected a moment ago has new data on its disk. Until kdr has read that data, no node may join. */
 const checkUnreadEnsemble = (now: Survey, { held, members: nodes }: QuorumStatus, name: string): GuardRefusal | null => {
-  const view = now.coordination.known ? now.coordination.value : null
+  const view = valueOr(now.coordination, null)
   if (held === true || view?.kind !== 'zookeeper' || view.clusterId.known) return null
   const serving = nodes.filter((node) => node.name !== name && node.serves === true)
   return serving.length === 0
@@ -257,7 +257,7 @@ const checkUnreadEnsemble = (now: Survey, { held, members: nodes }: QuorumStatus
 
 /** A quorum that serves without a cluster.id started on empty disks. A node with data would delete it to follow that quorum. */
 const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): GuardRefusal | null => {
-  const view = now.coordination.known ? now.coordination.value : null
+  const view = valueOr(now.coordination, null)
   if (held !== true || view?.kind !== 'zookeeper' || !view.clusterId.known || view.clusterId.value !== null) return null
   const because = `the running ZooKeeper servers have no cluster data, and ${name} would delete its own data to follow them`
   return buildRefusal('G2', because, [name], `copy the data of ${name}, stop the others, then run this again`)
@@ -320,7 +320,7 @@ const sameClusterGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({
   check: (now, { clusterId, member: node }) => {
     const problem = findClusterMismatch(now, clusterId)
     if (problem !== null) return buildRefusal('CLUSTER', problem, [node], 'restore the metadata first')
-    const view = now.coordination.known ? now.coordination.value : null
+    const view = valueOr(now.coordination, null)
     if (view?.kind !== 'zookeeper' || !isKnownTrue(view.quorum) || view.clusterId.known) return null
     // A recreated ensemble also serves. A node that joins it would delete its data.
     return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`, [node])

@@ -2,6 +2,7 @@
 // a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not have it.
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { getBrokerStatus, hasQuorum } from '../brokers/status.ts'
@@ -82,9 +83,7 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.held !== true) return new Set()
   const voters = quorum.value.members.filter(({ serves }) => serves === true).map(({ name }) => name)
-  const brokers = (now.brokers.known ? now.brokers.value : []).flatMap(({ id, member: node }) =>
-    node.known && getBrokerStatus(now, id).status === 'up' ? [node.value] : [],
-  )
+  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) => (node.known && getBrokerStatus(now, id).status === 'up' ? [node.value] : []))
   return new Set([...voters, ...brokers])
 }
 
@@ -93,7 +92,9 @@ export const isInfrastructureTopic = (topic: string): boolean => topic.startsWit
 
 /** Why the existing cluster was rebuilt by an earlier run; null: there is no sign of that. */
 const findRebuildSign = (now: Survey): string | null => {
-  const held = (now.applications.known ? now.applications.value : []).filter((each) => each.held !== null).map(({ name }) => name)
+  const held = valueOr(now.applications, [])
+    .filter((each) => each.held !== null)
+    .map(({ name }) => name)
   if (held.length > 0) return `kdr still has ${joinTruncated(held)} stopped`
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))

@@ -2,7 +2,7 @@
 // ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has served throughout needs no numbers.
 import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -164,7 +164,7 @@ const addDiskDoubt = (table: PartitionTable, row: PartitionRow, recorded: readon
   const damaged = recorded.flatMap((each) => each.damaged ?? [])
   if (damaged.length === 0) return { ...outcome, doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before` }
   const minIsr = getEffectiveMinIsr(table, row)
-  if (Math.max(...damaged) < (minIsr.known ? minIsr.value : 1)) return outcome
+  if (Math.max(...damaged) < valueOr(minIsr, 1)) return outcome
   return { ...outcome, doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them` }
 }
 
@@ -194,7 +194,7 @@ const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly Part
 
 /** Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica only when the new ones are. */
 const buildServedThroughout = (now: Survey, { processes }: RecordLossBaseline): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
-  const ids = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id)
+  const ids = valueOr(now.brokers, []).map(({ id }) => id)
   const same = ids.filter((id) => {
     const node = findBrokerNode(now, id)
     return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)

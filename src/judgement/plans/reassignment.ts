@@ -1,5 +1,5 @@
 // Plans that move replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
-import { isKnownTrue, known } from '../../model/known.ts'
+import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr, getTargetReplicas, type PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
@@ -56,7 +56,7 @@ const replaceLostReplicas = (placement: ReplicaPlacement, row: PartitionRow): re
 
 /** Running reassignments that will remove the partition from these brokers. One without a leader to copy from, or that keeps a replica there, never ends. */
 export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly ReplicaMove[] => {
-  return (reassigning.known ? reassigning.value : []).flatMap((each) => {
+  return valueOr(reassigning, []).flatMap((each) => {
     const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
     const led = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
@@ -66,10 +66,10 @@ export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: 
 
 /** Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read: check `partitions.known` first. */
 export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
-  const brokers = now.brokers.known ? now.brokers.value : []
+  const brokers = valueOr(now.brokers, [])
   const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && getBrokerStatus(now, id).status === 'up')
   const rows = now.partitions.known ? [...now.partitions.value.rows()] : []
-  const table = now.partitions.known ? now.partitions.value : null
+  const table = valueOr(now.partitions, null)
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
   const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), gone: new Set(gone), load }
   const moves: ReplicaMove[] = []
@@ -120,8 +120,8 @@ interface DiskCapacity {
 const getDiskCapacities = (now: Survey, broker: number): ReadonlyMap<string, DiskCapacity> | null => {
   const volumes = (findBrokerNode(now, broker)?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
     path,
-    usable: usableBytes.known ? usableBytes.value : null,
-    total: totalBytes.known ? totalBytes.value : null,
+    usable: valueOr(usableBytes, null),
+    total: valueOr(totalBytes, null),
   }))
   const dirs = findBrokerById(now, broker)?.logDirs
   const reported = (dirs?.known === true ? dirs.value : []).map(({ path, usableBytes: usable, totalBytes: total }) => ({ path, usable, total }))
@@ -208,7 +208,9 @@ export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): b
 
 /** Serving brokers that need disk space: those with a full disk, else those with one that is nearly full. */
 export const listServingWithFullDisk = (now: Survey, diskUsed: number): readonly number[] => {
-  const serving = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => getBrokerStatus(now, id).status === 'up')
+  const serving = valueOr(now.brokers, [])
+    .map(({ id }) => id)
+    .filter((id) => getBrokerStatus(now, id).status === 'up')
   const full = serving.filter((id) => isServingWithoutLogDir(now, id) || describeFullDisk(now, id) !== null)
   return full.length > 0 ? full : serving.filter((id) => needsDiskSpace(now, id, diskUsed))
 }

@@ -1,6 +1,7 @@
 // When and in which order dead brokers must start so that no election is unclean. The order follows the last known
 // ISRs: the controller may elect only their live replicas (PartitionStateMachine).
-import { isKnownFalse } from '../../model/known.ts'
+import { compact } from '../../collections.ts'
+import { isKnownFalse, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findCrashedLastLeader, formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -23,7 +24,7 @@ const SESSION_TIMEOUT_SETTINGS = {
 /** The longest session time-out in the known configurations, at least the default. */
 const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
-  const all = nodes.known ? nodes.value : []
+  const all = valueOr(nodes, [])
   const timeouts = all.flatMap(({ configured }) => (configured?.known === true ? Number(configured.value[key]) : []))
   return Math.max(otherwise, ...timeouts.filter((length) => Number.isFinite(length)))
 }
@@ -113,11 +114,11 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const crashed = unlocked.filter((each) => each.crashed)
   const clean = unlocked.filter((each) => !each.crashed)
   const only = clean.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
-  const text = [
-    ...(only.length > 0 ? [`it is the only broker in the last known ISR of ${names(only)}`] : []),
-    ...(only.length === 0 && clean.length > 0 ? [`it can lead ${names(clean)} without an unclean election`] : []),
-    ...(crashed.length > 0 ? [`it was the last leader of ${names(crashed)} before all replicas crashed, and may lack unflushed records`] : []),
-  ]
+  const text = compact([
+    only.length > 0 && `it is the only broker in the last known ISR of ${names(only)}`,
+    only.length === 0 && clean.length > 0 && `it can lead ${names(clean)} without an unclean election`,
+    crashed.length > 0 && `it was the last leader of ${names(crashed)} before all replicas crashed, and may lack unflushed records`,
+  ])
   return `${unlocked.length} partitions wait for this broker: ${text.join('; ')}`
 }
 

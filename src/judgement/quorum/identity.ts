@@ -1,7 +1,7 @@
 // Whether the quorum is still the one of this cluster: it has its metadata and its cluster id, and which nodes belong
 // to it.
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
-import { isKnownTrue } from '../../model/known.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import { countConfiguredVotes, isFollowingLeader, type KraftView, type ZooKeeperView } from '../../model/quorum.ts'
@@ -13,7 +13,9 @@ import { joinTruncated } from '../findings.ts'
 
 /** Brokers that are registered and answer. */
 export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
-  (brokers.known ? brokers.value : []).filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable)).map(({ id }) => id)
+  valueOr(brokers, [])
+    .filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
+    .map(({ id }) => id)
 
 const getKraftView = ({ coordination }: Survey): KraftView | null => (coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null)
 
@@ -120,14 +122,14 @@ export const findForeignDisk = (now: Survey, own: string): string | null => {
 
 /** What the ensemble has instead, as text; null: it has this cluster, or it could not be read. */
 const describeForeignEnsemble = ({ coordination }: Survey, own: string): string | null => {
-  const view = coordination.known ? coordination.value : null
+  const view = valueOr(coordination, null)
   if (view?.kind !== 'zookeeper' || !view.clusterId.known || view.clusterId.value === own) return null
   const has = view.clusterId.value === null ? 'has no cluster.id: its metadata is empty' : `has cluster.id ${view.clusterId.value}`
   return `ZooKeeper ${has}, but this cluster is ${own}`
 }
 
 const findClusterIdMismatch = (now: Survey, expected: string | null): string | null => {
-  const own = expected ?? listDiskClusterIds(now)[0]?.id ?? (now.clusterId.known ? now.clusterId.value : null)
+  const own = expected ?? listDiskClusterIds(now)[0]?.id ?? valueOr(now.clusterId, null)
   if (own === null) return null
   const problem = describeForeignEnsemble(now, own) ?? findForeignDisk(now, own)
   if (problem !== null) return problem

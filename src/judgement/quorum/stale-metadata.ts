@@ -1,6 +1,8 @@
 // Whether older metadata may be used next to the brokers' disks: what a snapshot lacks, what has changed since, which
 // stale replicas it would let become leaders, and in which start order none of them does.
+import { compact } from '../../collections.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { valueOr } from '../../model/known.ts'
 import { parsePodOrdinal } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
@@ -108,17 +110,16 @@ const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<
     else if (row.leaderEpoch < epoch) older.push(name)
   }
   const highest = [...disks.values()].flat().reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
-  return [
+  return compact([
     ...describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
     ...describeProblem(other, 'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)'),
     ...describeProblem(
       older,
       'leaders were elected after the snapshot: its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
     ),
-    ...(highest > (metadata.producerIds ?? -1n)
-      ? [`producer id ${highest} was allocated after the snapshot. If it is allocated again, brokers may drop new records as duplicates (KIP-98)`]
-      : []),
-  ]
+    highest > (metadata.producerIds ?? -1n) &&
+      `producer id ${highest} was allocated after the snapshot. If it is allocated again, brokers may drop new records as duplicates (KIP-98)`,
+  ])
 }
 
 interface SnapshotElection {
@@ -188,12 +189,12 @@ export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: Replicas
   const crossed = left.length > 0 && withoutFitReplica.length === 0
   const topics = new Set([...copies.values()].map(({ topic }) => topic))
   return {
-    problems: [
+    problems: compact([
       ...listStalenessProblems(metadata, copies, disks),
       ...describeProblem(withoutFitReplica, 'no replica that the snapshot would elect has the records that were committed since'),
-      ...(hasOrdinalGap ? [`the only safe start order is broker ${safe.join(', then ')}, but a StatefulSet can only start an unbroken range of ordinals`] : []),
-      ...(crossed ? [`broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`] : []),
-    ],
+      hasOrdinalGap && `the only safe start order is broker ${safe.join(', then ')}, but a StatefulSet can only start an unbroken range of ordinals`,
+      crossed && `broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`,
+    ]),
     order,
     late: brokers.filter((broker) => elections.some(({ behind }) => behind.includes(broker))),
     revived: [...metadata.topics.keys()].filter((topic) => !topics.has(topic)),
@@ -215,7 +216,7 @@ const findPodOrdinal = (now: Survey, broker: number): PodOrdinal | null => {
 
 /** A StatefulSet without pods may begin at any ordinal, and then grows at both ends. Brokers without a StatefulSet can start in any order. */
 export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
-  const ordinals = new Map((now.brokers.known ? now.brokers.value : []).map(({ id }) => [id, findPodOrdinal(now, id)]))
+  const ordinals = new Map(valueOr(now.brokers, []).map(({ id }) => [id, findPodOrdinal(now, id)]))
   return (started, next) => {
     const own = ordinals.get(next) ?? null
     if (own === null) return true

@@ -1,9 +1,10 @@
 // The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's
 // metadata on their disks, and which recovery follows from that.
+import { compact } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeState } from '../../model/node.ts'
 import { isEnsembleInSync, isVoterActive, type KraftView, MAX_VOTER_SILENCE_MS, type ZooKeeperView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -124,7 +125,7 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   return known(
     {
       kind: view.kind,
-      held: view.quorum.known ? view.quorum.value : null,
+      held: valueOr(view.quorum, null),
       members: nodes,
       majority: computeMajority(view, nodes.length),
       synced: view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null),
@@ -201,11 +202,11 @@ const formatNames = (nodes: readonly QuorumNode[]): string => joinTruncated(node
 const describeDisks = (nodes: readonly QuorumNode[]): string => {
   const of = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
   const [intact, blank, unreadable] = [of('intact'), of('blank'), of('unknown')]
-  const text = [
-    ...(intact.length > 0 || unreadable.length === 0 ? [`${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`] : []),
-    ...(blank.length > 0 ? [`the disk of ${formatNames(blank)} is empty`] : []),
-    ...(unreadable.length > 0 ? [`the disk of ${formatNames(unreadable)} could not be read yet`] : []),
-  ]
+  const text = compact([
+    (intact.length > 0 || unreadable.length === 0) && `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
+    blank.length > 0 && `the disk of ${formatNames(blank)} is empty`,
+    unreadable.length > 0 && `the disk of ${formatNames(unreadable)} could not be read yet`,
+  ])
   return text.join(', ')
 }
 
@@ -221,7 +222,7 @@ const classifyLostQuorum = ({ kind, members: nodes, majority }: QuorumStatus): O
 
 /** A platform that restarts every stopped node would start it empty. */
 const classifyForeignEnsemble = (now: Survey, quorum: QuorumStatus, { own, because }: ForeignEnsemble): StepResolution<QuorumFailure> => {
-  const revived = (now.members.known ? now.members.value : []).filter(({ roles, revives }) => roles.includes('zookeeper') && revives === 'always')
+  const revived = valueOr(now.members, []).filter(({ roles, revives }) => roles.includes('zookeeper') && revives === 'always')
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
   if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
   const statefulSets = [...new Set(revived.flatMap(({ workload }) => (workload.known && workload.value !== null ? [workload.value.name] : [])))]
@@ -233,7 +234,7 @@ const classifyForeignEnsemble = (now: Survey, quorum: QuorumStatus, { own, becau
 
 /** There is a quorum and only brokers are down: their own recoveries decide what may start. */
 const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): StepResolution<never> => {
-  const nodes = now.members.known ? now.members.value : []
+  const nodes = valueOr(now.members, [])
   const ids = broken.flatMap(({ name }) => nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])))
   const one = broken.length === 1
   return {
@@ -247,7 +248,7 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: 'kdr doctor' }
   const quorum = status.value
-  const view = now.coordination.known ? now.coordination.value : null
+  const view = valueOr(now.coordination, null)
   if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))
     return { blocked: 'the cluster is being migrated from ZooKeeper to KRaft', hint: 'finish or roll back the migration first' }
   const foreign = copy ? findForeignEnsemble(now) : null

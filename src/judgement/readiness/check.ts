@@ -1,5 +1,6 @@
 // The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as PASS. `null`
 // leaves the check out where it does not apply.
+import { omitUndefined } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
@@ -105,7 +106,7 @@ export const failReadiness = (evidence: string, fix: string, commands: readonly 
   evidence,
   fix,
   commands: [...new Set(commands)],
-  ...(severity === undefined ? {} : { severity }),
+  ...omitUndefined({ severity }),
 })
 
 /** `fix`: how to make it visible. */
@@ -114,7 +115,7 @@ export const unknownReadiness = (why: string, fix: string, severity?: ReadinessS
   evidence: why,
   fix,
   commands: [],
-  ...(severity === undefined ? {} : { severity }),
+  ...omitUndefined({ severity }),
 })
 
 export const SEE_DOCTOR_HINT = 'kdr doctor says what kdr needs to see it'

@@ -1,6 +1,6 @@
 // Readiness of Kafka itself: health, free disk space, the settings of existing and new topics, certificates and versions.
 import { toEvidence } from '../../model/evidence.ts'
-import { type Known, mapKnown } from '../../model/known.ts'
+import { type Known, mapKnown, valueOr } from '../../model/known.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy } from '../findings.ts'
@@ -31,7 +31,7 @@ const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
 
 /** The replicas that a partition should have: its own, then brokers of other racks, those with the fewest replicas first. */
 const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable, required: number): ((row: PartitionRow) => readonly number[]) => {
-  const brokers = survey.brokers.known ? survey.brokers.value : []
+  const brokers = valueOr(survey.brokers, [])
   const racks = new Map(brokers.map(({ id, rack }) => [id, rack]))
   const load = new Map(brokers.map(({ id }) => [id, 0]))
   for (const { replicas } of table.rows()) for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1)

@@ -1,7 +1,7 @@
 // Readiness of the platform: where nodes and replicas are placed, and settings that turn a small failure into a large
 // one: nodes killed while they stop or start, disks deleted with their claims, maintenance that stops several brokers.
 import { toEvidence } from '../../model/evidence.ts'
-import { type Known, known } from '../../model/known.ts'
+import { type Known, known, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -56,7 +56,7 @@ const withRemedy = (
 const groupBySharedMachine = (nodes: readonly ClusterNode[], role: NodeRole): readonly (readonly ClusterNode[])[] => {
   const machines = new Map<string, ClusterNode[]>()
   for (const node of nodes) {
-    const machine = node.node.known ? node.node.value : null
+    const machine = valueOr(node.node, null)
     if (machine !== null && node.roles.includes(role)) machines.set(machine, [...(machines.get(machine) ?? []), node])
   }
   return [...machines.values()].filter((there) => there.length > 1)

@@ -1,4 +1,5 @@
 // All readiness checks and their overall result: what would hurt if disaster struck now, the worst first.
+import { compact } from '../../collections.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
 import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import {
@@ -23,7 +24,7 @@ const formatAge = (age: Millis): string => {
   const [days, rest] = [Math.floor(age / DAY_MS), age % DAY_MS]
   const [hours, minutes] = [Math.floor(rest / 3_600_000), Math.round((rest % 3_600_000) / 60_000)]
   if (days > 0) return hours === 0 || days > 9 ? `${days} d` : `${days} d ${hours} h`
-  return [...(hours > 0 ? [`${hours} h`] : []), ...(hours === 0 || minutes > 0 ? [`${minutes} min`] : [])].join(' ')
+  return compact([hours > 0 && `${hours} h`, (hours === 0 || minutes > 0) && `${minutes} min`]).join(' ')
 }
 
 const describeAge = (now: Instant, at: Instant): string => `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
@@ -75,10 +76,10 @@ const checkDrills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limi
   if (never.length + old.length === 0) return passReadiness(toEvidence(all.length, 'drill'), `each scenario within ${formatAge(limits.drill)}`)
   if (drillsUnseen !== undefined)
     return unknownReadiness(`kdr cannot see the drills of other machines: ${drillsUnseen}`, 'let kdr read the backup store: drills leave their results there')
-  const text = [
-    ...(never.length === 0 ? [] : [`no drill is known of ${never.join(', ')}`]),
-    ...(old.length === 0 ? [] : [`too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`]),
-  ]
+  const text = compact([
+    never.length > 0 && `no drill is known of ${never.join(', ')}`,
+    old.length > 0 && `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
+  ])
   return failReadiness(
     text.join('; '),
     'drill each scenario every month: a drill breaks only a disposable cluster',

@@ -10,6 +10,7 @@ import { type KubeClient, openKubeClient } from '../../adapters/kubernetes/clien
 import { addLastApplied, createKubeObject, type KubeManifest } from '../../adapters/kubernetes/objects.ts'
 import { findPodStartFailure } from '../../adapters/kubernetes/read/pods.ts'
 import { parseKubectlYaml } from '../../adapters/kubernetes/rebuild/manifests.ts'
+import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
@@ -92,10 +93,10 @@ const adaptWorkload = (workload: LabWorkloadManifest, request: LabManifestReques
 export const buildLabManifests = (request: LabManifestRequest): readonly KubernetesObject[] => {
   const { kafka, namespace, services } = request
   const zookeeper = KAFKA_RELEASES[kafka].mode === 'zookeeper'
-  const files = [
+  const files = compact([
     [zookeeper ? 'kafka-production-deployment.yaml' : 'kafka-production-deployment-kraft.yaml', zookeeper ? 'zookeeper.yaml' : 'kraft.yaml'],
-    ...(services.includes('schema-registry') ? [['schema-registry.yaml', 'schema-registry.yaml']] : []),
-  ]
+    services.includes('schema-registry') && ['schema-registry.yaml', 'schema-registry.yaml'],
+  ])
   const objects = files.flatMap(([file = '', patch = '']) => applyPatches(readShippedManifests(file), readShippedManifests(join('small', patch))))
   const application = services.includes('application') ? readShippedManifests(join('small', 'application.yaml')) : []
   return [...objects, ...application]

@@ -7,7 +7,7 @@ import { applicationFailureRule } from '../../judgement/diagnosis/table.ts'
 import { failCheck, type GradedCheck, joinTruncated, passCheck, unknownCheck } from '../../judgement/findings.ts'
 import { checkConsumerLag, computeGroupLags, type LagSample } from '../../judgement/performance.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { unknown } from '../../model/known.ts'
+import { unknown, valueOr } from '../../model/known.ts'
 import type { ApplicationRole } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -32,7 +32,7 @@ interface ApplicationToVerify {
 export const selectApplications =
   ({ applications }: Pick<VerifyOptions, 'applications'>) =>
   (now: Survey): readonly ApplicationToVerify[] => {
-    const seen = now.applications.known ? now.applications.value : []
+    const seen = valueOr(now.applications, [])
     if (applications.length === 0) return seen.filter(({ role }) => role === 'application')
     return applications.map(({ name }) => ({ name, role: seen.find((each) => each.name === name)?.role ?? 'application' }))
   }

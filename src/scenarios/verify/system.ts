@@ -9,7 +9,7 @@ import { computeOverallGrade, type GradedCheck, type HealthCheck, joinTruncated 
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { applySoftDeletes, checkRegistryHealth, getRegistryView } from '../../judgement/schema-registry.ts'
-import { known, unknown } from '../../model/known.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
 import { type SchemaKey, toSchemaKey } from '../../model/schema-registry.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
@@ -80,7 +80,9 @@ const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =
 
 /** Every broker must pass a record, also one that did not count as live when the canary was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
-  const silent = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => !didCanaryPassBroker(now, id))
+  const silent = valueOr(now.brokers, [])
+    .map(({ id }) => id)
+    .filter((id) => !didCanaryPassBroker(now, id))
   return check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0
     ? check
     : { ...check, result: 'FAIL', detail: `no canary record came back through broker ${joinTruncated(silent)}` }

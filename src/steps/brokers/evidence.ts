@@ -1,6 +1,7 @@
 // Saves evidence into the run's folder before kdr changes anything, and classifies the failure. The evidence is the
 // survey, and the logs of the dead incarnation and the one before it: a restart overwrites them, and the postmortem
 // needs them.
+import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
@@ -150,16 +151,16 @@ const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
 /** Settings and programs that would delete data or undo the recovery. */
 const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
   if (!members.known) return []
-  const text = members.value.flatMap(({ workload, owner }) => [
-    ...(workload.known && workload.value?.deletesClaims.whenScaled === true
-      ? [
-          `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: set persistentVolumeClaimRetentionPolicy.whenScaled to Retain`,
-        ]
-      : []),
-    ...(owner.known && owner.value !== null
-      ? [`${owner.value.name} manages these nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`]
-      : []),
-  ])
+  const text = members.value.flatMap(({ workload, owner }) =>
+    compact([
+      workload.known &&
+        workload.value?.deletesClaims.whenScaled === true &&
+        `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: set persistentVolumeClaimRetentionPolicy.whenScaled to Retain`,
+      owner.known &&
+        owner.value !== null &&
+        `${owner.value.name} manages these nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`,
+    ]),
+  )
   return [...new Set(text)]
 }
 

@@ -5,7 +5,7 @@ import { type Decision, decide, type StepResolution } from '../../engine/step.ts
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type Diagnosis, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
 import { retryWhileUnknown } from '../checks/retry-unknown.ts'
@@ -117,7 +117,7 @@ export const toFailedBroker = (now: Survey, broker: number, verdict: string): St
       broker,
       member: node.name,
       uid: node.uid.value,
-      restarts: node.restarts.known ? node.restarts.value : 0,
+      restarts: valueOr(node.restarts, 0),
       because,
       healthy: status === 'up',
       verdict,

@@ -7,6 +7,7 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
+import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -108,7 +109,9 @@ const describeDisk = (node: ClusterNode | undefined, failure: string | undefined
 }
 
 const needsReplicaListing = (now: Survey): boolean => {
-  const down = (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => getBrokerStatus(now, id).status !== 'up')
+  const down = valueOr(now.brokers, [])
+    .map(({ id }) => id)
+    .filter((id) => getBrokerStatus(now, id).status !== 'up')
   return !now.partitions.known || selectDisksToList(now, down).length > 0
 }
 

@@ -1,5 +1,6 @@
 // Decides once, for a recovery of several brokers, which are down, which survive, and which have no node any more.
 // kdr never touches the survivors, and every later step is about one of the dead brokers.
+import { compact } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -96,14 +97,12 @@ const buildOutage = (now: Survey, found: BrokersByFate, gone: readonly number[])
 
 const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string => {
   const left = unrun.filter((id) => !gone.includes(id))
-  return [
+  return compact([
     `down: ${dead.map(({ because }) => because).join('; ') || 'none'}`,
     `surviving: ${survivors.join(', ') || 'none'}`,
-    ...(gone.length > 0 ? [`given up: ${gone.join(', ')}`] : []),
-    ...(left.length > 0
-      ? [`no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it: ${formatGoneCommand(left)} moves them`]
-      : []),
-  ].join('; ')
+    gone.length > 0 && `given up: ${gone.join(', ')}`,
+    left.length > 0 && `no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it: ${formatGoneCommand(left)} moves them`,
+  ]).join('; ')
 }
 
 interface BrokerOutageOptions {

@@ -6,6 +6,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { listBrokersOnNodes, recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods, type NodeWorkload } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -56,7 +57,7 @@ const describeBlockedPod = (now: Survey, node: ClusterNode, broker: number, bloc
 }
 
 const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): readonly BlockedStatefulSet[] => {
-  const all = now.members.known ? now.members.value : []
+  const all = valueOr(now.members, [])
   const sets = new Map<string, BlockedStatefulSet>()
   for (const broker of brokers) {
     const node = findBrokerNode(now, broker)

@@ -5,7 +5,7 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
-import { isKnownTrue, known } from '../../model/known.ts'
+import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBroker, projectBrokerLeading, projectNode } from '../../survey/projection.ts'
@@ -32,7 +32,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     const waits = node.waiting.known && node.waiting.value !== null ? ` (${node.waiting.value.message})` : ''
     const detail = `${name} is ${node.state.value}${waits}${line === undefined ? '' : `: ${line}`}`
     // A new pod counts restarts from 0; the same pod continues its count.
-    const count = node.restarts.known ? node.restarts.value : 0
+    const count = valueOr(node.restarts, 0)
     const newExits = count < restarts ? count : count - restarts
     // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
     return node.revives !== 'never' && newExits < MAX_EXITS

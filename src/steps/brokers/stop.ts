@@ -1,4 +1,5 @@
 // Stops the failed broker, and waits until its old registration has expired. An earlier step decided which broker that is.
+import { compact } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, hasQuorum } from '../../judgement/brokers/status.ts'
@@ -71,10 +72,10 @@ export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(),
     },
     preview: ({ broker, member, status, revives }, commands) => ({
       sentence: `stop ${member} (broker ${broker})${revives ? '; the platform then starts it again' : ''}`,
-      changes: [
+      changes: compact([
         revives ? `the platform starts ${member} again on the same disk` : `${member} stays stopped until kdr starts it`,
-        ...(status === 'up' ? [`broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`] : []),
-      ],
+        status === 'up' && `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
+      ]),
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
     act: async (world, { member, uid }, signal) => {

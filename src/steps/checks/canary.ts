@@ -2,6 +2,7 @@
 // them back by their ids. A broker that only looks healthy does not pass.
 // Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
 // An acknowledged record counts as lost only if it is still missing after one more round.
+import { compact } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type HealthThresholds, joinTruncated } from '../../judgement/findings.ts'
@@ -279,12 +280,12 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
       if (!now.canary.known || now.canary.by !== `canary ${topic}`) return { state: 'not-started', detail: 'no canary record was sent' }
       const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = now.canary.value
       const p99Limit = thresholds.roundTripP99
-      const detail = [
+      const detail = compact([
         `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
         ...(p99 < p99Limit ? [] : [`slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`]),
-        ...(waited === true && lost === 0 ? ['some could be read only after a second wait'] : []),
-        ...(left === true ? [`topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`] : []),
-      ].join('; ')
+        waited === true && lost === 0 && 'some could be read only after a second wait',
+        left === true && `topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`,
+      ]).join('; ')
       // A retry sends the canary again, because a failed result cannot verify anything.
       return lost > 0 || problem !== null ? { state: 'not-started', detail, fatalReason: detail } : { state: 'done', detail }
     },

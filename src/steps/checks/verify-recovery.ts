@@ -1,4 +1,5 @@
 // Verifies a recovery: the RTO clock stops here, and only here. Unknown never becomes PASS.
+import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth, describePreexisting, findPreexistingProblems, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from '../../judgement/health.ts'
@@ -102,7 +103,7 @@ const summarizeVerification = (now: Survey, brokers: readonly number[], all: rea
   const checks = needed.filter(({ result }) => result !== 'NOT_CHECKED')
   const advisory = describeFailedChecks(all.filter(({ id }) => ADVISORY_CHECKS.has(id) && id !== LEADER_BALANCE_CHECK))
   const silent = brokers.filter((broker) => !didCanaryPassBroker(now, broker))
-  const wrong = [...describeFailedChecks(checks), ...(silent.length === 0 ? [] : [`no canary record came back through broker ${joinTruncated(silent)}`])]
+  const wrong = compact([...describeFailedChecks(checks), silent.length > 0 && `no canary record came back through broker ${joinTruncated(silent)}`])
   const measure = { done: checks.length + 1 - wrong.length, total: checks.length + 1, unit: 'checks' }
   return wrong.length === 0
     ? {

@@ -1,6 +1,7 @@
 // The first way to free disk space: delete what Kafka would delete itself if it could start. No client misses that.
 // kdr deletes nothing on the disk of a running broker. A broker that its platform starts again and again, or that goes
 // on without a full directory, has to stop first.
+import { compact } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
@@ -165,14 +166,12 @@ export const deleteBrokerLeftovers = ({ from }: { readonly from: Decision<Failed
     },
     preview: (target) => ({
       sentence: `delete ${formatLeftoverSize(target) ?? 'everything'} that Kafka has marked for deletion, on the disk of ${target.member}`,
-      changes: [
+      changes: compact([
         ...(target.leftovers ?? []).map(({ path, count, bytes }) => `${formatBytes(bytes)} in ${path} (files and folders: ${count})`),
-        ...(target.leftovers === null
-          ? [`kdr starts a pod that mounts the volume claims of ${target.member}, then deletes it: only there it sees how much that is`]
-          : []),
+        target.leftovers === null && `kdr starts a pod that mounts the volume claims of ${target.member}, then deletes it: only there it sees how much that is`,
         'only files that end in .deleted, and partition folders that end in -delete',
         'no record that a client could read is deleted',
-      ],
+      ]),
       commands: [],
     }),
     act: async (world, { member }, signal) => {

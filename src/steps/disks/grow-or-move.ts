@@ -8,7 +8,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { findOverfullDisks, formatReplicaMove, isInSyncElsewhere, needsDiskSpace, planMovesOffFullDisk } from '../../judgement/plans/reassignment.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { known } from '../../model/known.ts'
+import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -48,7 +48,7 @@ const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number => (wanted
 const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
   const bound = listBoundClaims(now, name)
   const volumes = (findNodeByName(now, name)?.volumes ?? []).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
-  const usable = ({ usableBytes }: NodeVolume): number => (usableBytes.known ? usableBytes.value : -1)
+  const usable = ({ usableBytes }: NodeVolume): number => valueOr(usableBytes, -1)
   const minUsable = Math.min(...volumes.map(usable))
   return [...new Set(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))]
 }
@@ -57,7 +57,7 @@ const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Su
   const volumes = (findNodeByName(now, member)?.volumes ?? []).map((volume) => {
     const growth = claims.find(({ seen }) => seen.claim === volume.backing?.claim)
     if (growth === undefined) return volume
-    const before = volume.usableBytes.known ? volume.usableBytes.value : 0
+    const before = valueOr(volume.usableBytes, 0)
     return { ...volume, usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'), totalBytes: known(growth.to, 'projected') }
   })
   return projectNode(now, member, { volumes })

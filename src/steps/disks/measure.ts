@@ -1,5 +1,6 @@
 // Measures a broker's disks. Before the recovery: how full they are and what fills them, decided once, so that a
 // resumed run knows the state before it freed space. Before the start: whether there is enough free space now.
+import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
@@ -9,6 +10,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
@@ -135,8 +137,8 @@ const MAX_LISTED_TOPICS = 10
 const listVolumeSpace = (now: Survey, node: string): readonly MeasuredVolume[] =>
   (findNodeByName(now, node)?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
     path,
-    usable: usableBytes.known ? usableBytes.value : null,
-    total: totalBytes.known ? totalBytes.value : null,
+    usable: valueOr(usableBytes, null),
+    total: valueOr(totalBytes, null),
   }))
 
 const listFullPaths = (disks: readonly MeasuredVolume[]): readonly string[] =>
@@ -164,16 +166,17 @@ const describeSizes = (all: readonly PathSize[]): string =>
     MAX_LISTED_TOPICS,
   )
 
-const describeMeasurement = (measurement: DiskMeasurement): readonly string[] => [
-  ...measurement.disks.map(describeVolume),
-  measurement.unseen === null
-    ? `largest topics: ${describeSizes(measurement.topics.map(({ topic: path, bytes }) => ({ path, bytes })))}`
-    : `what fills it was not seen: ${measurement.unseen}`,
-  ...(measurement.others.length === 0 ? [] : [`not Kafka's, and never deleted by kdr: ${describeSizes(measurement.others)}`]),
-  ...(measurement.leftovers === null ? [] : [`Kafka would delete ${formatBytes(measurement.leftovers)} itself when it starts`]),
-  ...(measurement.expiring === null ? [] : [measurement.expiring.words]),
-  describeCopies(measurement.copies),
-]
+const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
+  compact([
+    ...measurement.disks.map(describeVolume),
+    measurement.unseen === null
+      ? `largest topics: ${describeSizes(measurement.topics.map(({ topic: path, bytes }) => ({ path, bytes })))}`
+      : `what fills it was not seen: ${measurement.unseen}`,
+    measurement.others.length > 0 && `not Kafka's, and never deleted by kdr: ${describeSizes(measurement.others)}`,
+    measurement.leftovers !== null && `Kafka would delete ${formatBytes(measurement.leftovers)} itself when it starts`,
+    measurement.expiring !== null && measurement.expiring.words,
+    describeCopies(measurement.copies),
+  ])
 
 export interface DiskStepInputs {
   readonly from: Decision<FailedBroker>
@@ -247,12 +250,12 @@ export const describeFixedSizeClaims = (claims: readonly VolumeClaimSize[]): str
 const describeManualOptions = (measured: DiskMeasurement, claims: readonly VolumeClaimSize[]): string => {
   const { leftovers, expiring } = measured
   const fixed = describeFixedSizeClaims(claims)
-  const ways = [
+  const ways = compact([
     ...adviseOnReservedSpace(measured),
     ...adviseOnForeignFiles(measured),
-    ...(leftovers === null ? ['while the broker does not run, delete files that end in .deleted and partition folders that end in -delete'] : []),
+    leftovers === null && 'while the broker does not run, delete files that end in .deleted and partition folders that end in -delete',
     `grow the disk${fixed === null ? '' : ` (${fixed})`}, or copy all of its data to a larger one`,
-  ]
+  ])
   const later = expiring === null ? '' : `: ${expiring.words} (${expiring.command})`
   return `${ways.join('; or ')}. Then run this again. Once the broker runs, delete topics or lower their retention, else the disk fills up again${later}. These records are lost, so that is your decision`
 }

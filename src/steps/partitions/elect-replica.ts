@@ -1,6 +1,7 @@
 // Elects a replica that kdr has chosen, outside the last known ISR (KIP-460: a one-time election; the topic's setting
 // stays off). Kafka has no request for that: it elects the first live replica. So kdr puts the chosen one first, and
 // restores the order afterwards.
+import { compact } from '../../collections.ts'
 import { act, type Decision, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
@@ -72,12 +73,12 @@ export const formatElectionCommands = (commands: PlatformCommands, choices: read
   const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
   const [only, ...others] = partitions
   const unclean = ['--election-type', 'unclean']
-  return [
-    ...(orders.length === 0 ? [] : [formatReassignCommand(commands, orders)]),
+  return compact([
+    orders.length > 0 && formatReassignCommand(commands, orders),
     only !== undefined && others.length === 0
       ? commands.kafka('kafka-leader-election', [...unclean, '--topic', only.topic, '--partition', `${only.partition}`])
       : formatPartitionsCommand(commands, 'kafka-leader-election', unclean, '--path-to-json-file', partitions),
-  ]
+  ])
 }
 
 const hasSameReplicas = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id) => b.includes(id))

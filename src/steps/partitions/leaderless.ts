@@ -2,6 +2,7 @@
 // again when the rest is back, so that none goes unreported.
 // Where no broker can lead without loss, the operator types the loss, and kdr elects the replica with the most records
 // (KIP-460: a one-time election; the topic's setting stays off). Then it looks for transactions that hang because of it.
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type ForEachPart, forEach, type Guard, inspect, type Step } from '../../engine/step.ts'
 import { listHangingTransactions } from '../../judgement/diagnosis/table.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
@@ -217,13 +218,13 @@ const electWithLoss = (election: () => UncleanElection, inputs: LeaderlessInputs
     guards: [hasQuorumGuard(), stillLostGuard(inputs), noReassignmentGuard(({ name, reordered }) => (reordered === null ? [] : [name]))],
     losses: ({ name, acknowledged, unacknowledged, candidate, record, others, longer }) => ({
       partitions: [name],
-      statement: [
+      statement: compact([
         `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
-        ...(acknowledged.atMost === null ? [`${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`] : []),
-        ...(others.length === 0 ? [] : [describeEpochRisk(name, candidate.broker, longer)]),
+        acknowledged.atMost === null && `${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`,
+        others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
         `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
         `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. This assumes that no replica lost unflushed records and that min.insync.replicas was never lower`,
-      ],
+      ]),
       challenge: acknowledged.atMost === null ? 'unknown' : `${acknowledged.atMost}`,
     }),
     resolve: async (world) => {
@@ -238,15 +239,12 @@ const electWithLoss = (election: () => UncleanElection, inputs: LeaderlessInputs
     },
     preview: (target, commands) => ({
       sentence: `elect broker ${target.candidate.broker}, which is not in the last known ISR, as leader of ${target.name}`,
-      changes: [
+      changes: compact([
         describeUncleanElection(target),
         ...target.others.map(({ broker, end: last }) => `broker ${broker} (log end offset ${last ?? 'not known'}) follows the new leader`),
-        ...(target.reordered === null
-          ? []
-          : [
-              `kdr first changes the replica order to [${target.reordered.join(',')}]: otherwise the controller would elect broker ${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, which has fewer records`,
-            ]),
-      ],
+        target.reordered !== null &&
+          `kdr first changes the replica order to [${target.reordered.join(',')}]: otherwise the controller would elect broker ${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, which has fewer records`,
+      ]),
       commands: formatElectionCommands(commands, [target]),
     }),
     act: (world, target, signal) => electChosenLeaders(world, [target], signal),

@@ -1,6 +1,7 @@
 // Elects preferred leaders, a batch at a time. A broker writes a file to its disk for each partition that it begins to
 // lead, one after the other, and clients wait for that. All at once, thousands of partitions would have no leader that
 // answers for half a minute.
+import { compact } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
@@ -130,12 +131,10 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
     },
     preview: ({ broker, partitions }, commands) => ({
       sentence: `elect ${describePreferred(broker)} as leader of ${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
-      changes: [
-        ...(partitions.length === 0 ? [] : [`leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`]),
-        ...(partitions.length > ELECTIONS_PER_BATCH
-          ? [`kdr moves ${ELECTIONS_PER_BATCH} at a time; the command moves all at once, and clients wait longer`]
-          : []),
-      ],
+      changes: compact([
+        partitions.length > 0 && `leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`,
+        partitions.length > ELECTIONS_PER_BATCH && `kdr moves ${ELECTIONS_PER_BATCH} at a time; the command moves all at once, and clients wait longer`,
+      ]),
       commands: [
         partitions.length === 0
           ? commands.kafka('kafka-leader-election', ['--election-type', 'preferred', '--all-topic-partitions'])

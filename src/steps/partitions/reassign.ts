@@ -5,6 +5,7 @@ import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { formatReplicaMove, listRunningMovesAway, planReassignment, type ReplicaMove } from '../../judgement/plans/reassignment.ts'
+import { valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
@@ -166,7 +167,7 @@ export const excludeGoneBrokers =
   (now: Survey): Survey => {
     const gone = outage.valueOrNull()?.gone ?? []
     if (gone.length === 0) return now
-    const brokers = now.brokers.known ? now.brokers.value : []
+    const brokers = valueOr(now.brokers, [])
     const names = new Set(brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])))
     return {
       ...now,
@@ -233,7 +234,7 @@ interface CancelMovesTarget {
 /** Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because they heal. */
 const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly OngoingReassignment[] => {
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
-  const running = now.reassigning.known ? now.reassigning.value : []
+  const running = valueOr(now.reassigning, [])
   return running.filter((each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)))
 }
 

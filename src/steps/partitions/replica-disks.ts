@@ -1,5 +1,6 @@
 // Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings, and the loss of the run
 // is measured against the baselines that are taken from them. A resumed run lists again: the operator may have repaired a disk.
+import { compact } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
@@ -27,7 +28,7 @@ import {
   type RecordLossBaseline,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -161,11 +162,11 @@ const summarizeComparison = (compared: readonly ReplicaComparison[], { disks }: 
   const missing = compared.flatMap(({ name, missing: records }) => (records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : []))
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
   const read = compared.filter((one) => one.unread.length === 0).length
-  return [
+  return compact([
     `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(read, 'partition')}`,
     ...[...behind, ...missing].slice(0, MAX_DETAILS),
-    ...(unread.length > 0 ? [`NOT READ: ${joinTruncated(unread, 3)}`] : []),
-  ].join('; ')
+    unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
+  ]).join('; ')
 }
 
 /** A damaged copy weighs more than any number of stale ones. */
@@ -239,7 +240,7 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
     })
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
-    const table = now.partitions.known ? now.partitions.value : null
+    const table = valueOr(now.partitions, null)
     const uncleanTopics = (table?.topics ?? []).filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name)
     const currentFacts = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
     const compared =
@@ -325,7 +326,7 @@ export const surveyWithPartitions = async (world: ReadWorld): Promise<Survey> =>
 
 /** A process that refuses connections is still starting: its disk may not be what the ISR says. */
 const listRunningProcesses = (now: Survey, except: readonly number[]): RecordLossBaseline['processes'] =>
-  (now.brokers.known ? now.brokers.value : []).flatMap(({ id, reachable }) => {
+  valueOr(now.brokers, []).flatMap(({ id, reachable }) => {
     const node = findBrokerNode(now, id)
     if (node === undefined || !node.uid.known || node.uid.value === null || except.includes(id) || isKnownFalse(reachable)) return []
     return [{ member: node.name, uid: node.uid.value }]

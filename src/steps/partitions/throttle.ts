@@ -3,7 +3,7 @@
 import { act, type Decision, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { isKnownTrue } from '../../model/known.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
 import type { ReplicationThrottle, Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
@@ -55,9 +55,9 @@ const findAbandonedThrottles = (all: readonly ReplicationThrottle[]): readonly P
 
 /** Every live broker and these topics. Requires known `throttles`. */
 export const planThrottles = (now: Survey, topics: readonly string[]): readonly PlannedThrottle[] => {
-  const all = now.throttles.known ? now.throttles.value : []
+  const all = valueOr(now.throttles, [])
   const old = findAbandonedThrottles(all)
-  const brokers = (now.brokers.known ? now.brokers.value : []).filter(({ registered }) => isKnownTrue(registered))
+  const brokers = valueOr(now.brokers, []).filter(({ registered }) => isKnownTrue(registered))
   const resources = [...brokers.map(({ id }) => ({ type: 'broker' as const, name: String(id) })), ...topics.map((name) => ({ type: 'topic' as const, name }))]
   return resources.map(({ type, name }) => {
     const left = old.find((each) => each.type === type && each.name === name)

@@ -4,7 +4,7 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { describeLogDirRepair, findMissingMetadataReason, formatFailedLogDirs, getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems, waitsForOtherBrokers } from '../../judgement/health.ts'
-import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
@@ -60,7 +60,7 @@ export const waitForLiveReplicas = (
 
 const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
   if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
-  const silent = (now.brokers.known ? now.brokers.value : [])
+  const silent = valueOr(now.brokers, [])
     .filter(({ id, reachable }) => isLiveBroker(now, id) && !isKnownTrue(reachable))
     .map(({ id }) => id)
   if (silent.length > 0) return { state: 'under-way', detail: `broker ${joinTruncated(silent)} is registered and does not answer yet` }

@@ -8,7 +8,7 @@ import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import type { PreexistingProblems } from '../../judgement/health.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
-import { isKnownFalse, known } from '../../model/known.ts'
+import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import { findBrokerById, findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown, projectNode } from '../../survey/projection.ts'
@@ -45,7 +45,7 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
     done: (now, { clusterId }) => {
       const problem = findClusterMismatch(now, clusterId)
       if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
-      const view = now.coordination.known ? now.coordination.value : null
+      const view = valueOr(now.coordination, null)
       if (view?.kind === 'zookeeper' && !view.clusterId.known) return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
       if (now.clusterId.known) return { state: 'done', detail: `cluster.id ${now.clusterId.value}` }
       // After a power cut no broker runs to report the id, and a hung one does not either. A controller refuses to start on the disk of another cluster.
@@ -229,7 +229,9 @@ export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: R
 const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
 
 const listBrokersNotUp = (now: Survey): readonly number[] =>
-  (now.brokers.known ? now.brokers.value : []).map(({ id }) => id).filter((id) => !isBrokerWithoutNode(now, id) && getBrokerStatus(now, id).status !== 'up')
+  valueOr(now.brokers, [])
+    .map(({ id }) => id)
+    .filter((id) => !isBrokerWithoutNode(now, id) && getBrokerStatus(now, id).status !== 'up')
 
 /** A running broker whose status is unknown is not restarted: the verification checks it again. */
 const listDownBrokers = (now: Survey): readonly number[] =>

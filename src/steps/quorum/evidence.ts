@@ -4,6 +4,7 @@ import { act, type Decision, decide, type Step, type StepResolution } from '../.
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
+import { valueOr } from '../../model/known.ts'
 import { findNodeByName } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -40,7 +41,7 @@ export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<Save
     resolve: async (world) => {
       const now = await world.survey()
       const role = getQuorumRole(from.value())
-      const all = now.members.known ? now.members.value : []
+      const all = valueOr(now.members, [])
       const nodes = all.filter(({ roles }) => roles.includes(role))
       // This run starts dead brokers later, which overwrites their logs.
       const dead = all.filter(({ roles, state }) => roles.includes('broker') && !roles.includes(role) && state.known && state.value !== 'running')

@@ -2,6 +2,7 @@
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
 import { classifyQuorumFailure, formatQuorumName, type QuorumRecoveryCase } from '../../judgement/quorum/status.ts'
+import { valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -52,7 +53,7 @@ const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<
       case: which,
       because,
       broken: broken.map(({ name, disk, combined }) => ({ name, disk, combined: combined === true })),
-      clusterId: foreign ?? (now.clusterId.known ? now.clusterId.value : null),
+      clusterId: foreign ?? valueOr(now.clusterId, null),
       foreign: foreign !== undefined,
       brokers: now.brokers.value.map(({ id }) => id),
     },

@@ -1,6 +1,7 @@
 // Brings back one node of the quorum: reconnect, stop, start, wait. These steps do not touch brokers.
 // kdr refuses to stop or start a node that has another incarnation by then. It never formats the disk of a controller:
 // it says when that is safe, and how to do it.
+import { compact } from '../../collections.ts'
 import { act, inspect, type RunbookPart, type Step, type StepProgress } from '../../engine/step.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -8,7 +9,7 @@ import { listBrokersOnNodes, recordLossGuard } from '../../judgement/guards/repl
 import { listCoStartedPods, type QuorumGuardTarget, quorumStartGuards, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, isQuorumNodeBack } from '../../judgement/quorum/status.ts'
-import { known } from '../../model/known.ts'
+import { known, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -103,9 +104,7 @@ const isUnformatted = ({ volumes }: ClusterNode): boolean => !volumes.some(({ cl
  * the controller would start a quorum of its own. Judged by the controllers' configuration files, else by the voters' disks.
  */
 const isDynamicQuorum = ({ members, coordination }: Survey): boolean => {
-  const files = (members.known ? members.value : []).flatMap(({ roles, configured }) =>
-    roles.includes('controller') && configured?.known === true ? [configured.value] : [],
-  )
+  const files = valueOr(members, []).flatMap(({ roles, configured }) => (roles.includes('controller') && configured?.known === true ? [configured.value] : []))
   if (files.length > 0) return files.every((file) => file['controller.quorum.voters'] === undefined)
   const view = coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null
   return view?.voters.known === true && view.voters.value.some(({ directoryId }) => directoryId !== undefined)
@@ -171,10 +170,10 @@ export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | '
     },
     preview: ({ member, disk, besides }, commands) => ({
       sentence: `start ${member} on ${DISK_LABELS[disk]}`,
-      changes: [
+      changes: compact([
         disk === 'blank' ? `${member} has no data and copies everything from the other nodes` : `${member} keeps its data and joins the other nodes`,
-        ...(besides.length > 0 ? [`${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`] : []),
-      ],
+        besides.length > 0 && `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
+      ]),
       commands: [commands.start(member)],
     }),
     act: async (world, { member, uid }, signal) => {

@@ -1,5 +1,6 @@
 // Restores a lost ensemble from a copy of a ZooKeeper data directory. kdr compares the copy with the brokers' disks
 // twice: while they still serve, and when they are stopped and their logs no longer change.
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -162,12 +163,12 @@ const compareWithDisks = async (
 }
 
 const describeComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
-  [
+  compact([
     `the snapshot is as recent as the disks (${file})`,
     `brokers start in this order: ${order.join(', ')}`,
-    ...(late.length > 0 ? [`broker ${joinTruncated(late)} lacks some records and starts after the brokers that have them`] : []),
-    ...(revived.length > 0 ? [`no disk has records of ${joinTruncated(revived)} (deleted since, or never written): it comes back empty`] : []),
-  ].join('; ')
+    late.length > 0 && `broker ${joinTruncated(late)} lacks some records and starts after the brokers that have them`,
+    revived.length > 0 && `no disk has records of ${joinTruncated(revived)} (deleted since, or never written): it comes back empty`,
+  ]).join('; ')
 
 /** The first comparison runs while the brokers still serve, so that an unsuitable snapshot is found before anything stops. */
 export const compareSnapshotWithDisks = (

@@ -1,4 +1,5 @@
 // Nodes of the quorum whose data cannot be used. kdr moves that data aside and deletes nothing.
+import { compact } from '../../collections.ts'
 import { act, forEach, type Guard, type RunbookPart, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
 import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
@@ -7,7 +8,7 @@ import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { known, unknown } from '../../model/known.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
 import type { LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -165,11 +166,11 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
           return {
             key: member,
             title: member,
-            parts: [
-              ...(isLateNode(inputs, member) ? [] : [moveCorruptDataAside(nodeInputs)]),
+            parts: compact([
+              !isLateNode(inputs, member) && moveCorruptDataAside(nodeInputs),
               startQuorumNode(nodeInputs, 'start-member-again'),
               waitForQuorumNode(nodeInputs),
-            ],
+            ]),
           }
         }),
   })
@@ -201,7 +202,7 @@ const nodeStoppedGuard: Guard<RunningNodeTarget> = {
 
 /** Once one of them is stopped, the answers of the others no longer count. */
 const withEnsembleDown = (now: Survey): Survey => {
-  const view = now.coordination.known ? now.coordination.value : null
+  const view = valueOr(now.coordination, null)
   if (view?.kind !== 'zookeeper') return now
   const gone = { quorum: known(false, 'projected'), clusterId: unknown('no ZooKeeper runs', 'projected') }
   return { ...now, coordination: known({ ...view, ...gone }, 'projected') }

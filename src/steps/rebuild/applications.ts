@@ -1,6 +1,7 @@
 // Stops the applications while the cluster is empty: they would create topics with wrong settings and write into the
 // restore. Afterwards kdr starts them in order, each after the previous one is healthy. An application that does not
 // come back is named in the report, and the others start without it.
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
@@ -37,10 +38,9 @@ const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | nul
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
   const text = applications.map(({ name, count }) => (count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`))
-  return [
-    text.length === 0 ? 'no application was found' : joinTruncated(text, 10),
-    ...(missing.length === 0 ? [] : [`missing: ${joinTruncated(missing)}`]),
-  ].join('; ')
+  return compact([text.length === 0 ? 'no application was found' : joinTruncated(text, 10), missing.length > 0 && `missing: ${joinTruncated(missing)}`]).join(
+    '; ',
+  )
 }
 
 /** `order`: names in start order; empty: every application that kdr finds. */

@@ -3,6 +3,7 @@
 // creates anything.
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, describeManualRebuild, isInfrastructureTopic, listDataNodes } from '../../judgement/loss/complete-loss.ts'
@@ -239,13 +240,12 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     losses: (target) => ({
       partitions: listLostPartitions(target),
       allPartitions: true,
-      statement: [
-        ...(target.lossy === null ? [] : [`${chosen.value().name} is LOSSY: ${target.lossy}`]),
+      statement: compact([
+        target.lossy !== null && `${chosen.value().name} is LOSSY: ${target.lossy}`,
         `Records written from ${target.from} to ${target.to} are lost in ${plural(countPartitions(target.topics), 'partition')}: at most ${formatDuration(computeWindowLength(target))}`,
-        ...(target.leftOut.length === 0
-          ? []
-          : [`All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ${target.leftOut.join(', ')}`]),
-      ],
+        target.leftOut.length > 0 &&
+          `All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ${target.leftOut.join(', ')}`,
+      ]),
       challenge: `${Math.ceil(computeWindowLength(target) / minutes(1))} min`,
     }),
     resolve: async () => {

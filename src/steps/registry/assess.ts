@@ -1,6 +1,7 @@
 // The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
 // must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { compact } from '../../collections.ts'
 import { type ChoiceBranch, type ChoicePart, choose, type Decision, decide, type RunbookPart, type StepResolution, UndecidedError } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import {
@@ -76,7 +77,7 @@ const uniteSchemaKeys = (lists: readonly (readonly SchemaKey[])[]): readonly Sch
 ]
 
 const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
-  uniteSchemaKeys([...(view.stored.known ? [view.stored.value.keys] : []), ...view.instances.flatMap(({ held }) => (held.known ? [held.value] : []))])
+  uniteSchemaKeys(compact([view.stored.known && view.stored.value.keys, ...view.instances.flatMap(({ held }) => (held.known ? [held.value] : []))]))
 
 /** Schemas of the manifest that the topic or an instance lacks, as far as they could be read. */
 const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {

@@ -4,7 +4,7 @@ import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
 import { registryDependencyGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
-import { isKnownTrue, known } from '../../model/known.ts'
+import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { GLOBAL_SUBJECT, getSubjectContext, type SchemaKey, type SchemaManifest, type SettingsBySubject } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -19,8 +19,7 @@ interface RegistryUrlTarget {
 
 const findAnsweringUrl = (now: Survey): string | undefined => getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
 
-const listInstanceModes = (now: Survey): readonly (string | null)[] =>
-  (getRegistryView(now)?.instances ?? []).map(({ mode }) => (mode.known ? mode.value : null))
+const listInstanceModes = (now: Survey): readonly (string | null)[] => (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
 
 const withMode = (now: Survey, mode: string): Survey =>
   projectRegistry(now, (view) => ({ ...view, instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })) }))

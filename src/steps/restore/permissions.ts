@@ -4,6 +4,7 @@ import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { buildKafkaAclsArgs, describeAclGrant, findPermissionGaps, groupIntoAclGrants, type RequiredPermission } from '../../backup/restore/permissions.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
+import { compact } from '../../collections.ts'
 import { act, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
@@ -180,15 +181,15 @@ const listTopicNeeds = (
     operation,
     ...more,
   })
-  return [
+  return compact([
     need('DESCRIBE'),
     need('DESCRIBE_CONFIGS'),
     ...(existing && !replaced ? [] : [need('CREATE', { orOnCluster: true })]),
-    ...((existing && replaced) || filling ? [need('DELETE')] : []),
-    ...(loading || filling ? [need('WRITE')] : []),
-    ...(partitions.some(({ records }) => records > 0) ? [need('READ')] : []),
-    ...(setting ? [need('ALTER_CONFIGS')] : []),
-  ]
+    ((existing && replaced) || filling) && need('DELETE'),
+    (loading || filling) && need('WRITE'),
+    partitions.some(({ records }) => records > 0) && need('READ'),
+    setting && need('ALTER_CONFIGS'),
+  ])
 }
 
 const listAllTopicNeeds = (restore: RestoreContext, now: Survey): readonly RequiredPermission[] => {
@@ -266,13 +267,16 @@ const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now
   const rights = now.rights.known ? now.rights.value : { acls: now.rights, quotas: now.rights, groups: now.rights }
   const refused = await validateTopicCreation(restore, world, now, signal)
   const onCluster = (operation: string): RequiredPermission => ({ resource: 'CLUSTER', name: '', operation })
-  const judged = findPermissionGaps(permits, [
-    ...listAllTopicNeeds(restore, now),
-    ...(groups.length > 0 && !rights.groups.known ? LIST_GROUPS_NEEDS : []),
-    ...groups.map((name): RequiredPermission => ({ resource: 'GROUP', name, operation: 'READ' })),
-    ...(isAnyMissing(rights.acls, acls) ? [onCluster('ALTER')] : []),
-    ...(isAnyMissing(rights.quotas, quotas) ? [onCluster('ALTER_CONFIGS')] : []),
-  ])
+  const judged = findPermissionGaps(
+    permits,
+    compact([
+      ...listAllTopicNeeds(restore, now),
+      ...(groups.length > 0 && !rights.groups.known ? LIST_GROUPS_NEEDS : []),
+      ...groups.map((name): RequiredPermission => ({ resource: 'GROUP', name, operation: 'READ' })),
+      isAnyMissing(rights.acls, acls) && onCluster('ALTER'),
+      isAnyMissing(rights.quotas, quotas) && onCluster('ALTER_CONFIGS'),
+    ]),
+  )
   const reported = new Set(judged.missing.map(({ name, operation }) => `${operation} ${name}`))
   const uncreated = [...refused].filter(([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`))
   const missing = [...judged.missing, ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' }))]

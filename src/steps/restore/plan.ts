@@ -12,6 +12,7 @@ import { computePreservedBaseOffset, findRecreatedInChain, type StoredPartition 
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
+import { compact } from '../../collections.ts'
 import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
@@ -71,11 +72,9 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
     expect: (now) => now,
     done: (_, { archives, status, date, incomplete, lossy }) => ({
       state: 'done',
-      detail: [
-        `${plural(archives.length, 'archive')}, taken ${date}, ${status}`,
-        ...incomplete.slice(0, 3),
-        ...(lossy === null ? [] : [`LOSSY: ${lossy}`]),
-      ].join('; '),
+      detail: compact([`${plural(archives.length, 'archive')}, taken ${date}, ${status}`, ...incomplete.slice(0, 3), lossy !== null && `LOSSY: ${lossy}`]).join(
+        '; ',
+      ),
     }),
   })
 
@@ -308,16 +307,16 @@ export const resolveRestorePlan = async (
     target: {
       ...planned.plan,
       notRestored: [...notRestored, ...planned.plan.notRestored],
-      notes: [
+      notes: compact([
         ...listTopicOperatorWarnings(
           now,
           metadata.topics.map(({ name }) => name),
         ),
         ...recreatedNotes,
-        ...(writtenSince.size === 0 ? [] : [`left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`]),
+        writtenSince.size > 0 && `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
         ...planned.plan.notes,
-        ...(codecs === null ? [] : [codecs]),
-      ],
+        codecs,
+      ]),
     },
   }
 }

@@ -3,6 +3,7 @@
 // until an operator accepts the loss.
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { omitUndefined } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -91,7 +92,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     title: spec.title,
     why: spec.why,
     effect: 'change',
-    ...(spec.lasting === undefined ? {} : { recheckOnResume: spec.lasting }),
+    ...omitUndefined({ recheckOnResume: spec.lasting }),
     aspects: ['contents'],
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(30) },

@@ -9,6 +9,7 @@ import { type NotRestoredItem, RESTORE_REPORT_STEP_ID, type RestoredPartition, t
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -288,21 +289,23 @@ const listUnrestoredMetadata = async (
   const quotas = metadata.quotas.length - selectQuotasToRestore(restore, metadata.quotas).length
   const partly = 'only part of the backup was restored, or the topics have new names'
   const schemas = metadata.schemas != null && !restore.plan.value().topics.some(({ topic }) => topic === '_schemas')
-  return [
-    ...(acls > 0 ? [{ what: plural(acls, 'ACL'), why: hasAuthorizer(now) ? partly : 'this cluster has no authorizer' }] : []),
-    ...(quotas > 0 ? [{ what: plural(quotas, 'quota'), why: partly }] : []),
+  return compact([
+    acls > 0 && { what: plural(acls, 'ACL'), why: hasAuthorizer(now) ? partly : 'this cluster has no authorizer' },
+    quotas > 0 && { what: plural(quotas, 'quota'), why: partly },
     ...listUnrestored(metadata, now),
-    ...(schemas ? [{ what: 'schemas', why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas' }] : []),
-  ]
+    schemas && { what: 'schemas', why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas' },
+  ])
 }
 
-const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] => [
-  ...(options.toTime === null
-    ? []
-    : [{ what: 'records younger than --to-time', why: 'kdr compares the timestamps of the records; the topics may have been in another state at that time' }]),
-  ...(chosen.value().lossy === null ? [] : [{ what: 'records that the old script did not keep', why: chosen.value().lossy ?? '' }]),
-  ...chosen.value().incomplete.map((why) => ({ what: 'part of the backup', why })),
-]
+const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] =>
+  compact([
+    options.toTime !== null && {
+      what: 'records younger than --to-time',
+      why: 'kdr compares the timestamps of the records; the topics may have been in another state at that time',
+    },
+    chosen.value().lossy !== null && { what: 'records that the old script did not keep', why: chosen.value().lossy ?? '' },
+    ...chosen.value().incomplete.map((why) => ({ what: 'part of the backup', why })),
+  ])
 
 export const reportRestore = (
   restore: RestoreContext,

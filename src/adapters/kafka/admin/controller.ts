@@ -1,5 +1,6 @@
 // What only the controller knows or does: the KRaft quorum and its voters, leader elections and reassignments.
 // kdr sends each change once. A vote belongs to a disk (KIP-853): kdr removes a lost disk's and adds its replacement's.
+import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { formatPartition, type OngoingReassignment } from '../../../model/partitions.ts'
 import type { QuorumVoter } from '../../../model/quorum.ts'
@@ -32,7 +33,7 @@ type VoterDiskFields = Pick<QuorumVoter, 'directoryId' | 'listeners'>
 const getVoterDiskFields = (answer: object, replica: QuorumReplica): VoterDiskFields => {
   const listeners = 'listeners' in answer && answer.listeners instanceof Map ? (answer as QuorumResponseV2).listeners.get(replica.id) : undefined
   const { directoryId } = replica
-  return { ...(directoryId === undefined || directoryId === null ? {} : { directoryId }), ...(listeners === undefined ? {} : { listeners }) }
+  return { ...(directoryId === undefined || directoryId === null ? {} : { directoryId }), ...omitUndefined({ listeners }) }
 }
 
 /** Throws Kafka's error by name: VOTER_NOT_FOUND where the disk no longer has a vote. */

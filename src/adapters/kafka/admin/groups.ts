@@ -1,5 +1,6 @@
 // Consumer groups: lists and describes them, reads their committed offsets (completely or not at all), and commits
 // offsets for a group without members.
+import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type GroupDescription, OFFSETS_TOPIC, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
 import { formatPartition } from '../../../model/partitions.ts'
@@ -17,8 +18,7 @@ const COORDINATOR_TIMEOUT_MS: Millis = 30_000
 const RETRY_INTERVAL_MS: Millis = 250
 const GROUPS_PER_FETCH = 50
 
-const groupsIncompleteError = (why: string, hint?: string): KdrError =>
-  new KdrError(why, { code: 'groups-incomplete', ...(hint === undefined ? {} : { hint }) })
+const groupsIncompleteError = (why: string, hint?: string): KdrError => new KdrError(why, { code: 'groups-incomplete', ...omitUndefined({ hint }) })
 
 /**
  * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe (KafkaApis.handleListGroupsRequest).

@@ -1,5 +1,6 @@
 // The partition table when no broker answers: read from the controllers' own log, record by record. The
 // result is kept, so that the next read only needs newer records, even if the last one ran out of time.
+import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
@@ -145,7 +146,7 @@ const fillPoliciesFromLog = (policy: TopicPolicies, image: MetadataImage, topic:
     return value === null ? reported : known(read(value), by)
   }
   return {
-    ...(policy.minIsrCapped === undefined ? {} : { minIsrCapped: policy.minIsrCapped }),
+    ...omitUndefined({ minIsrCapped: policy.minIsrCapped }),
     minIsr: orElse(policy.minIsr, MIN_ISR_CONFIG, Number),
     uncleanElection: orElse(policy.uncleanElection, UNCLEAN_ELECTION_CONFIG, (value) => value === 'true'),
     cleanupPolicy: orElse(policy.cleanupPolicy, CLEANUP_POLICY_CONFIG, String),

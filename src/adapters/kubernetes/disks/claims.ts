@@ -2,6 +2,7 @@
 // depends on its StorageClass, and on who sets its size.
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import { compact, omitUndefined } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { VolumeClaimSize } from '../../../ports/platform.ts'
@@ -203,7 +204,7 @@ const BIND_POLL_INTERVAL_MS: Millis = 500
 const BIND_TIMEOUT_MS: Millis = 60_000
 
 const rebindRefusedError = (message: string, code: string, hint?: string): KdrError =>
-  new KdrError(message, { code, exit: 'refused', ...(hint === undefined ? {} : { hint }) })
+  new KdrError(message, { code, exit: 'refused', ...omitUndefined({ hint }) })
 
 const readVolume = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolume> =>
   client.call(signal, { verb: 'get', resource: 'persistentvolumes', name, namespace: null }, (options) => client.core.readPersistentVolume({ name }, options))
@@ -254,11 +255,11 @@ const assertClaimFree = (claim: V1PersistentVolumeClaim, volume: string): void =
 /** Keeps the claim's name and namespace in the volume, so that no other claim can take the volume meanwhile. */
 const clearClaimUid = async (client: KubeClient, { metadata, spec }: V1PersistentVolume, signal: AbortSignal): Promise<void> => {
   const { name = '', resourceVersion } = metadata ?? {}
-  const body = [
+  const body = compact([
     { op: 'test', path: '/metadata/resourceVersion', value: resourceVersion },
     { op: 'remove', path: '/spec/claimRef/uid' },
-    ...(spec?.claimRef?.resourceVersion === undefined ? [] : [{ op: 'remove', path: '/spec/claimRef/resourceVersion' }]),
-  ]
+    spec?.claimRef?.resourceVersion !== undefined && { op: 'remove', path: '/spec/claimRef/resourceVersion' },
+  ])
   await client.call(signal, { verb: 'patch', resource: 'persistentvolumes', name, namespace: null }, (options) =>
     client.core.patchPersistentVolume({ name, body, fieldManager: 'kdr' }, options),
   )

@@ -1,6 +1,7 @@
 // A node's volumes: while it runs, what its disks hold; otherwise, the state of its volume claims and their volumes.
 // Only a claim that is proven absent makes a volume `gone`, and such a claim may have left a volume with its data.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import {
   classifyKafkaDirs,
   classifyUnusedZooKeeperDir,
@@ -10,7 +11,7 @@ import {
   METADATA_LOG_DIR,
   type ZooKeeperContent,
 } from '../../../model/disks.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
 import { buildClaimName, getContainerEnv, type RosterEntry } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
@@ -84,7 +85,7 @@ const UNBOUND_PHASES = ['Released', 'Available']
 
 /** Volumes that once belonged to a claim of this name and were kept, the latest first: kdr may give their data back. */
 const listReleasedVolumes = (name: string, namespace: string, { volumes }: KubeSnapshot): readonly V1PersistentVolume[] =>
-  (volumes.known ? volumes.value : [])
+  valueOr(volumes, [])
     .filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.name === name && spec.claimRef.namespace === namespace)
     .sort((a, b) => getReleaseTime(b) - getReleaseTime(a))
 
@@ -122,11 +123,8 @@ interface PodVolumeContext {
   readonly snapshot: KubeSnapshot
 }
 
-const listDiskEntries = ({ meta, metadataLog, entries }: PodDisk): readonly string[] => [
-  ...(meta === null ? [] : ['meta.properties']),
-  ...(metadataLog ? [METADATA_LOG_DIR] : []),
-  ...entries,
-]
+const listDiskEntries = ({ meta, metadataLog, entries }: PodDisk): readonly string[] =>
+  compact([meta !== null && 'meta.properties', metadataLog && METADATA_LOG_DIR, ...entries])
 
 const findContainingMount = (path: string, mounts: readonly PodDataMount[]): string | null =>
   mounts

@@ -1,6 +1,7 @@
 // Builds every node of the Kafka cluster from one snapshot of the API, from its disks and logs, and, for nodes that do
 // not run, from their events.
 import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
 import { type ClusterNode, type NodeRole, type NodeSettings, type NodeVolume, readContainerSettings } from '../../../model/node.ts'
@@ -64,10 +65,7 @@ const listPorts = (roles: readonly NodeRole[], container: V1Container | undefine
 export const listPodAddresses = (identity: PodNetworkIdentity, roles: readonly NodeRole[], container: V1Container | undefined): readonly string[] => {
   const { pod, service, namespace, ip } = identity
   const short = service === null ? null : `${pod}.${service}`
-  const names =
-    short === null
-      ? [...(ip === null ? [] : [ip]), pod]
-      : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
+  const names = short === null ? compact([ip, pod]) : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
   return listPorts(roles, container).flatMap((port) => names.map((name) => formatHostPort(name, port)))
 }
 
@@ -207,7 +205,7 @@ export const getContainerSettings = (container: RosterEntry['container'], roles:
     variable: (name) => env.find((each) => each.name === name)?.value,
     mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
     args: [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/)),
-    unread: [...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])), ...((container?.envFrom ?? []).length > 0 ? ['*'] : [])],
+    unread: compact([...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])), (container?.envFrom ?? []).length > 0 && '*']),
   })
 }
 

@@ -2,6 +2,7 @@
 // that restores what was declared. Reads owner references, labels and annotations only. kdr does not work against such
 // a manager.
 import type { V1ObjectMeta } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { getSpecVersion } from '../objects.ts'
@@ -221,11 +222,11 @@ export const findEntryManager = (
   namespace: string,
 ): Known<ManagingTool | null> => {
   const template = pod === null ? statefulSet?.spec?.template?.metadata : pod.metadata
-  const chain = [
+  const chain = compact([
     { ...toOwnerChainLink('Pod', template), name },
-    ...(statefulSet === null ? [] : [toOwnerChainLink('StatefulSet', statefulSet.metadata)]),
-    ...(deployment === null ? [] : [toOwnerChainLink('Deployment', deployment.metadata)]),
-  ]
+    statefulSet !== null && toOwnerChainLink('StatefulSet', statefulSet.metadata),
+    deployment !== null && toOwnerChainLink('Deployment', deployment.metadata),
+  ])
   const found = detectManager(chain, namespace)
   const by = 'labels, annotations and owner references'
   const controllerKind = getControllerRef(pod?.metadata)?.kind

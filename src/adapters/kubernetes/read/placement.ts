@@ -2,6 +2,7 @@
 // volumes and the Kubernetes node, which the pod's own status covers only in part. While a Kubernetes node is not
 // ready, the state of its pods is out of date.
 import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
 import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
@@ -173,8 +174,9 @@ export const explainPodWaiting = (
 }
 
 /** Objects whose events may explain why a node does not run as it should. */
-export const listEventObjectNames = ({ name, statefulSet, absent }: RosterEntry, volumes: readonly NodeVolume[]): readonly string[] => [
-  name,
-  ...(absent === null || statefulSet?.metadata?.name === undefined ? [] : [statefulSet.metadata.name]),
-  ...volumes.flatMap(({ backing }) => (backing === null || backing.phase === 'Bound' ? [] : [backing.claim])),
-]
+export const listEventObjectNames = ({ name, statefulSet, absent }: RosterEntry, volumes: readonly NodeVolume[]): readonly string[] =>
+  compact([
+    name,
+    absent !== null && statefulSet?.metadata?.name !== undefined && statefulSet.metadata.name,
+    ...volumes.flatMap(({ backing }) => (backing === null || backing.phase === 'Bound' ? [] : [backing.claim])),
+  ])

@@ -2,7 +2,7 @@
 // the kubectl command that changes each. A pod that another tool manages gets no command: that tool would undo it.
 import type { V1Container, V1Node, V1PersistentVolumeClaim, V1Pod, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
 import { shellQuote } from '../../../model/escaping.ts'
-import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
 import type { ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
 import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
@@ -48,7 +48,7 @@ const buildStartupProbe = ({ livenessProbe }: V1Container) => {
 const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
   const { entry, own, owner } = subject
   const name = entry.statefulSet?.metadata?.name
-  const manager = owner.known ? owner.value : null
+  const manager = valueOr(owner, null)
   /** `rolls`: a change of the template restarts the pods. */
   const remedy = (text: string, command: string | null, rolls = false): PlatformRemedy => {
     if (manager !== null) return { words: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }

@@ -10,6 +10,7 @@ import type {
   V1PodDisruptionBudget,
   V1StatefulSet,
 } from '@kubernetes/client-node'
+import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { PlatformReader } from '../../../ports/platform.ts'
@@ -42,7 +43,7 @@ export const listAllPages = async <T>(
   let all: T[] = []
   for (let next: string | undefined; ; ) {
     const page = await client
-      .call(signal, action, (options) => list({ limit: PAGE_SIZE, ...(next === undefined ? {} : { _continue: next }) }, options))
+      .call(signal, action, (options) => list({ limit: PAGE_SIZE, ...omitUndefined({ _continue: next }) }, options))
       .catch((error: unknown) => {
         // The list has become too old to continue (410): start again.
         if (next === undefined || !(error instanceof KdrError && error.code === 'gone')) throw error

@@ -1,6 +1,7 @@
 // What a rebuild of the cluster would create and change: from its manifests, or from its remaining StatefulSets.
 import { createHash } from 'node:crypto'
 import type { V1StatefulSet } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, LAST_APPLIED_ANNOTATION, toKubectlJson } from '../objects.ts'
@@ -74,7 +75,7 @@ export const diffKubeObjects = (before: unknown, after: unknown): readonly strin
     if (was === is) return []
     // The lines of its fields show that a mapping was filled or emptied.
     if ((was ?? is) === EMPTY_MAPPING && paths.some((other) => other.startsWith(`${path}.`))) return []
-    return [...(was === undefined ? [] : [`- ${formatSetting(path, was)}`]), ...(is === undefined ? [] : [`+ ${formatSetting(path, is)}`])]
+    return compact([was !== undefined && `- ${formatSetting(path, was)}`, is !== undefined && `+ ${formatSetting(path, is)}`])
   })
 }
 

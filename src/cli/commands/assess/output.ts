@@ -1,4 +1,5 @@
 // Prints the losses as text, JSON and CSV.
+import { compact } from '../../../collections.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
@@ -11,11 +12,12 @@ import { formatLabelledValues, formatThousands, type TextStyle, wrapText } from 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
 
 /** What the verdict does not cover, apart from single partitions. */
-const listUnchecked = ({ doubts, groupsUnchecked, examined, partitions, against }: LossAssessment): readonly string[] => [
-  ...(examined === null && partitions.every(({ lost }) => lost !== null) ? [`${against.name} has no records, so there is nothing to compare`] : []),
-  ...doubts,
-  ...(groupsUnchecked === null ? [] : [groupsUnchecked]),
-]
+const listUnchecked = ({ doubts, groupsUnchecked, examined, partitions, against }: LossAssessment): readonly string[] =>
+  compact([
+    examined === null && partitions.every(({ lost }) => lost !== null) && `${against.name} has no records, so there is nothing to compare`,
+    ...doubts,
+    groupsUnchecked,
+  ])
 
 /** docs/json.md describes this document. */
 export const toAssessmentJson = (assessment: LossAssessment): unknown => {
@@ -107,12 +109,7 @@ const formatPartitionLosses = (partitions: readonly PartitionAssessment[], colum
   const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
   if (rows.length === 0) return []
   const left = rows.length - MAX_ROWS
-  return [
-    '',
-    'Partitions:',
-    ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)),
-    ...(left > 0 ? [`  and ${left} more: --output csv`] : []),
-  ]
+  return compact(['', 'Partitions:', ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)), left > 0 && `  and ${left} more: --output csv`])
 }
 
 const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
@@ -136,15 +133,15 @@ const formatGroupProblems = (groups: LossAssessment['groups'], commands: Platfor
     `${repaired?.next}`,
     '--execute',
   ]
-  return [
+  return compact([
     '',
     'Consumer groups:',
     ...groups
       .slice(0, MAX_ROWS)
       .flatMap((row) => wrapText(`${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`, columns, '  ', '    ')),
-    ...(left > 0 ? [`  and ${left} more: --output json`] : []),
+    left > 0 && `  and ${left} more: --output json`,
     ...(repaired === undefined ? [] : ['Stop the consumers of the group, then set its offset:', `  ${commands.kafka('kafka-consumer-groups', args)}`]),
-  ]
+  ])
 }
 
 const formatHeadline = ({ verdict, examined, groups, against, records: { lost, sure } }: LossAssessment, style: TextStyle): string => {
@@ -179,22 +176,19 @@ export interface AssessmentLayout {
 export const formatAssessment = (assessment: LossAssessment, { because, commands, style, columns }: AssessmentLayout): readonly string[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const since = changed > 0 && records.lost === 0 ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`] : []
-  const facts: (readonly [string, string])[] = [
+  const facts: (readonly [string, string])[] = compact([
     ['cluster', cluster],
     ['against', `${against.kind} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${kind} ${name}`] as const),
     ['as of', `${formatUtcTime(against.takenAt)}; later records are not counted`],
-    ...(window === null
-      ? []
-      : [
-          [
-            'written',
-            `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`,
-          ] as const,
-        ]),
+    window !== null &&
+      ([
+        'written',
+        `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`,
+      ] as const),
     ['partitions', partitions.length === 0 ? 'none' : formatStateCounts(partitions)],
     ...[...listUnchecked(assessment), ...since].map((text) => ['not checked', text] as const),
-  ]
+  ])
   const needsSurveys = against.kind === 'backup' && assessment.records.lost === null
   return [
     formatHeadline(assessment, style),

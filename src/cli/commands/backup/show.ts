@@ -1,6 +1,7 @@
 // kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
 import { type ArchiveManifest, type BackupManifest, type BackupStatus, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
 import type { BackupArchive } from '../../../backup/read/read-archive.ts'
+import { compact } from '../../../collections.ts'
 import { type ExitName, KdrError } from '../../../errors.ts'
 import { formatBytes, type Instant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -82,21 +83,23 @@ const formatBackupDetails = (
     ['encrypted', encryption],
   ]
   if (manifest.left_out.length > 0) facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
-  const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) => [
-    topic,
-    String(count),
-    formatThousands(records),
-    formatBytes(bytes),
-    formatRecordTimestamp(maxTimestamp).slice(0, 16),
-    ...(expires === null ? [] : [EXPIRY_LABELS[expires.get(topic) ?? 'none']]),
-  ])
+  const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) =>
+    compact([
+      topic,
+      String(count),
+      formatThousands(records),
+      formatBytes(bytes),
+      formatRecordTimestamp(maxTimestamp).slice(0, 16),
+      expires !== null && EXPIRY_LABELS[expires.get(topic) ?? 'none'],
+    ]),
+  )
   const gaps = listBackupGaps(partitions)
   return [
     `${manifest.name}: ${manifest.backup_type}, ${formatBackupStatus(lossy === null ? status : 'lossy')}`,
     ...formatLabelledValues(facts, columns),
     ...incomplete.flatMap((why) => wrapText(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
     '',
-    ...formatTable([['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', ...(expires === null ? [] : ['EXPIRES'])], ...rows]),
+    ...formatTable([compact(['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', expires !== null && 'EXPIRES']), ...rows]),
     ...(gaps.length === 0 ? [] : ['', 'Gaps:', ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  ', '    '))]),
   ]
 }

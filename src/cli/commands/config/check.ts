@@ -1,4 +1,5 @@
 // kdr config check: checks that the file is valid and that everything it refers to exists.
+import { compact } from '../../../collections.ts'
 import { readBackupSecrets, resolveConfiguredStore } from '../../../config/backup.ts'
 import { type ClusterSettings, type ConfigRequest, type LoadedConfig, loadConfig } from '../../../config/load.ts'
 import { ConfigError, type ConfigProblem } from '../../../config/parse.ts'
@@ -78,14 +79,16 @@ const checkConfiguration = async (invocation: Invocation): Promise<ConfigCheckRe
   const checks: readonly ConfigCheck[] = [
     { path: '', check: () => readBackupSecrets(config, null, request) },
     ...[null, ...clusters].flatMap((name) => listStoreChecks(config, name, request)),
-    ...clusters.flatMap((name): readonly ConfigCheck[] => [
-      { path: '', check: () => validateClusterSettings(resolveClusterSettings(config, name, request)) },
-      ...(config.settings.clusters?.[name]?.scramUsers ?? []).map(({ username }) => ({
-        path: '',
-        check: () => requireScramPassword(config, name, username, request),
-      })),
-      ...(config.settings.clusters?.[name]?.backup === undefined ? [] : [{ path: '', check: () => readBackupSecrets(config, name, request) }]),
-    ]),
+    ...clusters.flatMap((name): readonly ConfigCheck[] =>
+      compact([
+        { path: '', check: () => validateClusterSettings(resolveClusterSettings(config, name, request)) },
+        ...(config.settings.clusters?.[name]?.scramUsers ?? []).map(({ username }) => ({
+          path: '',
+          check: () => requireScramPassword(config, name, username, request),
+        })),
+        config.settings.clusters?.[name]?.backup !== undefined && { path: '', check: () => readBackupSecrets(config, name, request) },
+      ]),
+    ),
   ]
   const complaints = (await Promise.all(checks.map(runConfigCheck))).flat()
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.

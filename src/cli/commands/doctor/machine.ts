@@ -2,6 +2,7 @@
 import fs from 'node:fs'
 import os from 'node:os'
 import { dirname, join } from 'node:path'
+import { compact } from '../../../collections.ts'
 import { loadConfig, resolveStateDir } from '../../../config/load.ts'
 import { errorMessage } from '../../../errors.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../../model/evidence.ts'
@@ -65,7 +66,7 @@ const checkStateFolder = async (env: Invocation['env']): Promise<readonly Doctor
     `${root} is in memory (tmpfs): after a reboot, kdr cannot resume any run`,
     'set XDG_STATE_HOME to a folder on a disk',
   )
-  return [buildFinding('state', title, true, passOrFail(problem === null, 'folder'), `${root} accepts writes`), ...(inMemory ? [inMemoryFinding] : [])]
+  return compact([buildFinding('state', title, true, passOrFail(problem === null, 'folder'), `${root} accepts writes`), inMemory && inMemoryFinding])
 }
 
 const checkConfigLoads = (invocation: Invocation): DoctorFinding => {

@@ -1,10 +1,11 @@
 // Checks kdr's permissions: the Kafka ACLs for a recovery and for a backup, and the roles on the platform for a
 // recovery and for Jobs of kdr.
+import { compact } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
-import { isKnownFalse, type Known } from '../../../model/known.ts'
+import { isKnownFalse, type Known, valueOr } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
 import type { AclOperations, AuthorizedOperations } from '../../../ports/kafka-backup.ts'
@@ -158,12 +159,12 @@ const findCanaryPolicyRefusal = async ({ ports }: World, survey: Survey, signal:
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
   const [id, title] = ['kafka-permission', 'Permissions on Kafka']
-  const view = survey.registry.known ? survey.registry.value : null
+  const view = valueOr(survey.registry, null)
   const registry = view ?? world.settings.schemaRegistry
   const hasRegistry = view === null ? world.settings.schemaRegistry.urls.length > 0 : view.standalone !== true
   let permits: AuthorizedOperations
   try {
-    const names = new Set([SAMPLE_CANARY_TOPIC, ...(hasRegistry ? [registry.topic] : []), ...listTopicNames(survey)])
+    const names = new Set(compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listTopicNames(survey)]))
     permits = await world.ports.backup.authorizedOperations([...names], hasRegistry ? [registry.group] : [], signal)
   } catch (error) {
     signal.throwIfAborted()

@@ -5,6 +5,7 @@ import fs, { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { openVerifiedChain } from '../../../backup/read/chain.ts'
 import type { ArchiveSource } from '../../../backup/restore/options.ts'
+import { compact } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import type { DrillApplication, DrillBackups } from '../../../drill/prepare.ts'
 import type { DrillReport } from '../../../drill/report.ts'
@@ -152,7 +153,7 @@ const openDrillLab = async (invocation: Invocation, platform: 'process' | 'docke
   const home = getLabsFolder(env)
   const kafka = getTextOption(invocation, 'kafka') ?? DEFAULT_DRILL_KAFKA_VERSION
   const profile = LAB_PROFILES.find((each) => each === getTextOption(invocation, 'profile')) ?? 'tidy'
-  const name = ['drill', platform, kafka, ...(profile === 'tidy' ? [] : [profile]), ...services].join('-')
+  const name = compact(['drill', platform, kafka, profile !== 'tidy' && profile, ...services]).join('-')
   const progress = (line: string) => {
     if (!terminal.quiet) terminal.err(`lab: ${line}`)
   }

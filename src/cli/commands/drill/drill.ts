@@ -1,5 +1,6 @@
 // kdr drill <scenario>: breaks a disposable cluster, recovers it with the same steps as in an incident, and checks a
 // ledger of acknowledged records for losses.
+import { compact } from '../../../collections.ts'
 import type { DrillRequest } from '../../../drill/drill.ts'
 import type { DrillReport } from '../../../drill/report.ts'
 import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
@@ -37,7 +38,7 @@ const formatDrillReport = (report: DrillReport, { kept, style, columns }: DrillR
   const { ledger, diagnosis, problems } = report
   const unread = Object.keys(ledger.unread).length
   const head = report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
-  const rows = [
+  const rows = compact([
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
     [
       'Diagnosis',
@@ -59,14 +60,14 @@ const formatDrillReport = (report: DrillReport, { kept, style, columns }: DrillR
         ? 'unknown: kdr assess cannot tell what was lost'
         : `${report.assessment.lost} records lost since before the fault, by kdr assess`,
     ],
-    ...(report.lossAccepted.length === 0 ? [] : [['Given up', formatAcceptedLoss(report.lossAccepted)]]),
+    report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],
     ...(kept
       ? [
           ['Record', `kdr runs show ${shellQuote(report.run)}`],
           ['Report', `kdr runs report ${shellQuote(report.run)}`],
         ]
       : []),
-  ]
+  ])
   const phases = formatTable(report.phases.map(({ name, seconds }) => [`  ${name}`, formatDurationSeconds(seconds)]))
   return [
     '',

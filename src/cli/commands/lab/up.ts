@@ -1,5 +1,6 @@
 // kdr lab up: starts a disposable cluster.
 import { join } from 'node:path'
+import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES } from '../../../model/lab.ts'
@@ -44,13 +45,13 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
 /** Commands for the new lab, in the usual order. */
 const formatNextSteps = (folder: string, { name, platform, bootstrap }: { name: string; platform: string; bootstrap: string }): readonly string[] => {
   const consumer = `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} --topic ${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
-  const rows = [
-    ...(platform === 'process' ? [['Read', consumer]] : []),
+  const rows = compact([
+    platform === 'process' && ['Read', consumer],
     ['Look', `kdr diagnose --cluster ${shellQuote(name)}`],
     ['Break', `kdr lab break kill-broker --name ${shellQuote(name)}`],
     ['Recover', `kdr recover single-broker --cluster ${shellQuote(name)}`],
     ['Back up', `kdr backup create --cluster ${shellQuote(name)} --store ./backups`],
     ['Remove', `kdr lab down --name ${shellQuote(name)}`],
-  ]
+  ])
   return rows.map(([what, how]) => `${what?.padEnd(9)}${how}`)
 }

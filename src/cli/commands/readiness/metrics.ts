@@ -4,12 +4,13 @@
 // groups, topics and folders.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
+import { compact } from '../../../collections.ts'
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
 import type { ReadinessFacts } from '../../../judgement/readiness/check.ts'
 import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
 import type { GroupProgress } from '../../../model/contents.ts'
-import type { Known } from '../../../model/known.ts'
+import { type Known, valueOr } from '../../../model/known.ts'
 import { getEffectiveMinIsr } from '../../../model/partitions.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { minutes } from '../../../units.ts'
@@ -81,17 +82,17 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
   const { survey, backups, drills, drillsUnseen } = facts
   const one = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]
-  const brokers = survey.brokers.known ? survey.brokers.value : []
+  const brokers = valueOr(survey.brokers, [])
   const status = brokers.map(({ id }) => ({ broker: String(id), ...getBrokerStatus(survey, id) }))
   const partitions = countPartitionStates(facts)
   const dirs = brokers.flatMap(({ id, logDirs }) => (logDirs.known ? logDirs.value.map((dir) => ({ broker: String(id), ...dir })) : []))
-  const unseen = [
-    ...(survey.brokers.known ? [] : ['brokers']),
+  const unseen = compact([
+    !survey.brokers.known && 'brokers',
     ...status.flatMap(({ broker, status: is }) => (is === 'unknown' ? [`broker ${broker}`] : [])),
-    ...(partitions === null ? ['partitions'] : []),
-    ...(groups.known ? [] : ['consumer lag']),
-    ...(backups.known ? [] : ['backups']),
-  ]
+    partitions === null && 'partitions',
+    !groups.known && 'consumer lag',
+    !backups.known && 'backups',
+  ])
   return [
     { name: 'kdr_look_timestamp_seconds', help: 'When kdr last looked at the cluster.', samples: one(toUnixSeconds(survey.takenAt)) },
     { name: 'kdr_unseen', help: '1 for each thing that kdr could not see.', samples: unseen.flatMap((what) => one(1, { what })) },

@@ -2,6 +2,7 @@
 // JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
+import { compact } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
@@ -9,7 +10,7 @@ import { type BackupFacts, DEFAULT_READINESS_LIMITS, type DrillFacts, type Readi
 import { READINESS_BROKER_CONFIGS } from '../../../judgement/readiness/cluster.ts'
 import { checkReadiness, READINESS_CHECK_IDS, type ReadinessResult, summarizeReadiness } from '../../../judgement/readiness/readiness.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
@@ -88,7 +89,7 @@ export const readDrillFacts = async (invocation: Invocation): Promise<Pick<Readi
     if (started?.mode === 'drill' && started.platform !== 'simulated' && finished !== null && hasRunRecovered(summary))
       last.set(started.scenario, parseInstant(finished.at))
   }
-  for (const { scenario, at } of stored.known ? stored.value : []) last.set(scenario, Math.max(at, last.get(scenario) ?? 0))
+  for (const { scenario, at } of valueOr(stored, [])) last.set(scenario, Math.max(at, last.get(scenario) ?? 0))
   const drills: readonly DrillFacts[] = SCENARIOS_BY_RTO.map(({ id }) => ({ scenario: id, last: last.get(id) ?? null }))
   return stored.known ? { drills } : { drills, drillsUnseen: stored.why }
 }
@@ -192,7 +193,7 @@ export const formatReadiness = (
   const passed = judged.filter(({ result }) => result === 'PASS')
   const accepted = judged.filter((each) => each.accepted)
   const found = open.filter(({ result }) => result === 'FAIL').length
-  const counts = [plural(found, 'finding'), ...(open.length > found ? [`${open.length - found} unknown`] : []), `${passed.length} checks passed`]
+  const counts = compact([plural(found, 'finding'), open.length > found && `${open.length - found} unknown`, `${passed.length} checks passed`])
   return [
     ...groupByCause(open).flatMap((group) => formatFindingGroup(group, style, columns)),
     ...(verbose ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  ')) : []),

@@ -3,6 +3,7 @@
 // best. It does the same if a backup proves unreadable during the restore.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
+import { compact } from '../../../collections.ts'
 import { type ExitName, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -167,11 +168,11 @@ export class UnusableBackupError extends KdrError {
         ? describeNoUsableBackup(all, unchecked)
         : `the next best is ${best.name}; it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
     const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)
-    const commands = [
-      ...(best === null ? [] : [criteria.command(best.name)]),
-      ...(unchecked === null ? [] : [`to check ${unchecked.name}: ${criteria.command(unchecked.name)}`]),
-      ...(isRestorable ? [`to use ${named.name} despite that: ${criteria.command(named.name)}`] : []),
-    ]
+    const commands = compact([
+      best !== null && criteria.command(best.name),
+      unchecked !== null && `to check ${unchecked.name}: ${criteria.command(unchecked.name)}`,
+      isRestorable && `to use ${named.name} despite that: ${criteria.command(named.name)}`,
+    ])
     super(`${what}: ${named.defect.why}; ${next}`, {
       code: 'backup-not-usable',
       exit: EXIT_BY_DEFECT[named.defect.kind],

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
 import { mayBeUnmounted } from '../../../model/disks.ts'
@@ -45,7 +46,7 @@ export const formatCandidateTable = (
   })
   const defects = shown.flatMap(({ name, defect }) => (defect === null ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    ')))
   const more = all.length - shown.length
-  return [...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]), ...defects, ...(more > 0 ? [`and ${more} older: kdr backup list`] : [])]
+  return compact([...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]), ...defects, more > 0 && `and ${more} older: kdr backup list`])
 }
 
 const buildFullRestoreOptions = (store: string, { name, defect }: BackupCandidate, toTime: number | null): RestoreOptions => ({

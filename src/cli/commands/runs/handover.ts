@@ -1,4 +1,5 @@
 // kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its lock.
+import { omitUndefined } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
@@ -39,7 +40,7 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
   if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
     const config = invocation.globals.config ?? started.config
-    const configured = { ...invocation, globals: { ...invocation.globals, ...(config === undefined ? {} : { config }) } }
+    const configured = { ...invocation, globals: { ...invocation.globals, ...omitUndefined({ config }) } }
     const world = await openWorld(withClusterOfRun(configured, { cluster: started.cluster, words: started.clusterFlags }), 'read')
     try {
       const survey = await surveyAllAspects(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal))

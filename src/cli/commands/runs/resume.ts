@@ -1,5 +1,6 @@
 // kdr runs resume [run]: continues a run. The live system decides where, not the last line of the journal.
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { omitUndefined } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -40,7 +41,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   // Uses the configuration that the run began with, even if the operator resumes it from another folder.
   const config = invocation.globals.config ?? past.started?.config
-  const configured = { ...invocation, globals: { ...invocation.globals, ...(config === undefined ? {} : { config }) } }
+  const configured = { ...invocation, globals: { ...invocation.globals, ...omitUndefined({ config }) } }
   const runInvocation = withClusterOfRun(configured, { cluster, words: past.started?.clusterFlags })
   if (id === RESTORE_RUNBOOK_ID) return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
   const entry = await resolveScenario(id)

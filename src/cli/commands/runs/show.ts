@@ -1,4 +1,5 @@
 // kdr runs show [run]: prints the timeline of a run from its journal.
+import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
@@ -30,7 +31,7 @@ const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'
 const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
-  return ['', ...(failure === null ? [] : [`${describeDrillScore(failure)}. The run itself said:`]), ...formatRunEnding(finished, started)]
+  return compact(['', failure !== null && `${describeDrillScore(failure)}. The run itself said:`, ...formatRunEnding(finished, started)])
 }
 
 /** A journal line as text; null if the lines around it already say the same. */

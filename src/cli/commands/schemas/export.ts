@@ -5,6 +5,7 @@ import { resolve } from 'node:path'
 import { serializeSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import { valueOr } from '../../../model/known.ts'
 import type { SchemaManifest } from '../../../model/schema-registry.ts'
 import { seconds } from '../../../units.ts'
 import { type Invocation, isFlagSet } from '../../invocation.ts'
@@ -31,7 +32,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const view = survey.registry.value
     if (view === null) throw usageError(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
     const { exportSchemas } = await import('../../../survey/export-schemas.ts')
-    const clusterId = survey.clusterId.known ? survey.clusterId.value : null
+    const clusterId = valueOr(survey.clusterId, null)
     const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal))
     const path = resolve(named ?? buildExportFileName(world.name, manifest))
     writeOutputFile(path, serializeSchemaManifest(manifest), overwrite)

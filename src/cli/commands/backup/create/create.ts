@@ -3,6 +3,7 @@
 // progress and the result.
 import { existsSync } from 'node:fs'
 import type { BackupEvent, BackupProgress, CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../../../../backup/create/options.ts'
+import { compact } from '../../../../collections.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, plural } from '../../../../units.ts'
 import { VERSION } from '../../../../version.ts'
@@ -132,14 +133,14 @@ export const formatBackupResult = (result: Omit<CreateBackupResult, 'chain'>, wh
   return [
     `${result.name} ${formatBackupStatus(result.status)}${result.status === 'empty' ? ': the cluster has no topic to back up' : ''}`,
     ...formatLabelledValues(
-      [
+      compact([
         ['in', where],
         ['contains', `${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${formatThousands(records)} records, ${formatBytes(bytes)} of batches`],
-        ...(groups === undefined ? [] : [['groups', `offsets of ${plural(groups, 'consumer group')}`] as const]),
+        groups !== undefined && (['groups', `offsets of ${plural(groups, 'consumer group')}`] as const),
         ['stored', `${formatBytes(stored)}${speed}`],
-        ...(parent === null ? [] : [['after', parent] as const]),
+        parent !== null && (['after', parent] as const),
         ['gaps', formatGapCount(result)],
-      ],
+      ]),
       columns,
     ),
     ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  - ', '    ')),

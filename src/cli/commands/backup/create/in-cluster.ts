@@ -2,6 +2,7 @@
 // and shows their progress as one.
 import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
 import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
+import { compact } from '../../../../collections.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { plural, seconds } from '../../../../units.ts'
@@ -71,20 +72,20 @@ type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: 
 const buildWorkerArgs = (invocation: Invocation, workers: number): readonly string[] => {
   const optional = (flag: string, value: string | number | null | undefined): readonly string[] =>
     value === null || value === undefined ? [] : [flag, String(value)]
-  return [
+  return compact([
     'backup',
     'create',
     ...optional('--workers', workers),
-    ...(isFlagSet(invocation, 'incremental') ? ['--incremental'] : []),
+    isFlagSet(invocation, 'incremental') && '--incremental',
     ...getListOption(invocation, 'topic').flatMap((topic) => ['--topic', topic]),
     ...optional('--compression', getTextOption(invocation, 'compression')),
     ...optional('--rate', getNumberOption(invocation, 'rate')),
     ...optional('--rack', getTextOption(invocation, 'rack')),
     ...optional('--parallel', getNumberOption(invocation, 'parallel')),
-    ...(invocation.options['schemas'] === false ? ['--no-schemas'] : []),
+    invocation.options['schemas'] === false && '--no-schemas',
     '--output',
     'ndjson',
-  ]
+  ])
 }
 
 /** Turns the messages of the workers into progress and notes. */

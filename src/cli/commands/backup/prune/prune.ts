@@ -4,6 +4,7 @@
 import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
 import { listBackupRemovals, type PruneResult } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
+import { compact } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
 import type { Gate } from '../../../../engine/events.ts'
 import type { GateAnswer } from '../../../../engine/interaction.ts'
@@ -50,27 +51,27 @@ const formatDeletions = ({ chains, loose }: PrunePlan): string => {
   const deleted = chains.filter(({ action }) => action === 'delete')
   const backups = deleted.flatMap((chain) => chain.backups)
   const unfinished = loose.filter(({ action }) => action === 'delete')
-  return [
-    ...(deleted.length === 0 ? [] : [`${plural(backups.length, 'backup')} of ${plural(deleted.length, 'chain')}, ${formatBytes(sumBytes(backups))}`]),
-    ...(unfinished.length === 0 ? [] : [`${plural(unfinished.length, 'unfinished archive')}, ${formatBytes(sumBytes(unfinished))}`]),
-  ].join(', and ')
+  return compact([
+    deleted.length > 0 && `${plural(backups.length, 'backup')} of ${plural(deleted.length, 'chain')}, ${formatBytes(sumBytes(backups))}`,
+    unfinished.length > 0 && `${plural(unfinished.length, 'unfinished archive')}, ${formatBytes(sumBytes(unfinished))}`,
+  ]).join(', and ')
 }
 
 const buildPruneGate = (plan: PrunePlan, where: string): Gate => ({
   effect: 'delete',
   ask: 'type',
   challenge: where,
-  text: [
+  text: compact([
     `delete ${formatDeletions(plan)}, from ${where} (delete)`,
-    ...(listTopicsLosingLastCopy(plan).length === 0 ? [] : [`this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`]),
-  ],
+    listTopicsLosingLastCopy(plan).length > 0 && `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
+  ]),
   flags: ['--allow delete', `--confirm ${shellQuote(where)}`],
 })
 
 const formatRemovedCounts = (removed: PruneResult['removed']): string => {
   const backups = removed.filter(({ objects, parts }) => objects.length > parts).length
   const unfinished = removed.length - backups
-  return [...(backups > 0 ? [plural(backups, 'backup')] : []), ...(unfinished > 0 ? [plural(unfinished, 'unfinished archive')] : [])].join(' and ')
+  return compact([backups > 0 && plural(backups, 'backup'), unfinished > 0 && plural(unfinished, 'unfinished archive')]).join(' and ')
 }
 
 /** The result: the deleted backups, and those that kdr could not delete. */

@@ -1,4 +1,5 @@
 // kdr backup verify --in-cluster: pods read the backup beside its store; this machine only follows them.
+import { compact } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
@@ -27,17 +28,18 @@ export class VerifyWorkersProgress {
   }
 }
 
-const buildWorkerArgs = (invocation: Invocation, given: string, workers: number): readonly string[] => [
-  'backup',
-  'verify',
-  toBackupName(given),
-  '--level',
-  getTextOption(invocation, 'level') ?? 'file',
-  ...(isFlagSet(invocation, 'relist') ? ['--relist'] : []),
-  ...(workers > 1 ? ['--workers', String(workers)] : []),
-  '--output',
-  'ndjson',
-]
+const buildWorkerArgs = (invocation: Invocation, given: string, workers: number): readonly string[] =>
+  compact([
+    'backup',
+    'verify',
+    toBackupName(given),
+    '--level',
+    getTextOption(invocation, 'level') ?? 'file',
+    isFlagSet(invocation, 'relist') && '--relist',
+    ...(workers > 1 ? ['--workers', String(workers)] : []),
+    '--output',
+    'ndjson',
+  ])
 
 export const verifyBackupInCluster = async (invocation: Invocation): Promise<ExitName> => {
   const { args, terminal } = invocation

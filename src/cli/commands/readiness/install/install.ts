@@ -1,6 +1,7 @@
 // kdr readiness install: prints what keeps a cluster ready, and changes nothing itself. For Kubernetes, everything at once for
 // kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their own.
 import process from 'node:process'
+import { compact } from '../../../../collections.ts'
 import { loadConfig } from '../../../../config/load.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { INSTALL_PARTS, METRICS_SOURCES } from '../../../flags.ts'
@@ -150,7 +151,7 @@ const printSchedule = async (invocation: Invocation, chosen: ChosenCluster, sche
     return
   }
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
-  const clusters = [chosen.name, ...(lab === null ? [] : [lab.name])]
+  const clusters = compact([chosen.name, lab !== null && lab.name])
   const usesAws = where.startsWith('s3://') || chosen.settings.sasl?.mechanism === 'aws-msk-iam'
   await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }))
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)

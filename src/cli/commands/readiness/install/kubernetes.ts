@@ -1,6 +1,7 @@
 // The scheduled jobs as Kubernetes CronJobs, with all that they need: configuration, permissions, and a volume for
 // backups in a folder. Drills are only scheduled for a cluster that may be lost: a lab of kdr, or a namespace that is
 // marked disposable.
+import { compact } from '../../../../collections.ts'
 import type { ClusterSettings } from '../../../../config/load.ts'
 import { KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
@@ -78,12 +79,12 @@ export const buildCronJobManifests = (
     metadata: { name: folder?.claim, namespace, labels: INSTALL_LABELS },
     spec: { accessModes: [jobs.some(({ workers }) => workers !== null) ? 'ReadWriteMany' : 'ReadWriteOnce'], resources: { requests: { storage: '100Gi' } } },
   }
-  return [
+  return compact([
     ...rbac,
     buildInstallConfigMap(account, namespace, { 'config.yaml': configText }),
-    ...(folder?.create === true ? [claim] : []),
+    folder?.create === true && claim,
     ...jobs.map((job) => buildCronJob(job, setting)),
-  ]
+  ])
 }
 
 export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] => {

@@ -4,6 +4,12 @@
 export const compact = <T>(items: readonly (T | undefined | null | false)[]): T[] =>
   items.filter((item): item is T => item !== undefined && item !== null && item !== false)
 
+/** Each item once, in the order of their first appearance. */
+export const unique = <T>(items: Iterable<T>): T[] => [...new Set(items)]
+
+export const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
 type WithoutUndefined<T> = { [Key in keyof T as undefined extends T[Key] ? never : Key]: T[Key] } & {
   [Key in keyof T as undefined extends T[Key] ? Key : never]?: Exclude<T[Key], undefined>
 }

@@ -7,63 +7,8 @@ import { compact, omitUndefined } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { shellQuote } from '../model/escaping.ts'
+import { decodeJavaProperties, parseJavaProperties } from '../model/java-properties.ts'
 import type { ClusterSettings } from './load.ts'
-
-// Reads a Java properties file by the rules of java.util.Properties, and in the encodings in which people save one.
-
-/** Java itself reads ISO-8859-1; Kafka's tools get UTF-8 as often. Text with a wrong byte for UTF-8 is ISO-8859-1. */
-export const decodeJavaProperties = (bytes: Uint8Array): string => {
-  const encoding = bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : 'utf-8'
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
-  } catch {
-    return Buffer.from(bytes)
-      .toString('latin1')
-      .replace(/^\xef\xbb\xbf/, '')
-  }
-}
-
-/** Blanks of Java's format: `\s` has more, such as the no-break space, which may belong to a value. */
-const BLANK_CLASS = '[ \\t\\f]'
-const LEADING_BLANKS_PATTERN = new RegExp(`^${BLANK_CLASS}+`)
-const COMMENT_PATTERN = /^[#!]/
-/** The key ends at the first separator without a backslash: `=`, `:` or a blank. */
-const KEY_VALUE_PATTERN = new RegExp(`^((?:\\\\[\\s\\S]|[^\\\\=: \\t\\f])*)${BLANK_CLASS}*[=:]?${BLANK_CLASS}*([\\s\\S]*)$`)
-
-const PROPERTY_ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' }
-
-/** Throws RangeError for `\u` without four hexadecimal digits. */
-const unescapeProperty = (text: string): string =>
-  text.replace(/\\(?:u([0-9A-Fa-f]{4})|([\s\S]))|\\$/g, (_, code: string | undefined, character: string | undefined) => {
-    if (code !== undefined) return String.fromCharCode(Number.parseInt(code, 16))
-    if (character === 'u') throw new RangeError('\\u without four hexadecimal digits')
-    return character === undefined ? '' : (PROPERTY_ESCAPES[character] ?? character)
-  })
-
-/** A line that ends with an odd number of backslashes goes on in the next one. */
-const isContinued = (line: string): boolean => (/\\*$/.exec(line)?.[0].length ?? 0) % 2 === 1
-
-const joinContinuedLines = (text: string): readonly string[] => {
-  const lines: string[] = []
-  let open = ''
-  for (const natural of text.split(/\r\n?|\n/)) {
-    const line = natural.replace(LEADING_BLANKS_PATTERN, '')
-    if (open === '' && (line === '' || COMMENT_PATTERN.test(line))) continue
-    const whole = open + line
-    open = isContinued(line) ? whole.slice(0, -1) : ''
-    if (!isContinued(line)) lines.push(whole)
-  }
-  return open === '' ? lines : [...lines, open]
-}
-
-/** The last value of a key counts. Throws RangeError, as Java does. */
-export const parseJavaProperties = (text: string): ReadonlyMap<string, string> =>
-  new Map(
-    joinContinuedLines(text).map((line): [string, string] => {
-      const [, key = '', value = ''] = KEY_VALUE_PATTERN.exec(line) ?? []
-      return [unescapeProperty(key), unescapeProperty(value)]
-    }),
-  )
 
 interface ClientPropertiesReader {
   readonly path: string

@@ -1,5 +1,6 @@
 // Targets and options on their way into the journal and back: JSON with bigints, so that offsets and zxids survive a
 // crash, detection of missing fields, and redacted options on resume.
+import { isPlainObject } from '../collections.ts'
 import { toCanonicalJson } from '../model/checksum.ts'
 import { REDACTED } from './redact.ts'
 
@@ -32,9 +33,6 @@ export const mapStrings = (value: unknown, change: (text: string) => string, exc
 }
 
 const NO_FIELDS: ReadonlySet<string> = new Set()
-
-export const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** `journalled` with missing fields taken from `defaults`, at any depth: options that an older kdr did not have. */
 export const fillMissingOptions = (journalled: unknown, defaults: unknown): unknown => {

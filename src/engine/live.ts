@@ -2,6 +2,7 @@
 // action of a run goes through this file.
 import { errorMessage } from '../errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
+import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
 import type { RunContext } from './context.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
@@ -19,7 +20,7 @@ import {
 } from './outcome.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
 import { callWithJournalledTarget, findSettledStep, restoreDecision, retakeUnusableDecisions } from './step-migration.ts'
-import { computeExtraTimeout, computeStepTimeout, raceAbort, type StallTimeout, startStallTimeout } from './timeouts.ts'
+import { computeExtraTimeout, computeStepTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
 
 export const createLiveInterpreter = (context: RunContext): StepInterpreter => {

@@ -3,6 +3,7 @@
 // here can act.
 import { EXIT_CODES } from '../errors.ts'
 import type { Survey } from '../model/survey.ts'
+import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
 import { buildGate, computeStepEffect, describeRefusal, formatRefusalHint, runGuards } from './approval.ts'
@@ -12,7 +13,6 @@ import type { RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
 import { type RunHalt, StepFailure, toRunHalt } from './outcome.ts'
 import { isWriteStep, type Step, type StepInterpreter, toRpoTargets, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
-import { raceAbort } from './timeouts.ts'
 import { createProgressReporter } from './wait.ts'
 
 interface RehearsalState {

@@ -6,6 +6,7 @@ import { EXIT_CODES, errorMessage, KdrError } from '../errors.ts'
 import { splitChecksum, withChecksum } from '../model/checksum.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
+import { raceAbort } from '../ports/async.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration, formatInstant, type Millis } from '../units.ts'
 import { approvalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
@@ -21,7 +22,6 @@ import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, toRpoTargets, walkRunbook } from './step.ts'
 import { listStepIds, noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
-import { raceAbort } from './timeouts.ts'
 
 // Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run does not repeat marks
 // that were already reported.

@@ -1,8 +1,9 @@
 // A run that another version of kdr began continues by step ids: new steps run, removed ones are skipped, and kdr takes a decision again
 // if the current steps cannot read it.
+import { isPlainObject } from '../collections.ts'
 import { shellQuote } from '../model/escaping.ts'
 import type { RunContext } from './context.ts'
-import { isPlainObject, MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
+import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
 import { RunHalt } from './outcome.ts'
 import type { PastStep } from './run-state.ts'
 import { isHarmlessEffect, isWriteStep, type RunbookPart, type Step } from './step.ts'

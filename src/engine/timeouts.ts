@@ -104,18 +104,3 @@ export const computeExtraTimeout = ({ deps: { timeout = 0 }, notes: { last } }: 
 
 export const computeStepTimeout = (context: RunContext, { budget }: Step): Millis =>
   budget.deadline + (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)
-
-// Deadlines belong to the engine: it continues when the time is over, even if a port does not answer.
-
-/** The result of the work, or the signal's reason as soon as it is aborted. The work itself is not undone. */
-export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> =>
-  new Promise((resolve, reject) => {
-    if (signal.aborted) {
-      work.catch(() => {})
-      reject(signal.reason)
-      return
-    }
-    const onAbort = () => reject(signal.reason)
-    signal.addEventListener('abort', onAbort, { once: true })
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
-  })

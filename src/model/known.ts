@@ -23,6 +23,12 @@ export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Kno
 /** The value, or `fallback` if it could not be read. Use this only where a missing value leads to the safe side. */
 export const valueOr = <T, U>(observed: Known<T>, fallback: U): T | U => (observed.known ? observed.value : fallback)
 
+/** True only if the value is known and equal to this one. */
+export const isKnownAs = <T>(observed: Known<T>, value: T): boolean => observed.known && observed.value === value
+
+/** The values that could be read. */
+export const listKnownValues = <T>(all: readonly Known<T>[]): T[] => all.flatMap((observed) => (observed.known ? [observed.value] : []))
+
 /** True only if the value is known and true. */
 export const isKnownTrue = (observed: Known<boolean>): boolean => observed.known && observed.value
 

@@ -1,7 +1,7 @@
 // The nodes that a platform runs (brokers, controllers, ZooKeeper servers and services): the state that only the
 // platform knows, their configuration, and their place in a StatefulSet.
 import type { Instant, Millis } from '../units.ts'
-import { type Known, known, unknown } from './known.ts'
+import { type Known, known, unknown, valueOr } from './known.ts'
 
 export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
 
@@ -157,6 +157,10 @@ export interface ClusterNode {
   readonly owner: Known<ManagingTool | null>
   readonly signals: Known<readonly LogSignal[]>
 }
+
+/** Empty also if the nodes could not be read. */
+export const filterNodesByRole = (nodes: Known<readonly ClusterNode[]>, role: NodeRole): readonly ClusterNode[] =>
+  valueOr(nodes, []).filter(({ roles }) => roles.includes(role))
 
 /** The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can read it. */
 export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boolean =>

@@ -3,8 +3,8 @@
 import type { Instant, Millis } from '../units.ts'
 import type { AccessAndGroups, ClusterContents, GroupProgress } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
-import { type Known, type ValueSource, valueOr } from './known.ts'
-import { type ClusterNode, isScaleDownLeftover, type TargetIdentity } from './node.ts'
+import { type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
+import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { OngoingReassignment, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
@@ -196,11 +196,12 @@ export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
   'registry',
 ]
 
-export const findBrokerById = (survey: Survey, id: number): SurveyedBroker | undefined =>
-  survey.brokers.known ? survey.brokers.value.find((broker) => broker.id === id) : undefined
+/** Empty also if the brokers could not be read. */
+export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] => valueOr(brokers, []).map(({ id }) => id)
 
-export const findNodeByName = (survey: Survey, name: string): ClusterNode | undefined =>
-  survey.members.known ? survey.members.value.find((node) => node.name === name) : undefined
+export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined => valueOr(brokers, []).find((broker) => broker.id === id)
+
+export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined => valueOr(members, []).find((node) => node.name === name)
 
 /** The node that runs broker `id`, as observed. */
 export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {
@@ -210,9 +211,8 @@ export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefi
 
 /** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
 export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): readonly string[] => {
-  const matched = new Set(valueOr(brokers, []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
-  const all = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('broker')) : []
-  return all.filter((node) => !matched.has(node.name) && !isScaleDownLeftover(node)).map(({ name }) => name)
+  const matched = new Set(listKnownValues(valueOr(brokers, []).map(({ member }) => member)))
+  return filterNodesByRole(nodes, 'broker').flatMap((node) => (matched.has(node.name) || isScaleDownLeftover(node) ? [] : [node.name]))
 }
 
 /** Part of every later survey of the run. */

@@ -1,6 +1,6 @@
 // Drafts the lessons-learned page from the journal of a run. Pure. A damaged or unfinished journal gives a page that
 // says what is missing.
-import { compact } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { getGuardName } from '../model/guards.ts'
@@ -27,8 +27,6 @@ import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, l
 // more, so the page has blanks for their own.
 
 type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
-
-const unique = (texts: readonly string[]): readonly string[] => [...new Set(texts)]
 
 /** What was already wrong, as the run noted it before it changed anything; null: nothing. */
 const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {

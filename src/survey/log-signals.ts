@@ -3,7 +3,8 @@
 import { type Known, known, mapKnown, valueOr } from '../model/known.ts'
 import type { ClusterNode, LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
-import { mapConcurrently, readKnown, type SurveyContext } from './requests.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import { readKnown, type SurveyContext } from './requests.ts'
 
 type LogSignalKind = LogSignal['kind']
 

@@ -5,10 +5,11 @@ import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/know
 import { type ClusterNode, findCommonSetting } from '../model/node.ts'
 import { formatPartition, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
+import { mapConcurrently } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, PartialMetadata } from '../ports/kafka.ts'
 import type { ZNode, ZooKeeperReader } from '../ports/services.ts'
 import { type Millis, minutes } from '../units.ts'
-import { mapConcurrently, type RequestScope, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
+import { type RequestScope, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
 // Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every broker is healthy.

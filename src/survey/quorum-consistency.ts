@@ -4,10 +4,11 @@ import { isKnownTrue, type Known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
+import { mapConcurrently } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
 import { plural, seconds } from '../units.ts'
-import { mapConcurrently, readKnown, type SurveyContext } from './requests.ts'
+import { readKnown, type SurveyContext } from './requests.ts'
 
 /** After an election, a broker asks for the new leader when its fetch times out (controller.quorum.fetch.timeout.ms is 2 s). */
 const FOLLOW_TIMEOUT_MS = seconds(3)

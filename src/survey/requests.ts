@@ -5,6 +5,7 @@ import { setMaxListeners } from 'node:events'
 import { errorMessage, KdrError } from '../errors.ts'
 import { type Known, known, unknown, type ValueSource } from '../model/known.ts'
 import { NOT_ASKED_REASON, type Survey, type SurveyAspect } from '../model/survey.ts'
+import { raceAbort } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { getPendingReason } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -23,19 +24,6 @@ export interface RequestScope {
   readonly clock: Clock
   /** The signal of the whole survey, which ends when this is aborted. */
   readonly surveySignal: AbortSignal
-}
-
-/** `late` rejects when the signal is aborted, unless the listener was removed before. */
-const rejectOnAbort = (signal: AbortSignal) => {
-  let removeListener = () => {}
-  const late = new Promise<never>((_, reject) => {
-    const onAbort = () => reject(signal.reason)
-    removeListener = () => signal.removeEventListener('abort', onAbort)
-    if (signal.aborted) onAbort()
-    else signal.addEventListener('abort', onAbort, { once: true })
-  })
-  late.catch(() => undefined)
-  return { late, forget: removeListener }
 }
 
 interface RequestTimeout {
@@ -90,9 +78,8 @@ export const readKnown = async <T>(
   scope.surveySignal.throwIfAborted()
   const limit = extend === null ? startFixedTimeout(scope, Math.max(1, timeout)) : startExtendableTimeout(scope, Math.max(1, timeout), extend)
   const { signal } = limit
-  const { late, forget: removeListener } = rejectOnAbort(signal)
   try {
-    return known(await Promise.race([read(signal), late]), by)
+    return known(await raceAbort(read(signal), signal), by)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
     if (signal.aborted) {
@@ -102,7 +89,6 @@ export const readKnown = async <T>(
     return unknown(errorMessage(error), by, error instanceof KdrError ? error.hint : undefined)
   } finally {
     limit.end()
-    removeListener()
   }
 }
 
@@ -114,31 +100,14 @@ export const readOrThrow = async <T>(
   extend: () => Promise<Millis>,
 ): Promise<T> => {
   const limit = startExtendableTimeout(scope, timeout, extend)
-  const { late, forget: removeListener } = rejectOnAbort(limit.signal)
   try {
-    return await Promise.race([read(limit.signal), late])
+    return await raceAbort(read(limit.signal), limit.signal)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
     throw limit.signal.aborted ? new DOMException(describeTimeout(limit), 'TimeoutError') : error
   } finally {
     limit.end()
-    removeListener()
   }
-}
-
-/** A survey must not open a thousand requests at once. */
-export const mapConcurrently = async <T, U>(items: readonly T[], concurrency: number, work: (item: T) => Promise<U>): Promise<readonly U[]> => {
-  const results = new Array<U>(items.length)
-  let next = 0
-  const worker = async (): Promise<void> => {
-    while (next < items.length) {
-      const at = next
-      next += 1
-      results[at] = await work(items[at] as T)
-    }
-  }
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker))
-  return results
 }
 
 export interface SurveySettings {

@@ -4,11 +4,12 @@ import { compact } from '../collections.ts'
 import { type Known, valueOr } from '../model/known.ts'
 import { formatPartition } from '../model/partitions.ts'
 import { isLogRecreated, iterateSavedPartitions, type SavedGroup, type SavedPartition, type SavedSurvey, type SavedTopic } from '../model/saved-survey.ts'
+import { mapConcurrently } from '../ports/async.ts'
 import type { EpochEndResult, KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Instant, type Millis, minutes, plural, seconds } from '../units.ts'
-import { createTimeBudget, mapConcurrently, readKnown, readOrThrow, type SurveyTimeBudget } from './requests.ts'
+import { createTimeBudget, readKnown, readOrThrow, type SurveyTimeBudget } from './requests.ts'
 
 const CLEANUP_POLICY_KEY = 'cleanup.policy'
 /** Coordinators create this topic for the first transaction. */

@@ -20,11 +20,12 @@ import {
   toSchemaIdentity,
   toSchemaKey,
 } from '../model/schema-registry.ts'
+import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaReader, KafkaRecord, TopicPartition } from '../ports/kafka.ts'
 import type { SchemaRegistryReader } from '../ports/services.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, minutes } from '../units.ts'
-import { mapConcurrently, type RegistrySurveySettings, type RequestScope, readKnown } from './requests.ts'
+import { type RegistrySurveySettings, type RequestScope, readKnown } from './requests.ts'
 
 // All schemas of a registry, read version by version from an instance, and record by record from `_schemas`. Both must match. If one lacks a
 // schema, this shows where it was lost.

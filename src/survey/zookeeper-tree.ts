@@ -5,8 +5,8 @@ import { formatHostPort } from '../model/connection.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import { CLUSTER_ID_ZNODE, type KafkaChroot, parseClusterIdZnode, parseZooKeeperConnect } from '../model/zookeeper-data.ts'
+import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
-import { mapConcurrently } from './requests.ts'
 
 export type FourLetterReplies = ReadonlyMap<string, Known<string>>
 

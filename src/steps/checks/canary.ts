@@ -8,9 +8,9 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { type HealthThresholds, joinTruncated } from '../../judgement/findings.ts'
 import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { mapConcurrently } from '../../survey/requests.ts'
 import { formatDuration, hours, type Millis, minutes, seconds } from '../../units.ts'
 
 export interface CanaryTarget {

@@ -2,7 +2,6 @@
 // is measured against the baselines that are taken from them. A resumed run lists again: the operator may have repaired a disk.
 import { compact } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
-import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
 import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -32,10 +31,10 @@ import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { mapConcurrently } from '../../survey/requests.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 
 /** A disk that hangs delays a recovery by this long, and by some more for each partition of the cluster. */

@@ -1,16 +1,15 @@
 // Checks how recent the surviving node's metadata is. While the quorum is lost, kdr records the leader epochs that the brokers
 // know. As soon as a quorum serves the metadata, kdr compares them.
 import { type Decision, decide } from '../../engine/step.ts'
-import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getHighestLeaderEpochs, listRaisedEpochs, listStaleEpochs } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parsePartitionState } from '../../survey/partitions.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { mapConcurrently } from '../../survey/requests.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 
 interface RecordedEpochs {

@@ -1,11 +1,11 @@
 // Saves evidence of a broken quorum before any start: the logs of its nodes, their answers, and for an empty majority the data of the
 // surviving node, which may be the only copy of the cluster's metadata.
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
-import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
 import { valueOr } from '../../model/known.ts'
 import { findNodeByName } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'

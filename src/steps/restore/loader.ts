@@ -12,9 +12,9 @@ import { splitIntoShards } from '../../backup/shards/balance.ts'
 import { KdrError } from '../../errors.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { WritePorts, WriteWorld } from '../../ports/world.ts'
-import { mapConcurrently } from '../../survey/requests.ts'
 import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
 import {
   computeCompareConcurrency,

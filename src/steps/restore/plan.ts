@@ -23,8 +23,8 @@ import type { ClusterContents, OffsetExtent } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { mapConcurrently } from '../../survey/requests.ts'
 import { formatBytes, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
 import {
   type ChosenBackup,

@@ -2,10 +2,10 @@
 // offsets in the cluster, and finds stalled shards. A pod checks that its coordinator is still alive.
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
-import { raceAbort } from '../../engine/timeouts.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'

@@ -217,14 +217,46 @@ export interface Runbook<Options> {
   readonly steps: (options: Options) => readonly RunbookPart[]
 }
 
-/** The only place that removes the type of a step's target. */
-const eraseTargetType = <T>(definition: ReadStep<T> | WriteStep<T>): Step => ({ ...definition, kind: 'step' }) as unknown as Step
+/** A preview without changes or commands may leave them out. One that has neither may be only its sentence. */
+type PreviewSpec<T> = (target: T, commands: PlatformCommands) => string | (Pick<StepPreview, 'sentence'> & Partial<StepPreview>)
+
+/** A write step as it is written. Its effect, its guards and its expected survey have no default. */
+export type WriteStepSpec<T> = Omit<WriteStep<T>, 'aspects' | 'preview' | 'act'> & {
+  readonly aspects?: readonly SurveyAspect[]
+  readonly preview: PreviewSpec<T>
+  readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined> | Promise<void>
+}
+
+/** A read step as it is written. By default it needs no aspects, and expects the same survey. */
+export type ReadStepSpec<T> = Omit<StepDefinition<T>, 'aspects' | 'expect' | 'preview' | 'done' | 'onDecided' | 'resetDecision'> &
+  Partial<Pick<StepDefinition<T>, 'aspects' | 'expect'>> &
+  (
+    | { readonly preview: PreviewSpec<T>; readonly done: StepDefinition<T>['done']; readonly summary?: never }
+    /** The step is done once it is resolved. `summary` is its result, and the default of its preview. */
+    | { readonly preview?: PreviewSpec<T>; readonly done?: never; readonly summary: (target: T) => string }
+  )
+
+const completePreview = (preview: ReturnType<PreviewSpec<never>>): StepPreview => {
+  const { sentence, changes = [], commands = [] } = typeof preview === 'string' ? { sentence: preview } : preview
+  return { sentence, changes, commands }
+}
+
+/** Removes the type of the step's target. */
+const toStep = <T, Spec>(spec: Spec, preview: PreviewSpec<T>): Step =>
+  ({ aspects: [], ...spec, preview: (target: T, commands: PlatformCommands) => completePreview(preview(target, commands)), kind: 'step' }) as unknown as Step
+
+const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
+  const step = { expect: (now: Survey) => now, ...spec, effect: 'read' }
+  if (spec.summary === undefined) return toStep(step, spec.preview)
+  const { summary, preview = summary } = spec
+  return toStep({ ...step, done: (_: Survey, target: T): StepProgress => ({ state: 'done', detail: summary(target) }) }, preview)
+}
 
 /** A step that proves a recovery must say what it has examined. */
 type ProofRequirement<T> = { readonly proves?: 'stability' } | ({ readonly proves: 'recovery' } & Required<Pick<StepDefinition<T>, 'examined'>>)
 
-export const inspect = <T>(definition: ReadStep<T> & ProofRequirement<T>): Step => eraseTargetType<T>(definition)
-export const act = <T>(definition: WriteStep<T> & NoOptionalFields<T>): Step => eraseTargetType<T>(definition)
+export const inspect = <T>(spec: ReadStepSpec<T> & ProofRequirement<T>): Step => toReadStep<T>(spec)
+export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => toStep(spec, spec.preview)
 
 /** A step read a decision that was not taken. This happens only in a dry run after a refusal. */
 export class UndecidedError extends Error {
@@ -237,20 +269,20 @@ export class UndecidedError extends Error {
  * A read step whose target later steps read through `value`. If another version of kdr began the run, its journalled decision is restored. If a field is
  * missing, the decision is taken again. A field that keeps its name but changes its meaning needs a new step id.
  */
-export const decide = <T>(definition: Omit<ReadStep<T>, 'onDecided' | 'resetDecision'> & NoOptionalFields<T>): Decision<T> => {
+export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): Decision<T> => {
   let taken: { readonly value: T } | null = null
   return {
-    step: eraseTargetType<T>({
-      ...definition,
-      onDecided: (value: T) => {
-        taken = { value }
+    step: {
+      ...toReadStep<T>(spec),
+      onDecided: (value) => {
+        taken = { value: value as T }
       },
       resetDecision: () => {
         taken = null
       },
-    }),
+    },
     value: () => {
-      if (taken === null) throw new UndecidedError(definition.id)
+      if (taken === null) throw new UndecidedError(spec.id)
       return taken.value
     },
     valueOrNull: () => taken?.value ?? null,

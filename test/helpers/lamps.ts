@@ -82,7 +82,6 @@ export const verifyLight = (lamp: string): Step =>
     id: 'verify',
     title: 'Verify the light',
     why: 'Light is the point',
-    effect: 'read',
     aspects: ['groups'],
     proves: 'recovery',
     examined: (now) => toEvidence(now.groups.known ? now.groups.value.length : 0, 'lamp'),

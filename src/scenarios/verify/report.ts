@@ -186,8 +186,6 @@ export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { titl
     id: getVerifyStepId(part),
     title,
     why,
-    effect: 'read',
-    aspects: [],
     budget,
     resolve: async (world) => {
       const { now, checks, notChecked, ways, inventory = null, groups = [], load = null } = await judge(world)
@@ -203,7 +201,6 @@ export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { titl
         },
       }
     },
-    preview: () => ({ sentence: title.toLowerCase(), changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { checks }) => ({ state: 'done', detail: summarizeChecks(checks) }),
+    preview: () => title.toLowerCase(),
+    summary: ({ checks }) => summarizeChecks(checks),
   })

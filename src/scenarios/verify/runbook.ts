@@ -79,10 +79,8 @@ const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
     id: 'demand-health',
     title: 'Check that nothing has failed and nothing is unknown',
     why: 'A check that kdr could not do counts as unknown, never as passed.',
-    effect: 'read',
     proves: 'recovery',
     examined: () => toEvidence(checks().filter(({ result }) => result === 'PASS').length, 'check'),
-    aspects: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       const all = checks()
@@ -90,7 +88,6 @@ const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
       if (grade === 'FAIL') throw new KdrError(describeChecksWithGrade(all, grade), { code: 'not-healthy', hint: DIAGNOSE_HINT })
       return grade === 'UNKNOWN' ? { unknown: describeChecksWithGrade(all, grade), hint: DIAGNOSE_HINT } : { target: { checks: all.length } }
     },
-    preview: () => ({ sentence: 'check the results', changes: [], commands: [] }),
-    expect: (now) => now,
-    done: () => ({ state: 'done', detail: summarizeChecks(checks()) }),
+    preview: () => 'check the results',
+    summary: () => summarizeChecks(checks()),
   })

@@ -29,16 +29,10 @@ export const captureBrokerEvidence = ({ from }: { readonly from: Decision<Failed
     id: 'capture-evidence',
     title: 'Capture evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => ({ target: await saveNodeEvidence(world, [from.value().member]) }),
-    preview: (_, commands) => ({ sentence: 'save logs and metadata in the folder of the run', changes: [], commands: [commands.logs(from.value().member)] }),
-    expect: (now) => now,
-    done: (_, { files, missing }) => ({
-      state: 'done',
-      detail: `kept ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
-    }),
+    preview: (_, commands) => ({ sentence: 'save logs and metadata in the folder of the run', commands: [commands.logs(from.value().member)] }),
+    summary: ({ files, missing }) => `kept ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
 /** Saves the survey and the logs of these nodes, of this incarnation and the one before it. */
@@ -117,7 +111,6 @@ export const classifyBrokerFailure = ({ from }: { readonly from: Decision<Failed
     id: 'classify-failure',
     title: 'Classify the failure',
     why: 'A restart does not repair a full disk, a wrong identity or a lost machine. It makes log recovery longer.',
-    effect: 'read',
     aspects: ['signals'],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
@@ -126,9 +119,8 @@ export const classifyBrokerFailure = ({ from }: { readonly from: Decision<Failed
       // A restart brings the broker back; the message also says how to prevent the failure.
       return { target: { kind, because: instead === null ? because : `${because}; ${instead}` } }
     },
-    preview: ({ kind }, commands) => ({ sentence: `the failure looks like: ${kind}`, changes: [], commands: [commands.logs(from.value().member)] }),
-    expect: (now) => now,
-    done: (_, { kind, because }) => ({ state: 'done', detail: `${kind}: ${because}` }),
+    preview: ({ kind }, commands) => ({ sentence: `the failure looks like: ${kind}`, commands: [commands.logs(from.value().member)] }),
+    summary: ({ kind, because }) => `${kind}: ${because}`,
   })
 
 // For an outage of several brokers: a snapshot of leaders, last known ISRs, log end offsets, disks, and other programs that manage them.
@@ -188,18 +180,12 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
     id: 'take-snapshot',
     title: 'Record current leaders, ISRs, log end offsets and disks',
     why: 'kdr measures losses against this record. A start overwrites logs, and an election overwrites ISRs.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: minutes(2) },
     resolve: async (world) => ({ target: await captureSnapshot(world, outage.value()) }),
     preview: (_, commands) => ({
       sentence: 'save the state of the cluster in the folder of the run',
-      changes: [],
       commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],
     }),
-    expect: (now) => now,
-    done: (_, { files, ends, warnings }) => ({
-      state: 'done',
-      detail: [`saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`, ...warnings].join('; '),
-    }),
+    summary: ({ files, ends, warnings }) =>
+      [`saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`, ...warnings].join('; '),
   })

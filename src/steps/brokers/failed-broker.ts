@@ -137,8 +137,6 @@ export const identifyFailedBroker = (options: FailedBrokerCriteria): FailedBroke
     id: 'check-status',
     title: 'Check cluster status',
     why: 'kdr asks the platform and the cluster which broker is down. Restarting the wrong broker would take down a second one.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
       const found = await retryWhileUnknown(world, (now) => {
@@ -149,14 +147,9 @@ export const identifyFailedBroker = (options: FailedBrokerCriteria): FailedBroke
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `the node of broker ${broker} is ${member}`,
-      changes: [],
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--under-replicated-partitions'])],
     }),
-    expect: (now) => now,
-    done: (_, { because, healthy }) => ({
-      state: 'done',
-      detail: `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
-    }),
+    summary: ({ because, healthy }) => `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
   })
   return { ...decision, before: () => before }
 }

@@ -152,7 +152,6 @@ export const inspectBrokerDisks = (single?: BrokerStepInputs): Step => {
     preview: ({ members }) => ({
       sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
       changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
-      commands: [],
     }),
     // A disk that cannot be read does not stop the other inspections: the guard refuses the start of its broker later.
     act: async (world, { members, replicas }, signal) => {
@@ -168,7 +167,6 @@ export const inspectBrokerDisks = (single?: BrokerStepInputs): Step => {
       if (replicas) await inspectAll(members, true, (name) => left.push(name))
       await inspectAll(left, false, (name, error) => failures.set(name, errorMessage(error)))
       if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
-      return undefined
     },
     expect: (now, { members }) => projectDisksInspected(now, members),
     done: (now, { members }) => {

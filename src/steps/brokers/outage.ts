@@ -156,8 +156,6 @@ export const identifyOutage = ({ gone }: BrokerOutageOptions): OutageDecision =>
     id: 'check-outage',
     title: 'Check which brokers are down and which survive',
     why: 'Surviving brokers may hold the last replicas in sync. They stay up.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(2) },
     resolve: (world) => {
       const judge = (now: Survey) => {
@@ -168,11 +166,9 @@ export const identifyOutage = ({ gone }: BrokerOutageOptions): OutageDecision =>
     },
     preview: (outage, commands) => ({
       sentence: describeOutage(outage),
-      changes: [],
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
     }),
-    expect: (now) => now,
-    done: (_, outage) => ({ state: 'done', detail: describeOutage(outage) }),
+    summary: (outage) => describeOutage(outage),
     // Journals of older runs have no `unrun`.
     migrate: (journalled) => ({ unrun: [], ...journalled }),
   })

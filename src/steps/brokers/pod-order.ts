@@ -88,8 +88,6 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
     id: 'check-order',
     title: 'Check whether a stuck pod with a lower ordinal blocks the others',
     why: 'With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every lower one is ready. A broken pod blocks the rest.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
       const { dead, gone } = outage.value()
@@ -102,13 +100,8 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
           ? 'no pod waits for a lower ordinal'
           : `lower ordinals block ${joinTruncated(blocked.flatMap(({ members }) => members.map(({ member }) => member)))}`,
       changes: blocked.flatMap(({ because }) => because),
-      commands: [],
     }),
-    expect: (now) => now,
-    done: (_, { blocked }) => ({
-      state: 'done',
-      detail: blocked.length === 0 ? 'no pod waits for a lower ordinal' : blocked.flatMap(({ because }) => because).join('; '),
-    }),
+    summary: ({ blocked }) => (blocked.length === 0 ? 'no pod waits for a lower ordinal' : blocked.flatMap(({ because }) => because).join('; ')),
   })
 
 interface RecreateSetsTarget {
@@ -196,7 +189,6 @@ const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDis
           (manifest) => world.saveEvidence(`${id}-${name}.json`, manifest),
           signal,
         )
-      return undefined
     },
     expect: (now, { sets }) => sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
     done: (now, { sets, members }) => {

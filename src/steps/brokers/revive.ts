@@ -25,8 +25,6 @@ export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-start
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
     why: 'Only a live broker of the last known ISR may lead. The broker that most partitions wait for starts first, brokers on empty disks last.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await world.survey()
@@ -41,9 +39,7 @@ export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-start
     preview: ({ order, held }) => ({
       sentence: order.length === 0 ? 'start no broker' : `start ${order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
       changes: [...order.map((each, at) => `${at + 1}. ${describeStart(each)}`), ...held.map((each) => `not now: ${describeStart(each)}`)],
-      commands: [],
     }),
-    expect: (now) => now,
     done: (_, { order, held }) => {
       const text = [...order.map((each, at) => `${at + 1}. ${describeStart(each)}`), ...held.map((each) => `not now: ${describeStart(each)}`)]
       return { state: 'done', detail: text.join('; ') || 'no broker is left to start' }
@@ -125,7 +121,6 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
     id: 'demand-rest',
     title: 'Check that every broker is back',
     why: 'This step names brokers that need a repair before they can start. The others already serve.',
-    effect: 'read',
     aspects: ['members', 'brokers'],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {
@@ -139,7 +134,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
         hint: `repair it and resume the run; if it will never come back, start a new run with --gone ${left.map(({ broker }) => broker).join(',')}`,
       }
     },
-    preview: ({ brokers }) => ({ sentence: `repair first: ${brokers.join('; ')}`, changes: [], commands: [] }),
+    preview: ({ brokers }) => `repair first: ${brokers.join('; ')}`,
     expect: (now) => listMissingBrokers(now, outage.value(), plan.value()).reduce((after, { broker }) => projectBrokerBack(after, broker), now),
     done: (now) => {
       const left = listMissingBrokers(now, outage.value(), plan.value())

@@ -77,7 +77,6 @@ export const waitForBrokerRejoin = ({ from, continueOnFailure }: { readonly from
     id: 'await-rejoin',
     title: 'Wait until the broker has rejoined',
     why: 'The platform should restart the broker. Wait until it has.',
-    effect: 'read',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
@@ -86,7 +85,6 @@ export const waitForBrokerRejoin = ({ from, continueOnFailure }: { readonly from
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `wait until ${member} runs and broker ${broker} is registered again`,
-      changes: [],
       commands: [commands.list()],
     }),
     expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
@@ -209,7 +207,6 @@ export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), c
       disks.expire([broker])
       if (question !== null) recordConfirmedRepair(from, broker, question)
       await world.change.platform.start({ name: member, uid }, signal)
-      return undefined
     },
     expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
     done: (now) =>
@@ -249,10 +246,7 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       changes: [`broker ${broker} registers again and catches up`],
       commands: [commands.reconnect(member)],
     }),
-    act: async (world, { member, uid }, signal) => {
-      await world.change.platform.reconnect({ name: member, uid }, signal)
-      return undefined
-    },
+    act: (world, { member, uid }, signal) => world.change.platform.reconnect({ name: member, uid }, signal),
     expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
     done: (now, { member: name }) => {
       const member = findNodeByName(now, name)

@@ -78,10 +78,7 @@ export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(),
       ]),
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
-    act: async (world, { member, uid }, signal) => {
-      await world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal)
-      return undefined
-    },
+    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal),
     expect: (now, { broker, member, revives }) =>
       projectBroker(projectNode(now, member, { state: known(revives ? 'pending' : 'stopped', 'projected'), uid: known(null, 'projected') }), broker, {
         reachable: known(false, 'projected'),
@@ -111,7 +108,6 @@ export const waitForRegistrationExpiry = ({ from }: BrokerStepInputs): Step =>
     id: 'await-expiry',
     title: 'Wait until the old registration of the broker has expired',
     why: 'A broker that starts while its old registration exists exits with NODEEXISTS.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(18), deadline: minutes(2) },
     resolve: async (world) => {
@@ -126,7 +122,6 @@ export const waitForRegistrationExpiry = ({ from }: BrokerStepInputs): Step =>
     minTimeout: ({ session }) => session,
     preview: ({ broker }, commands) => ({
       sentence: `wait until broker ${broker} is no longer registered`,
-      changes: [],
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now, { broker }) => projectBrokerDown(now, broker),

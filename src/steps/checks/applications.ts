@@ -40,14 +40,13 @@ export const checkApplicationHealth = (
     title: 'Ask every application whether it is healthy',
     why: 'The recovery is complete only when the applications work again.',
     effect: 'probe',
-    aspects: [],
     guards: [],
     budget: { expected: seconds(10), deadline: minutes(10) },
     resolve: async (world) => {
       const names = listApplications(await world.survey(['applications'])).map(({ name }) => name)
       return names.length === 0 ? { nothing: 'no application is known' } : { target: { names } }
     },
-    preview: ({ names }) => ({ sentence: `ask ${joinTruncated(names, 10)}`, changes: [], commands: [] }),
+    preview: ({ names }) => `ask ${joinTruncated(names, 10)}`,
     act: async (world, { names }, signal) => {
       for (const { name, role } of listApplications(await world.survey(['applications'])).filter((each) => names.includes(each.name))) {
         const problem = await findApplicationProblem(world, name, role, healthUrls, signal)
@@ -55,7 +54,6 @@ export const checkApplicationHealth = (
         else problems.set(name, problem)
       }
       checked = true
-      return undefined
     },
     expect: (now) => now,
     done: (_, { names }) =>
@@ -71,8 +69,6 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
     id: 'demand-applications',
     title: 'Check that every application is back',
     why: 'This step names each application that is not back, with the reason. The others do not wait for it.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       if (problems.size === 0) return { target: { names: listExpectedApplications(found.value()).map(({ name }) => name) } }
@@ -82,9 +78,8 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
         hint: 'repair the named problems, then resume this run: it checks again',
       }
     },
-    preview: () => ({ sentence: 'check that every application is back', changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { names }) => ({ state: 'done', detail: names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back` }),
+    preview: () => 'check that every application is back',
+    summary: ({ names }) => (names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`),
   })
 
 // Sends one event through an application and finds it in Kafka by its id. This proves that events are processed again.
@@ -172,14 +167,12 @@ export const sendTestEvent = (event: TestEventRoute | null, problems: Applicatio
     title: 'Send one test event and find it in its topic',
     why: 'An application can answer although it cannot reach Kafka.',
     effect: 'probe',
-    aspects: [],
     guards: [],
     budget: { expected: seconds(5), deadline: minutes(2) },
     resolve: async (world) => (event === null ? { nothing: 'no test event is configured' } : { target: { ...event, id: `kdr-${world.clock.randomHex(8)}` } }),
     preview: ({ url, topic, id }) => ({
       sentence: `send an event with the id ${id} to ${url}, and look for it in ${topic}`,
       changes: ['one more event in the topic'],
-      commands: [],
     }),
     act: async (world, sent, signal) => {
       const problem = await sendAndFindEvent(world, sent, signal).catch((error: unknown) => {
@@ -189,7 +182,6 @@ export const sendTestEvent = (event: TestEventRoute | null, problems: Applicatio
       if (problem === null) problems.delete(TEST_EVENT_KEY)
       else problems.set(TEST_EVENT_KEY, problem)
       result = problem ?? `${sent.topic} has the event ${sent.id}`
-      return undefined
     },
     expect: (now) => now,
     done: () => (result === null ? { state: 'not-started', detail: 'no event was sent' } : { state: 'done', detail: result }),

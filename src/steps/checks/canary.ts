@@ -250,7 +250,6 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
     title: 'Send canary records through the brokers and read them back',
     why: 'A broker can be registered and in sync, and still not serve clients. Records that come back prove that it does.',
     effect: 'probe',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
     guards: [],
     resolve: async (world) => {
@@ -272,7 +271,6 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
     preview: ({ topic, assignments }) => ({
       sentence: `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, read them back, then delete the topic`,
       changes: ['kdr changes only its own topic, and deletes it at the end'],
-      commands: [],
     }),
     act: async (world, target, signal) => ({ canary: known(await runCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`) }),
     expect: (now) => now,

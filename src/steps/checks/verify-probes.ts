@@ -69,7 +69,6 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
     title: 'Measure how fast the brokers store records',
     why: 'A cluster that works may still be much slower than before.',
     effect: 'probe',
-    aspects: [],
     guards: [],
     budget: { expected: limits.length, deadline: limits.length + minutes(2) },
     resolve: async (world) => {
@@ -86,7 +85,6 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
     preview: ({ topic, assignments }) => ({
       sentence: `create ${topic}, write to it for ${formatDuration(limits.length)}, at most ${formatBytes(limits.bytes)}, then delete it`,
       changes: [`${assignments.length} partitions take records of kdr; other clients share the brokers with them meanwhile`],
-      commands: [],
     }),
     act: async (world, target, signal) => {
       const { probe } = world.change
@@ -104,7 +102,6 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
         // The next canary deletes what is left.
         await probe.deleteTopic(target.topic, signal).catch(() => undefined)
       }
-      return undefined
     },
     expect: (now) => now,
     done: () => (detail === null ? { state: 'not-started', detail: 'no record was sent' } : { state: 'done', detail }),

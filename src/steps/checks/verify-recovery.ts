@@ -71,7 +71,6 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
     id: 'verify-recovery',
     title: 'Verify the recovery',
     why: 'Every broker must be up, and every partition must have a leader and its full ISR. Records must pass through each recovered broker.',
-    effect: 'read',
     proves: 'recovery',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
     budget: { expected: seconds(5), deadline: minutes(5), scalesWithCluster: true },
@@ -81,13 +80,11 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
     },
     preview: ({ brokers }, commands) => ({
       sentence: `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ${brokers.length === 0 ? 'is' : 'are'} healthy`,
-      changes: [],
       commands: [
         commands.kafka('kafka-topics', ['--describe', '--under-replicated-partitions']),
         commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions']),
       ],
     }),
-    expect: (now) => now,
     examined: (now) => toEvidence(checks(now).filter(({ id, result }) => !ADVISORY_CHECKS.has(id) && result === 'PASS').length, 'check'),
     done: (now, { brokers }) => {
       const progress = summarizeVerification(now, brokers, checks(now))
@@ -131,7 +128,6 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
     id: 'check-stability',
     title: `Check that the cluster stays healthy for ${formatDuration(interval)}`,
     why: 'A node that comes back and fails again has not recovered.',
-    effect: 'read',
     proves: 'stability',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'reassigning', ...extraAspects],
     budget: { expected: interval, deadline: interval + minutes(2), scalesWithCluster: true },
@@ -145,8 +141,7 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
         await world.clock.sleep(seconds(1))
       }
     },
-    preview: () => ({ sentence: `watch the cluster for ${formatDuration(interval)}`, changes: [], commands: [] }),
-    expect: (now) => now,
+    preview: () => `watch the cluster for ${formatDuration(interval)}`,
     done: (now, { since, brokers }) => {
       const checks = runChecks(now)
       const wrong = describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id))).join('; ')
@@ -178,11 +173,7 @@ export const recordPriorProblems = ({ through, before, restarted = through }: Pr
     id: 'note-before',
     title: 'Record what was wrong before',
     why: 'Problems that existed before the run do not make the verification fail.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => ({ target: findPreexistingProblems(before() ?? (await world.survey()), through(), restarted()) }),
-    preview: (found) => ({ sentence: describePreexisting(found) ?? 'no other problem', changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, found) => ({ state: 'done', detail: describePreexisting(found) ?? 'no other problem' }),
+    summary: (found) => describePreexisting(found) ?? 'no other problem',
   })

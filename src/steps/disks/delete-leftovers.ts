@@ -66,10 +66,7 @@ export const stopBrokerForCleanup = ({ from, measured }: { readonly from: Decisi
       changes: [`${member} will not run until it is started again`],
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
-    act: async (world, { member }, signal) => {
-      await stopCurrentIncarnation(world, member, signal)
-      return undefined
-    },
+    act: (world, { member }, signal) => stopCurrentIncarnation(world, member, signal),
     expect: (now, { broker, member }) =>
       projectBroker(projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }), broker, {
         reachable: known(false, 'projected'),
@@ -172,12 +169,10 @@ export const deleteBrokerLeftovers = ({ from }: { readonly from: Decision<Failed
         'only files that end in .deleted, and partition folders that end in -delete',
         'no record that a client could read is deleted',
       ]),
-      commands: [],
     }),
     act: async (world, { member }, signal) => {
       const done = await world.change.platform.diskSpace?.clear(member, signal)
       if (done !== undefined) cleared = { words: `${formatBytes(done.bytes)} were deleted`, enough: done.enough }
-      return undefined
     },
     expect: withLeftoversDeleted,
     done: (now, { broker }) => {

@@ -125,7 +125,6 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: GrowVolumeInputs)
     act: async (world, { claims }, signal) => {
       for (const { seen, to } of claims) await world.change.platform.diskSpace?.grow(seen, to, signal)
       grown = true
-      return undefined
     },
     expect: withGrownVolumes,
     done: (now, { broker, claims }) => {
@@ -150,8 +149,6 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
     id: 'plan-largest',
     title: 'Plan which large replicas move to other brokers',
     why: 'A disk that stays nearly full fills up again. Only replicas that other brokers have in sync are moved.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: minutes(1), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', 'throttles'])
@@ -163,18 +160,15 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
       if (moves.length === 0) return { target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(result.use)) } }
       return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, [...new Set(moves.map(({ topic }) => topic))]) } }
     },
-    preview: ({ moves }) => ({ sentence: `move ${moves.length} partitions`, changes: moves.slice(0, 50).map(formatReplicaMove), commands: [] }),
+    preview: ({ moves }) => ({ sentence: `move ${moves.length} partitions`, changes: moves.slice(0, 50).map(formatReplicaMove) }),
     // The throttles can be read as soon as the broker runs.
     expect: (now) => (now.throttles.known ? now : { ...now, throttles: known([], 'projected') }),
-    done: (_, { moves, expiring }) => ({
-      state: 'done',
-      detail:
-        moves.length > 0
-          ? joinTruncated(moves.map(formatReplicaMove), 20)
-          : expiring === null
-            ? 'nothing is moved: the disk has room, or no broker can take a replica'
-            : `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`,
-    }),
+    summary: ({ moves, expiring }) =>
+      moves.length > 0
+        ? joinTruncated(moves.map(formatReplicaMove), 20)
+        : expiring === null
+          ? 'nothing is moved: the disk has room, or no broker can take a replica'
+          : `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`,
   })
 
 /** Kafka removes a replica only when the new one is in sync. Until then another broker has to have its records. */

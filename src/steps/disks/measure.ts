@@ -189,7 +189,6 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
     id: 'measure-disk',
     title: 'Measure the disk and find out what fills it',
     why: 'What can make room depends on what is on the disk, and on which replicas other brokers have in sync.',
-    effect: 'read',
     aspects: ['members', 'signals'],
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
@@ -218,9 +217,8 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
         },
       }
     },
-    preview: (result) => ({ sentence: `broker ${result.broker} (${result.member}): ${describeMeasurement(result).join('; ')}`, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, result) => ({ state: 'done', detail: describeMeasurement(result).join('; ') }),
+    preview: (result) => `broker ${result.broker} (${result.member}): ${describeMeasurement(result).join('; ')}`,
+    summary: (result) => describeMeasurement(result).join('; '),
   })
 
 // kdr starts no broker on a disk that is still full: it would die again, and recover its log again at the next start.
@@ -296,7 +294,6 @@ export const checkSpaceToStart = ({ from, measured, clearing }: FreeSpaceCheckIn
     id: 'check-room',
     title: 'Check that there is room to start',
     why: 'A broker writes when it starts. On a full disk it exits again.',
-    effect: 'read',
     aspects: ['members'],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
@@ -308,9 +305,7 @@ export const checkSpaceToStart = ({ from, measured, clearing }: FreeSpaceCheckIn
       if (typeof found === 'string') return { target: { words: found } }
       return { blocked: `kdr found no safe way to make enough room: ${found.full}`, hint: describeManualOptions(measured.value(), claims) }
     },
-    preview: (target) => ({ sentence: target.words, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: target.words }),
+    summary: (target) => target.words,
   })
   return { step, needsRestart: () => restarts }
 }

@@ -112,7 +112,6 @@ export const restoreReplicaOrder = (partitions: readonly (TopicPartition & { rea
     act: async (world, { orders }, signal) => {
       const refused = await world.change.kafka.reassign(orders, signal)
       if (refused.size > 0) throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, { code: 'reassignment-refused' })
-      return undefined
     },
     expect: (now, { orders }) => projectReplicaOrders(now, orders),
     done: (now, { orders }) => {

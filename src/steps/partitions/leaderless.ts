@@ -63,8 +63,6 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
     id: 'judge-leaderless',
     title: 'Judge every partition that still has no leader',
     why: 'Brokers of the last known ISR lead without loss. A decision is needed only where all of them have lost their disks.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await surveyUntilLogsKnown(world, inputs)
@@ -81,9 +79,7 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
             ? 'no broker may be elected'
             : `${elections.length} partitions can get a leader only by losing records: ${joinTruncated(elections.map(({ name }) => name))}`,
       changes: stuck.map((each) => `no broker may be elected for ${each}`),
-      commands: [],
     }),
-    expect: (now) => now,
     done: (_, { elections, stuck }) => {
       const all = [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)]
       return { state: 'done', detail: all.length === 0 ? 'every partition has a leader' : all.join('; ') }
@@ -138,7 +134,6 @@ export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, in
     id,
     title: REQUIRE_LEADER_TEXTS[id].title,
     why: REQUIRE_LEADER_TEXTS[id].why,
-    effect: 'read',
     aspects: LEADERLESS_ASPECTS,
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
@@ -162,8 +157,7 @@ export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, in
         hint: REQUIRE_LEADER_TEXTS[id].hint,
       }
     },
-    preview: ({ stuck }) => ({ sentence: `these need attention first: ${joinTruncated(stuck, 3)}`, changes: [], commands: [] }),
-    expect: (now) => now,
+    preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,
     done: (now) => {
       const left = now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader }) => leader < 0).length : null
       return {
@@ -303,8 +297,6 @@ export const checkHangingTransactions = (): Step => {
     id: 'look-for-hanging',
     title: 'Look for hanging transactions',
     why: 'If a transaction marker is lost, read_committed readers cannot read past that transaction (KAFKA-20716).',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
       const first = await surveyTransactions(world)
@@ -322,18 +314,13 @@ export const checkHangingTransactions = (): Step => {
     },
     preview: (_, commands) => ({
       sentence: 'look for transactions that no coordinator will end',
-      changes: [],
       commands: brokers.slice(0, 5).map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
     }),
-    expect: (now) => now,
-    done: (_, { hanging, blind: unreadable }) => ({
-      state: 'done',
-      detail:
-        unreadable !== null
-          ? `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
-          : hanging.length === 0
-            ? 'no transaction hangs'
-            : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`,
-    }),
+    summary: ({ hanging, blind: unreadable }) =>
+      unreadable !== null
+        ? `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
+        : hanging.length === 0
+          ? 'no transaction hangs'
+          : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`,
   })
 }

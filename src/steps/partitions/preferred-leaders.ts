@@ -147,10 +147,7 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
             ),
       ],
     }),
-    act: async (world, { partitions }, signal) => {
-      await electInBatches(world, partitions, signal)
-      return undefined
-    },
+    act: (world, { partitions }, signal) => electInBatches(world, partitions, signal),
     expect: (now, { partitions }) => projectPreferredLeaders(now, partitions),
     done: (now, { broker, partitions }) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }

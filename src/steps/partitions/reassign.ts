@@ -30,8 +30,6 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
     id: 'plan-moves',
     title: 'Plan where the replicas of lost brokers go',
     why: 'The plan shows each partition before and after. It respects racks and min.insync.replicas.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
       const { gone } = outage.value()
@@ -54,13 +52,9 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
     preview: ({ moves, lost }) => ({
       sentence: `move ${moves.length} partitions`,
       changes: [...moves.slice(0, 50).map(formatReplicaMove), ...describeUnmovable(lost)],
-      commands: [],
     }),
-    expect: (now) => now,
-    done: (_, { moves, lost }) => ({
-      state: 'done',
-      detail: [moves.length === 0 ? 'no partition has to move' : joinTruncated(moves.map(formatReplicaMove), 20), ...describeUnmovable(lost)].join('; '),
-    }),
+    summary: ({ moves, lost }) =>
+      [moves.length === 0 ? 'no partition has to move' : joinTruncated(moves.map(formatReplicaMove), 20), ...describeUnmovable(lost)].join('; '),
     // An older kdr ended a run before this step when such partitions existed.
     migrate: (journalled) => ({ lost: [], ...journalled }),
   })
@@ -141,7 +135,6 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
         signal,
       )
       if (refused.size > 0) throw new KdrError(describeRefusedMoves(refused), { code: 'reassignment-refused' })
-      return undefined
     },
     expect: (now, { moves }) => projectReassigned(now, moves),
     done: (now, target) => {
@@ -208,7 +201,6 @@ export const waitForRunningMoves = (gone: readonly number[]): Step =>
     id: 'await-moves',
     title: 'Wait for reassignments that were already under way',
     why: 'These reassignments already move replicas off the lost brokers. kdr does not replace them.',
-    effect: 'read',
     aspects: ['brokers', 'partitions', 'reassigning', 'lagging'],
     budget: { expected: minutes(10), deadline: minutes(60) },
     resolve: async (world) => {
@@ -218,7 +210,6 @@ export const waitForRunningMoves = (gone: readonly number[]): Step =>
     },
     preview: ({ moves }, commands) => ({
       sentence: `wait until ${joinTruncated(moves.map(formatPartition))} has moved`,
-      changes: [],
       commands: [commands.kafka('kafka-reassign-partitions', ['--list'])],
     }),
     expect: (now, { moves }) => projectReassigned(now, moves),
@@ -279,7 +270,6 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
       const errors = [...refused].filter(([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS').map(([name, error]) => `${name}: ${error}`)
       if (errors.length > 0)
         throw new KdrError(`${errors.length} reassignments could not be cancelled: ${joinTruncated(errors)}`, { code: 'reassignment-refused' })
-      return undefined
     },
     expect: (now, { partitions }) => projectCancelledMoves(now, partitions),
     done: (now, { partitions }) => {

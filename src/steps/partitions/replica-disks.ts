@@ -295,13 +295,9 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
         id,
         title: STEP_TITLES[id],
         why: 'Kafka elects a broker without a look at its disk. The other replicas then delete the records that it lacks.',
-        effect: 'read',
-        aspects: [],
         budget: { expected: seconds(5), deadline: minutes(20) },
         resolve: async (world) => ({ target: await takeBaseline(world, id) }),
-        preview: ({ summary }) => ({ sentence: summary, changes: [], commands: [] }),
-        expect: (now) => now,
-        done: (_, { summary }) => ({ state: 'done', detail: summary }),
+        summary: ({ summary }) => summary,
       })
       decisions.push(decision)
       return decision

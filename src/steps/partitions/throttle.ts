@@ -118,7 +118,6 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
       const all = await readThrottles(world)
       for (const each of throttled)
         if (hasEntries(computeMissingConfigs(all, each))) await world.change.kafka.alterConfigs(each, computeMissingConfigs(all, each), signal)
-      return undefined
     },
     expect: (now) => now,
     done: (now, { throttled }) => {
@@ -174,7 +173,6 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
       const all = await readThrottles(world)
       for (const each of throttled)
         if (hasEntries(computeRevertConfigs(all, each))) await world.change.kafka.alterConfigs(each, computeRevertConfigs(all, each), signal)
-      return undefined
     },
     expect: (now) => now,
     done: (now, { throttled }) => {

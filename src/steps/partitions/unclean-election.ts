@@ -35,17 +35,14 @@ export const recordUncleanTopics = (): Decision<UncleanElectionTopics> =>
     id: 'see-unclean',
     title: 'Check whether unclean election is on',
     why: 'If it is on, a broker that started earlier may lead although it lacks records.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => ({ target: { on: listUncleanTopics(await world.survey()) } }),
     preview: (_, commands) => ({
       sentence: 'check which topics have unclean election on',
-      changes: [],
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
     }),
     expect: (now) => (isProjected(now) && isAnyBrokerUp(now) ? projectUnknownUncleanOff(now) : now),
-    done: (_, { on }) => ({ state: 'done', detail: on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}` }),
+    summary: ({ on }) => (on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}`),
   })
 
 export const disableUncleanElection = (): Step =>
@@ -79,7 +76,6 @@ export const disableUncleanElection = (): Step =>
     }),
     act: async (world, { topics }, signal) => {
       for (const name of topics) await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
-      return undefined
     },
     expect: (now) => projectUncleanOff(now),
     done: (now, { topics }) => {
@@ -107,8 +103,6 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
     id: 'name-overrides',
     title: 'List the settings that stay changed',
     why: 'kdr switched unclean election off for the recovery. It does not switch it on again, because unclean elections lose records.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
       const { partitions } = await world.survey()
@@ -121,12 +115,8 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
     },
     preview: ({ topics }, commands) => ({
       sentence: `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}`,
-      changes: [],
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--delete-config', UNCLEAN_ELECTION_KEY])),
     }),
-    expect: (now) => now,
-    done: (_, { topics }) => ({
-      state: 'done',
-      detail: `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
-    }),
+    summary: ({ topics }) =>
+      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
   })

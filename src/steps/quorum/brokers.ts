@@ -27,7 +27,6 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
     id: 'check-cluster-id',
     title: 'Check that the quorum still belongs to this cluster',
     why: 'Recreated metadata has another cluster.id. Brokers that join it find none of their topics there.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(3), deadline: minutes(2) },
     resolve: async (world) => {
@@ -38,10 +37,8 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
     },
     preview: ({ clusterId }, commands) => ({
       sentence: `check that the cluster.id is still ${clusterId ?? "the one on the brokers' disks"}`,
-      changes: [],
       commands: from.value().kind === 'zookeeper' ? [commands.kafka('zookeeper-shell', ['get', '/cluster/id'])] : [],
     }),
-    expect: (now) => now,
     done: (now, { clusterId }) => {
       const problem = findClusterMismatch(now, clusterId)
       if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
@@ -94,7 +91,6 @@ export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
     id: 'await-brokers',
     title: 'Wait until the running brokers have registered again',
     why: 'Running brokers connect again by themselves. A restart now would cause another outage.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async (world) => {
@@ -104,7 +100,6 @@ export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
     minTimeout: ({ session }) => session + minutes(1),
     preview: ({ session, brokers }, commands) => ({
       sentence: `wait up to ${formatDuration(session)} until broker ${joinTruncated(brokers)} is registered`,
-      changes: [],
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now, { brokers }) =>
@@ -128,7 +123,6 @@ export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Ste
     id: 'await-expired',
     title: 'Wait until the registrations in the snapshot have expired',
     why: 'A broker that starts while an old registration of its id exists exits with NODEEXISTS.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(3) },
     resolve: async (world) => {
@@ -136,7 +130,7 @@ export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Ste
       return brokers.length === 0 ? { nothing: 'no broker was stopped' } : { target: { brokers, session: computeSessionExpiryWait(await world.survey()) } }
     },
     minTimeout: ({ session }) => session,
-    preview: ({ brokers }) => ({ sentence: `wait until broker ${joinTruncated(brokers)} is no longer registered`, changes: [], commands: [] }),
+    preview: ({ brokers }) => `wait until broker ${joinTruncated(brokers)} is no longer registered`,
     expect: (now, { brokers }) => brokers.reduce(projectBrokerDown, now),
     done: (now, { brokers }) => {
       const left = brokers.filter((id) => !isOldRegistrationGone(now, id))
@@ -185,7 +179,6 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
     act: async (world, { member }, signal) => {
       disks.expire([broker])
       await world.change.platform.start({ name: member, uid: null }, signal)
-      return undefined
     },
     expect: (now, { member }) =>
       projectBrokerBack(
@@ -276,13 +269,10 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
     id: 'find-dead-brokers',
     title: 'Check which brokers are still down',
     why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(3), deadline: minutes(2) },
     resolve: async (world) => resolveDeadBrokers(await surveyUntilSettled(world)),
-    preview: ({ dead }) => ({ sentence: describeDeadBrokers(dead), changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { dead }) => ({ state: 'done', detail: describeDeadBrokers(dead) }),
+    summary: ({ dead }) => describeDeadBrokers(dead),
   })
 
 const describeDeadBrokers = (dead: readonly FailedBroker[]): string =>
@@ -299,7 +289,6 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
     id: 'demand-brokers',
     title: 'Check that every broker is back',
     why: 'This step names brokers that need a repair before they can start. The others already serve.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {
@@ -313,7 +302,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
         hint: `repair it and resume the run; if it will never come back: kdr recover multi-broker --gone ${ids.join(',')}`,
       }
     },
-    preview: ({ left }) => ({ sentence: `repair first: ${left.join('; ')}`, changes: [], commands: [] }),
+    preview: ({ left }) => `repair first: ${left.join('; ')}`,
     expect: (now) => outage.value().dead.reduce((after, { broker }) => projectBrokerBack(after, broker), now),
     done: (now) => {
       const left = describeMissingBrokers(now, outage.value(), plan.value())

@@ -37,22 +37,16 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
     id: 'keep-epochs',
     title: 'Record the leader epochs that the brokers know',
     why: 'The surviving node may have had old metadata. kdr compares it with these epochs once it serves again.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
       const logs = await surveyLogs(world)
       return { target: logs.known ? { epochs: getHighestLeaderEpochs(logs.value), unseen: null } : { epochs: {}, unseen: logs.why } }
     },
-    preview: () => ({ sentence: 'record the leader epochs that the brokers know', changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { epochs, unseen: unreadable }) => ({
-      state: 'done',
-      detail:
-        unreadable === null
-          ? `recorded the leader epochs of ${plural(Object.keys(epochs).length, 'partition')}`
-          : `the leader epochs of the brokers could not be read: ${unreadable}`,
-    }),
+    preview: () => 'record the leader epochs that the brokers know',
+    summary: ({ epochs, unseen: unreadable }) =>
+      unreadable === null
+        ? `recorded the leader epochs of ${plural(Object.keys(epochs).length, 'partition')}`
+        : `the leader epochs of the brokers could not be read: ${unreadable}`,
   })
 
 export interface EpochComparison {
@@ -116,8 +110,6 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
     id: 'compare-epochs',
     title: 'Compare the leader epochs with those that the brokers knew',
     why: 'A leader elected by older metadata may lack acknowledged records. kdr then names the partitions and does not report a loss of 0.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => {
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
@@ -127,9 +119,8 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
       const since = findQuorumStartTime(now)
       return { target: await compareWithZooKeeper(world, recorded.value(), since === null || now.takenAt - since > COMPARISON_WINDOW_MS) }
     },
-    preview: () => ({ sentence: 'compare the leader epochs of the quorum with those of the brokers', changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { because }) => ({ state: 'done', detail: because }),
+    preview: () => 'compare the leader epochs of the quorum with those of the brokers',
+    summary: ({ because }) => because,
   })
   return compared
 }

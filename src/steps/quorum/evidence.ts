@@ -35,8 +35,6 @@ export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<Save
     id: 'capture-evidence',
     title: 'Capture evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: minutes(3) },
     resolve: async (world) => {
       const now = await world.survey()
@@ -54,14 +52,9 @@ export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<Save
     },
     preview: (_, commands) => ({
       sentence: 'save logs, answers and metadata in the folder of the run',
-      changes: [],
       commands: from.value().broken.map(({ name }) => commands.logs(name)),
     }),
-    expect: (now) => now,
-    done: (_, { files, missing }) => ({
-      state: 'done',
-      detail: `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
-    }),
+    summary: ({ files, missing }) => `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
 interface SurvivorCopies {
@@ -111,16 +104,11 @@ export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorC
     id: 'copy-survivor',
     title: 'Copy the data of the surviving node',
     why: COPY_REASON,
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
     resolve: async (world) => (nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes())),
     preview: () => previewCopy(nodes()),
-    expect: (now) => now,
-    done: (_, { files, left }) => ({
-      state: 'done',
-      detail: `saved ${files.join(', ') || 'nothing yet'}${left.length > 0 ? `; ${left.join(', ')} can be read only while it runs: kdr copies it then` : ''}`,
-    }),
+    summary: ({ files, left }) =>
+      `saved ${files.join(', ') || 'nothing yet'}${left.length > 0 ? `; ${left.join(', ')} can be read only while it runs: kdr copies it then` : ''}`,
   })
 }
 
@@ -131,7 +119,6 @@ export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =
     title: 'Copy the data of a surviving node that could not be read earlier',
     why: COPY_REASON,
     effect: 'probe',
-    aspects: [],
     budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
     guards: [],
     resolve: async () => {
@@ -145,7 +132,6 @@ export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =
           throw new KdrError(`the data of ${node} could not be copied: ${errorMessage(error)}`, { code: 'not-copied', hint: COPY_FIRST_HINT })
         })
       }
-      return undefined
     },
     expect: (now) => now,
     done: (_, { left }) => ({ state: 'done', detail: `saved the data of ${left.join(', ')}` }),

@@ -80,14 +80,11 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
     id: 'check-quorum',
     title: 'Check the quorum and the disks of its nodes',
     why: 'Without a quorum, brokers answer from a frozen cache. The remaining data decides which nodes may start, and in which order.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: (world) => retryWhileUnknown(world, (now) => resolveFailedQuorum(now, hasSnapshot)),
     migrate: upgradeJournalledQuorum,
-    preview: ({ because }, commands) => ({ sentence: because, changes: [], commands: [commands.list()] }),
-    expect: (now) => now,
-    done: (_, quorum) => ({ state: 'done', detail: `${formatQuorumName(quorum)}: ${quorum.because}` }),
+    preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),
+    summary: (quorum) => `${formatQuorumName(quorum)}: ${quorum.because}`,
   })
 
 // When the data of the quorum is lost for good, no node can start. This step says who takes over, with what, and what not to do
@@ -116,14 +113,11 @@ export const handOverLostQuorum = (id: 'hand-over-zookeeper' | 'hand-over-contro
     id,
     title: 'Hand over: the data of the quorum is gone',
     why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       const { blocked, hint } = id === 'hand-over-zookeeper' ? ZOOKEEPER_HAND_OVER : KRAFT_HAND_OVER
       return { blocked: `${from.value().because}: ${blocked}`, hint }
     },
-    preview: ({ blocked }) => ({ sentence: blocked, changes: [], commands: [] }),
-    expect: (now) => now,
+    preview: ({ blocked }) => blocked,
     done: (_, { blocked }) => ({ state: 'not-started', detail: blocked, fatalReason: blocked }),
   })

@@ -180,7 +180,6 @@ export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | '
       tried = true
       inputs.disks.expire(brokers)
       await world.change.platform.start({ name: member, uid }, signal)
-      return undefined
     },
     expect: (now, { member, besides }) => [...besides, member].reduce(projectQuorumNodeUp, now),
     done: (now) => {
@@ -197,7 +196,6 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
     id: 'await-member',
     title: 'Wait until the node takes part',
     why: 'kdr continues with the next node only when this one serves and is in sync with its leader.',
-    effect: 'read',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(20), deadline: minutes(6) },
     resolve: async (world) => {
@@ -207,7 +205,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
       if (state === 'done') return { nothing: `${member} runs` }
       return fatalReason === undefined ? { target: { member } } : { nothing: `${fatalReason}: kdr finds out why once the others run` }
     },
-    preview: (_, commands) => ({ sentence: `wait until ${member} serves or waits for the other nodes`, changes: [], commands: [commands.list()] }),
+    preview: (_, commands) => ({ sentence: `wait until ${member} serves or waits for the other nodes`, commands: [commands.list()] }),
     expect: (now) => projectQuorumNodeUp(now, member),
     done: (now) => checkNodeStarted(now, inputs),
   })
@@ -236,10 +234,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
       changes: [`${member} reaches the other nodes again`],
       commands: [commands.reconnect(member)],
     }),
-    act: async (world, { member, uid }, signal) => {
-      await world.change.platform.reconnect({ name: member, uid }, signal)
-      return undefined
-    },
+    act: (world, { member, uid }, signal) => world.change.platform.reconnect({ name: member, uid }, signal),
     expect: (now, { member }) => projectQuorumNodeUp(now, member),
     done: (now, { member }) => {
       const waiting = findNodeByName(now, member)?.waiting
@@ -278,10 +273,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
       changes: [`${member} stays stopped until kdr starts it`],
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
-    act: async (world, { member, uid }, signal) => {
-      await world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal)
-      return undefined
-    },
+    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal),
     expect: (now, { member }) => projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)
@@ -306,16 +298,13 @@ export const waitForQuorum = ({ from, disks }: QuorumStepInputs): Step =>
     id: 'await-quorum',
     title: 'Wait until there is a quorum',
     why: 'A node that answers is not a quorum. One node must lead, and a majority must follow it.',
-    effect: 'read',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async () => ({ target: { kind: from.value().kind } }),
     preview: (quorum, commands) => ({
       sentence: `wait until the ${formatQuorumName(quorum)} has a leader and a majority that follows it`,
-      changes: [],
       commands: quorum.kind === 'kraft' ? [commands.kafka('kafka-metadata-quorum', ['describe', '--status'])] : [],
     }),
-    expect: (now) => now,
     done: (now) => {
       const quorum = getQuorumStatus(now)
       if (!quorum.known) return { state: 'unknown', detail: quorum.why }

@@ -109,7 +109,6 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
       if (platform.workloads === null) throw new Error('this platform has no StatefulSets')
       for (const set of sets) await platform.workloads.scale(set, 0, signal)
       for (const ref of running) await ignoreNodeChanged(platform.stop(ref, { grace: NO_QUORUM_STOP_GRACE_MS, hopeless: true }, signal))
-      return undefined
     },
     expect: (now, { members }) => {
       const brokers = now.brokers.known ? now.brokers.value.flatMap(({ id, member }) => (member.known && members.includes(member.value) ? [id] : [])) : []
@@ -164,7 +163,6 @@ export const inspectStoppedDisks = (found: Decision<ClusterStopPlan>): Step =>
     preview: ({ members }) => ({
       sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
       changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
-      commands: [],
     }),
     act: async (world, { members }, signal) => {
       const now = await world.survey(['members'])
@@ -173,7 +171,6 @@ export const inspectStoppedDisks = (found: Decision<ClusterStopPlan>): Step =>
       await inspectVolumeClaims(world, nodes, signal, (_, error) => {
         throw error
       })
-      return undefined
     },
     expect: (now, { members }) => withNodesChanged(now, members, projectInspected),
     done: (now, { members }) => {

@@ -72,8 +72,6 @@ export const readZkSnapshot = (snapshot: ZkSnapshotFiles | null, { from }: Quoru
     id: 'read-snapshot',
     title: 'Read the snapshot',
     why: 'Topics, users and settings that the snapshot lacks are lost. A snapshot of another cluster would do more harm than no snapshot.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
@@ -92,9 +90,8 @@ export const readZkSnapshot = (snapshot: ZkSnapshotFiles | null, { from }: Quoru
         }
       return { target: { clusterId: record.clusterId, zxid: `0x${tree.zxid.toString(16)}`, at: tree.at, topics: record.topics.size } }
     },
-    preview: (target) => ({ sentence: `use ${snapshot?.paths.join(', ')}: ${describeSnapshot(target)}`, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: describeSnapshot(target) }),
+    preview: (target) => `use ${snapshot?.paths.join(', ')}: ${describeSnapshot(target)}`,
+    summary: (target) => describeSnapshot(target),
   })
 
 interface SnapshotComparison {
@@ -180,17 +177,13 @@ export const compareSnapshotWithDisks = (
     id,
     title: id === 'compare-disks' ? 'Compare the snapshot with the disks of the running brokers' : 'Compare the snapshot with the disks of the stopped brokers',
     why: 'An older snapshot has older ISRs. They could elect a broker that lacks records, and these records would be lost.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
       return compareWithDisks(world, record, from.value().brokers, `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`)
     },
-    preview: (target) => ({ sentence: describeComparison(target), changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, target) => ({ state: 'done', detail: describeComparison(target) }),
+    summary: (target) => describeComparison(target),
   })
 
 // Puts the snapshot on one ZooKeeper node, which then starts like any node with data. Its old data is kept next to it.
@@ -270,11 +263,9 @@ export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshot
     preview: ({ member, files }) => ({
       sentence: `put ${files.paths.join(', ')} on the disk of ${member}`,
       changes: [`${member} has the data of the snapshot`, 'the old version-2 stays as version-2.kept-1'],
-      commands: [],
     }),
     act: async (world, { member, files }, signal) => {
       await world.change.platform.installZooKeeperData({ name: member, uid: null }, await loadSnapshot(world, files), signal)
-      return undefined
     },
     expect: (now, { member }) => {
       const before = findNodeByName(now, member)?.volumes ?? []

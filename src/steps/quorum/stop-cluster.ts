@@ -157,7 +157,6 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
     id: 'find-brokers',
     title: 'Check which brokers have to be stopped',
     why: 'A running broker would treat the restored metadata as its current state.',
-    effect: 'read',
     aspects: ['members', 'brokers'],
     budget: { expected: seconds(3), deadline: minutes(1) },
     resolve: async (world) => {
@@ -180,9 +179,8 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       const alone = brokers.value.flatMap(({ id, member }) => (member.known && !scaled.has(member.value) ? [{ broker: id, member: member.value }] : []))
       return { target: { brokers: alone, sets } }
     },
-    preview: (found) => ({ sentence: `stop ${describeStopPlan(found).join(', ')}`, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, found) => ({ state: 'done', detail: `${describeStopPlan(found).join(', ')} must stop` }),
+    preview: (found) => `stop ${describeStopPlan(found).join(', ')}`,
+    summary: (found) => `${describeStopPlan(found).join(', ')} must stop`,
   })
 
 export const stopEachBroker = (found: Decision<ClusterStopPlan>): RunbookPart =>

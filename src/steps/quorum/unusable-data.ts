@@ -128,7 +128,6 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
       changes: ['nothing is deleted: the old version-2 stays as version-2.kept-1', `${member} copies all data from the leader when it starts`],
-      commands: [],
     }),
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
@@ -254,11 +253,7 @@ const moveForeignDataAside = (name: string): Step =>
         if (blank === null) return { unknown: `the disk of ${name} could not be read` }
         return blank ? { nothing: `the disk of ${name} is empty` } : { target: { member: name, uid: null } }
       }),
-    preview: ({ member }) => ({
-      sentence: `empty the disk of ${member}`,
-      changes: ['the old version-2 stays as version-2.kept-1'],
-      commands: [],
-    }),
+    preview: ({ member }) => ({ sentence: `empty the disk of ${member}`, changes: ['the old version-2 stays as version-2.kept-1'] }),
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
       const blank = isDiskBlank(now, member)

@@ -54,21 +54,13 @@ const findOrphanedVotes = ({ from }: QuorumStepInputs): Decision<{ readonly vote
     id: 'find-moved-votes',
     title: 'Find controllers whose vote belongs to a lost disk',
     why: 'In a dynamic quorum a vote belongs to a disk. A controller that came back on a new disk follows without a vote.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {
       if (from.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
       return 'unknown' in found && found.unknown === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET } : found
     },
-    preview: ({ votes }) => ({
-      sentence: `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,
-      changes: [],
-      commands: [],
-    }),
-    expect: (now) => now,
-    done: (_, { votes }) => ({ state: 'done', detail: `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote` }),
+    summary: ({ votes }) => `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,
   })
 
 const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransfer> => {

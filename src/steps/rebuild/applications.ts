@@ -49,7 +49,6 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
     id: 'find-applications',
     title: 'Find the applications that use Kafka',
     why: 'kdr counts their instances before it stops them, and later starts the same number again.',
-    effect: 'read',
     aspects: ['applications'],
     budget: { expected: seconds(5), deadline: minutes(2) },
     resolve: async (world) => {
@@ -68,9 +67,7 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
         },
       }
     },
-    preview: (found) => ({ sentence: describeApplications(found), changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, found) => ({ state: 'done', detail: describeApplications(found) }),
+    summary: (found) => describeApplications(found),
   })
 
 /** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
@@ -152,12 +149,10 @@ export const stopApplications = (found: Decision<FoundApplications>, isRestored:
         10,
       )} to 0`,
       changes: ['they start again once the records are back, with as many instances as now'],
-      commands: [],
     }),
     act: async (world, { applications }, signal) => {
       const { builder } = world.change.platform
       for (const application of applications) await builder?.hold(application, signal)
-      return undefined
     },
     expect: (now, { applications }) =>
       applications.reduce((survey, { name, replicas }) => projectApplication(survey, name, { replicas: 0, held: replicas, ready: known(0, 'projected') }), now),
@@ -297,7 +292,6 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
         10,
       )}`,
       changes: ['each with its old number of instances'],
-      commands: [],
     }),
     act: async (world, { applications }, signal) => {
       for (const [done, { name }] of applications.entries()) {
@@ -308,7 +302,6 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
           world.reportProgress({ detail: `${name} is not back: ${errorMessage(error)}` })
         })
       }
-      return undefined
     },
     expect: (now, { applications }) =>
       spec.expect(

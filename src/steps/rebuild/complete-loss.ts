@@ -95,8 +95,6 @@ export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBacku
     id: 'check-loss',
     title: 'Check that everything is really lost',
     why: 'A volume that is only released, detached or not mounted still has its data. A new cluster next to it would never get that data back.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: hours(12) },
     resolve: async (world) => {
       const found = await resolveCompleteLoss(world, declared, isRestored)
@@ -110,9 +108,8 @@ export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBacku
       const { cluster } = (await world.survey()).target
       return explainManualRebuild(world.platform.kind, found.target, formatRestoreCommand(backup, cluster))
     },
-    preview: ({ because }, commands) => ({ sentence: because, changes: [], commands: [commands.list()] }),
-    expect: (now) => now,
-    done: (_, { because }) => ({ state: 'done', detail: because }),
+    preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),
+    summary: ({ because }) => because,
   })
 
 const parseLossTime = ({ before }: CompleteLoss): Instant => parseInstant(before)
@@ -170,8 +167,6 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
     id: 'check-coverage',
     title: 'Check what the backup can restore',
     why: 'Problems with the restore must show up before the cluster is built.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: hours(12) },
     resolve: async (world) => {
       const planned = await resolveRestorePlan(world, options, open, REBUILT_CLUSTER)
@@ -193,13 +188,8 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
         },
       }
     },
-    preview: ({ topics, records }) => ({
-      sentence: `restore ${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
-      changes: [],
-      commands: [],
-    }),
-    expect: (now) => now,
-    done: (_, { topics, records }) => ({ state: 'done', detail: `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}` }),
+    preview: ({ topics, records }) => `restore ${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
+    summary: ({ topics, records }) => `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
   })
 
 interface AcceptedLossWindow {
@@ -234,7 +224,6 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     title: 'Accept the loss of records written after the backup',
     why: 'No copy of these records is left. Applications that need them must send them again.',
     effect: 'lose-data',
-    aspects: [],
     guards: [],
     budget: { expected: seconds(1), deadline: minutes(1) },
     losses: (target) => ({
@@ -256,7 +245,6 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     },
     preview: (target) => ({
       sentence: `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ${formatDuration(computeWindowLength(target))} after it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,
-      changes: [],
       commands: ['kdr backup list'],
     }),
     // This step only records the decision in the journal.

@@ -88,18 +88,13 @@ export const applyDeployment = (files: readonly string[], declared: DeclaredLoss
       const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
       return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff } }
     },
-    preview: ({ source, changes, diff }) => ({
-      sentence: `apply ${source}: ${plural(changes.length, 'change')}`,
-      changes: [...changes, ...diff],
-      commands: [],
-    }),
+    preview: ({ source, changes, diff }) => ({ sentence: `apply ${source}: ${plural(changes.length, 'change')}`, changes: [...changes, ...diff] }),
     act: async (world, { digest }, signal) => {
       await world.change.platform.builder?.deploy(
         files,
         { digest, lost: [...declared.goneNodes, ...declared.gone.map(String)], registered: () => pollRegistration(world) },
         signal,
       )
-      return undefined
     },
     expect: projectRebuiltCluster,
     done: checkClusterBuilt,
@@ -111,12 +106,10 @@ export const waitForNewQuorum = (): Step =>
     id: 'await-election',
     title: 'Wait until the new quorum has elected a leader',
     why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
-    effect: 'read',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
-    preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', changes: [], commands: [commands.list()] }),
-    expect: (now) => now,
+    preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', commands: [commands.list()] }),
     done: (now) => {
       const quorum = getQuorumStatus(now)
       if (!quorum.known) return { state: 'unknown', detail: `the quorum could not be read: ${quorum.why}` }
@@ -135,16 +128,10 @@ export const waitForNewBrokers = (): Step =>
     id: 'await-built-brokers',
     title: 'Wait until every broker is registered',
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',
-    effect: 'read',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(20) },
     resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
-    preview: (_, commands) => ({
-      sentence: 'wait until every broker is registered and answers',
-      changes: [],
-      commands: [commands.kafka('kafka-broker-api-versions', [])],
-    }),
-    expect: (now) => now,
+    preview: (_, commands) => ({ sentence: 'wait until every broker is registered and answers', commands: [commands.kafka('kafka-broker-api-versions', [])] }),
     done: checkBrokersRegistered,
   })
 
@@ -157,15 +144,12 @@ export const recordNewBrokers = (): Decision<NewClusterBrokers> =>
     id: 'note-brokers',
     title: 'Record the brokers of the new cluster',
     why: 'A test record must pass through each of them, now and at the end.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(3), deadline: minutes(2) },
     resolve: async (world) => {
       const { brokers } = await world.survey()
       if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
       return { target: { brokers: brokers.value.map(({ id }) => id) } }
     },
-    preview: ({ brokers }) => ({ sentence: `the new cluster has broker ${joinTruncated(brokers)}`, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { brokers }) => ({ state: 'done', detail: `broker ${joinTruncated(brokers)}` }),
+    preview: ({ brokers }) => `the new cluster has broker ${joinTruncated(brokers)}`,
+    summary: ({ brokers }) => `broker ${joinTruncated(brokers)}`,
   })

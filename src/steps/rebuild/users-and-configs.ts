@@ -74,7 +74,6 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
           refused.set(name, `${login.user}: ${errorMessage(error)}`)
         }
       }
-      return undefined
     },
     expect: (now, { names }) =>
       projectAccessAndGroups(now, (rights) => ({
@@ -172,7 +171,6 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
           refused.set(name, `${describeSetting({ broker, key })}: ${errorMessage(error)}`)
         }
       }
-      return undefined
     },
     expect: (now, { names }) =>
       projectAccessAndGroups(now, (rights) => ({

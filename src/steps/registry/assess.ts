@@ -153,8 +153,6 @@ export const identifyRegistryFailure = (options: RegistryRecoveryOptions): Regis
     id: 'check-registry',
     title: 'Check the Schema Registry',
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(3) },
     resolve: (world) =>
       retryWhileUnknown(world, (now) => {
@@ -163,11 +161,9 @@ export const identifyRegistryFailure = (options: RegistryRecoveryOptions): Regis
       }),
     preview: ({ members, because }, commands) => ({
       sentence: `the registry of ${members.join(', ')}: ${because}`,
-      changes: [],
       commands: [commands.list(), ...formatSubjectCommands(before), commands.kafka('kafka-consumer-groups', ['--describe', '--group', 'schema-registry'])],
     }),
-    expect: (now) => now,
-    done: (_, { because, expected }) => ({ state: 'done', detail: `${because}; ${expected.length} schemas must be there at the end` }),
+    summary: ({ because, expected }) => `${because}; ${expected.length} schemas must be there at the end`,
   })
   return { ...decision, before: () => before, manifest: options.schemas }
 }
@@ -190,20 +186,10 @@ export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<S
     id: 'capture-registry',
     title: 'Capture evidence',
     why: 'A restart overwrites the logs and the schemas that each instance has in memory. kdr saves both first.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: minutes(2) },
     resolve: async (world) => ({ target: await saveNodeEvidence(world, value().members) }),
-    preview: (_, commands) => ({
-      sentence: 'save logs and schemas in the folder of the run',
-      changes: [],
-      commands: value().members.map((node) => commands.logs(node)),
-    }),
-    expect: (now) => now,
-    done: (_, { files, missing }) => ({
-      state: 'done',
-      detail: `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
-    }),
+    preview: (_, commands) => ({ sentence: 'save logs and schemas in the folder of the run', commands: value().members.map((node) => commands.logs(node)) }),
+    summary: ({ files, missing }) => `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
 // Finds out whether schemas are lost, and how to restore them. A schema is lost if the manifest has it, but neither `_schemas` nor any
@@ -280,13 +266,10 @@ export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss
     id: 'prove-loss',
     title: 'Check whether schemas are lost',
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
-    effect: 'read',
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => resolveSchemaLoss(await world.survey(), incident),
-    preview: ({ because }) => ({ sentence: because, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { because }) => ({ state: 'done', detail: because }),
+    summary: ({ because }) => because,
   })
 
 const buildBranch = (id: SchemaLoss['how'], when: string, ...parts: readonly RunbookPart[]): ChoiceBranch => ({ id, when, parts })

@@ -41,10 +41,7 @@ const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
       changes: [change],
       commands: [`curl -X PUT -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"mode":"${mode}"}' ${url}/mode`],
     }),
-    act: async (world, { url, mode }, signal) => {
-      await world.change.registry.setMode(url, null, mode, signal)
-      return undefined
-    },
+    act: (world, { url, mode }, signal) => world.change.registry.setMode(url, null, mode, signal),
     expect: (now, { mode }) => withMode(now, mode),
     done: (now, { mode }) => {
       const modes = listInstanceModes(now)
@@ -174,14 +171,12 @@ const importSchemas = (incident: RegistryDecision): Step =>
     preview: ({ schemas, url }) => ({
       sentence: `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), then set compatibility levels and modes`,
       changes: ['every subject, version and id matches the manifest'],
-      commands: [],
     }),
     act: async (world, { url }, signal) => {
       if (incident.manifest === null) return undefined
       const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) throw new Error(manifest.blocked)
       await importMissing(world, url, manifest, incident.manifest.path, signal)
-      return undefined
     },
     expect: (now) =>
       projectRegistry(now, (view) => ({

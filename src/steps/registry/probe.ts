@@ -222,7 +222,6 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
     title: 'Test that the registry reads, checks and writes schemas',
     why: 'An answer only proves that a process runs. The registry must also decode a record, refuse a bad schema and accept a write.',
     effect: 'probe',
-    aspects: [],
     budget: { expected: seconds(10), deadline: minutes(3) },
     guards: [],
     resolve: async (world) => {
@@ -236,7 +235,6 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
     preview: ({ subject, urls }) => ({
       sentence: `decode one record of each topic that has a schema, then test compatibility and a write on subject ${subject}, at ${urls.join(', ')}`,
       changes: ['kdr changes only its own subject, and deletes it at the end'],
-      commands: [],
     }),
     act: async (world, target, signal) => {
       const proof = await probeDecoding(world, await world.survey(), target.urls, signal)

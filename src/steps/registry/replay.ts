@@ -62,10 +62,7 @@ const stopInstance = (name: string, incident: RegistryDecision): Step =>
       changes: [`clients cannot read schemas from ${member} until it runs again`],
       commands: [commands.stop(member, REGISTRY_STOP_GRACE_MS)],
     }),
-    act: async (world, { member, uid }, signal) => {
-      await world.change.platform.stop({ name: member, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
-      return undefined
-    },
+    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal),
     expect: (now, { member }) => projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
     done: (now, { member }) => {
       const node = findNodeByName(now, member)
@@ -134,14 +131,12 @@ const replayRecords = (incident: RegistryDecision): Step =>
     preview: ({ topic, records, manifest }) => ({
       sentence: `write ${records} records of ${manifest} into ${topic}`,
       changes: [`${topic} has every schema of the manifest again, with its old id`],
-      commands: [],
     }),
     act: async (world, { topic }, signal) => {
       if (incident.manifest === null) return undefined
       const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) throw new Error(manifest.blocked)
       for (const batch of batchRecords(manifest.raw?.records ?? [])) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
-      return undefined
     },
     expect: (now) =>
       projectRegistry(now, (view) => ({
@@ -175,10 +170,7 @@ const startInstance = (name: string): Step =>
       return member.uid.value === null ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } } : { nothing: `${name} runs` }
     },
     preview: (target, commands) => ({ sentence: `start ${name}`, changes: [`${name} serves again`], commands: formatRegistryRestart(target, commands) }),
-    act: async (world, target, signal) => {
-      await restartRegistryInstance(world, target, signal)
-      return undefined
-    },
+    act: (world, target, signal) => restartRegistryInstance(world, target, signal),
     expect: (now, { member }) => withInstanceServing(now, member),
     done: checkInstanceRestarted,
   })

@@ -33,7 +33,6 @@ export const checkRegistryDependencies = (): Step =>
     id: 'check-dependencies',
     title: 'Check what the registry depends on',
     why: 'A registry cannot restart without its topic and its group. If the topic is missing, it silently creates an empty one.',
-    effect: 'read',
     aspects: ['partitions', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => {
@@ -47,11 +46,9 @@ export const checkRegistryDependencies = (): Step =>
     },
     preview: ({ topic }, commands) => ({
       sentence: `${topic}: ${REGISTRY_DEPENDENCIES}`,
-      changes: [],
       commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
     }),
-    expect: (now) => now,
-    done: () => ({ state: 'done', detail: REGISTRY_DEPENDENCIES }),
+    summary: () => REGISTRY_DEPENDENCIES,
   })
 
 export const checkAdvertisedUrls = (): Step =>
@@ -59,7 +56,6 @@ export const checkAdvertisedUrls = (): Step =>
     id: 'check-urls',
     title: 'Check that every instance advertises its own URL',
     why: 'Instances that advertise the same URL elect no leader, however often they restart.',
-    effect: 'read',
     aspects: ['registry', 'schemas'],
     // After a change to one of them the group rebalances for some seconds.
     budget: { expected: seconds(5), deadline: minutes(2) },
@@ -74,7 +70,7 @@ export const checkAdvertisedUrls = (): Step =>
         hint: 'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners (SCHEMA_REGISTRY_LISTENERS), then restart them',
       }
     },
-    preview: ({ urls }) => ({ sentence: `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`, changes: [], commands: [] }),
+    preview: ({ urls }) => `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`,
     expect: (now) => projectRegistry(now, (view) => (view.identities.known ? view : { ...view, identities: known([], 'projected') })),
     done: (now) => {
       const view = getRegistryView(now)
@@ -200,10 +196,7 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       changes: [target.uid === null ? `${target.member} serves again` : `${target.member} serves no reads for a few seconds`],
       commands: formatRegistryRestart(target, commands),
     }),
-    act: async (world, target, signal) => {
-      await restartRegistryInstance(world, target, signal)
-      return undefined
-    },
+    act: (world, target, signal) => restartRegistryInstance(world, target, signal),
     expect: (now, { member }) => withInstanceServing(now, member),
     done: checkInstanceRestarted,
   })
@@ -233,11 +226,10 @@ export const waitForRegistry = (id: string): Step =>
     id,
     title: 'Wait until every instance answers and one leads',
     why: 'Without a leader the registry answers reads, but every write fails.',
-    effect: 'read',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15), deadline: minutes(3) },
     resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),
-    preview: ({ count }) => ({ sentence: `wait until all ${count} instances answer and one of them leads`, changes: [], commands: [] }),
+    preview: ({ count }) => `wait until all ${count} instances answer and one of them leads`,
     expect: (now) => (getRegistryView(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withInstanceServing(after, member)), now),
     done: checkRegistryServing,
   })

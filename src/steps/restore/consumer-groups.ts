@@ -146,19 +146,14 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
     id: 'map-groups',
     title: 'Find the offset where each consumer group continues',
     why: 'Each group continues at its next unread record, even if that record has a new offset.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(10), deadline: hours(12) },
     resolve: async (world) => resolveGroupPlan(restore, world, world.clock.deadline(hours(12))),
     preview: ({ groups }, commands) => ({
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
-      changes: [],
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
     }),
-    expect: (now) => now,
-    done: (_, { groups, notRestored }) => ({
-      state: 'done',
-      detail: `${plural(groups.length, 'group')}${
+    summary: ({ groups, notRestored }) =>
+      `${plural(groups.length, 'group')}${
         notRestored.length === 0
           ? ''
           : `; differs from the backup: ${joinTruncated(
@@ -166,7 +161,6 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
               3,
             )}`
       }`,
-    }),
   })
 
 interface CommitGroupsTarget {
@@ -214,7 +208,6 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
       await mapConcurrently(selectPlannedGroups(groupPlan.value(), groups), PARALLEL_COMMITS, ({ group, offsets }) =>
         world.change.restore.commitOffsets(group, offsets, signal),
       )
-      return undefined
     },
     expect: (now) =>
       projectAccessAndGroups(now, (rights) => {
@@ -278,7 +271,6 @@ export const repairGroupOffsets = (): Step =>
     }),
     act: async (world, { groups }, signal) => {
       for (const { group, offsets } of groups) await world.change.restore.commitOffsets(group, offsets, signal)
-      return undefined
     },
     expect: (now) => now,
     done: (now) => {

@@ -103,12 +103,8 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     preview: ({ partitions, records }) => ({
       sentence: `fill ${plural(partitions, 'partition')} with up to ${records} empty records, then delete them`,
       changes: ['the first restored record gets its old offset'],
-      commands: [],
     }),
-    act: async (world, _, signal) => {
-      await advanceToBaseOffsets(world, restore, signal)
-      return undefined
-    },
+    act: (world, _, signal) => advanceToBaseOffsets(world, restore, signal),
     expect: (now) =>
       withPlannedExtents(restore, now, ({ how, base }, extent) =>
         how === 'preserved' && extent.start < base ? { start: base, end: maxBigInt(extent.end, base) } : extent,
@@ -169,12 +165,8 @@ export const loadRecords = (restore: RestoreContext): Step =>
     preview: ({ partitions, records }) => ({
       sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}`,
       changes: [describeLoadRate(restore.options)],
-      commands: [],
     }),
-    act: async (world, _, signal) => {
-      await loadAllRecords(world, restore, signal)
-      return undefined
-    },
+    act: (world, _, signal) => loadAllRecords(world, restore, signal),
     expect: (now) => withPlannedExtents(restore, now, (plan, extent) => ({ start: maxBigInt(extent.start, plan.base), end: getPlannedEndOffset(plan) })),
     done: (now) => checkLoadProgress(restore, now),
   })

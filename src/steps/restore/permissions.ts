@@ -88,7 +88,6 @@ export const restoreAcls = (restore: RestoreContext): Step =>
       const selected = new Set(names)
       const { acls } = await readChosenMetadata(restore, world, signal)
       await world.change.restore.createAcls(acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst), signal)
-      return undefined
     },
     expect: (now, { names }) => projectAccessAndGroups(now, (rights) => ({ ...rights, acls: mapKnown(rights.acls, (all) => new Set([...all, ...names])) })),
     done: (now, { names }) => checkAllExist(now.rights.known ? now.rights.value.acls : now.rights, names, 'ACL'),
@@ -137,7 +136,6 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
         quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name))),
         signal,
       )
-      return undefined
     },
     expect: (now, { names }) =>
       projectAccessAndGroups(now, (rights) => ({
@@ -313,7 +311,6 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
     id: 'check-permissions',
     title: 'Check the permissions of kdr',
     why: 'A restore that is refused half-way leaves the cluster half restored.',
-    effect: 'read',
     aspects: ['contents', 'rights'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: (world) =>
@@ -321,13 +318,9 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
         timeout: BUSY_BROKER_TIMEOUT_MS,
         survey: () => world.survey(listPermissionAspects(restore)),
       }),
-    preview: (_, commands) => ({ sentence: 'ask the brokers what kdr may do', changes: [], commands: [commands.kafka('kafka-acls', ['--list'])] }),
-    expect: (now) => now,
-    done: (_, { needs, unknown }) => ({
-      state: 'done',
-      detail:
-        unknown.length === 0
-          ? `kdr has every permission for ${plural(needs, 'topic and group', 'topics and groups')}`
-          : `no permission is known to be missing; kdr could not check ${joinTruncated(unknown, 3)}`,
-    }),
+    preview: (_, commands) => ({ sentence: 'ask the brokers what kdr may do', commands: [commands.kafka('kafka-acls', ['--list'])] }),
+    summary: ({ needs, unknown }) =>
+      unknown.length === 0
+        ? `kdr has every permission for ${plural(needs, 'topic and group', 'topics and groups')}`
+        : `no permission is known to be missing; kdr could not check ${joinTruncated(unknown, 3)}`,
   })

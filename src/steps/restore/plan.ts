@@ -42,8 +42,6 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
     ...(options.pods === undefined
       ? { title: 'Read the whole backup', why: 'kdr refuses a chain with a missing backup or a damaged byte before it creates anything.' }
       : { title: 'Read the lists of the backup', why: 'kdr refuses a chain with a missing backup before it creates anything. Pods read the records.' }),
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(5), deadline: hours(24) },
     resolve: async (world) => {
       const { archives, lossy } = await open(world, world.clock.deadline(hours(24)))
@@ -66,16 +64,10 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
     },
     preview: ({ archives }) => ({
       sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
-      changes: [],
       commands: [`kdr backup show ${shellQuote(options.name)}`],
     }),
-    expect: (now) => now,
-    done: (_, { archives, status, date, incomplete, lossy }) => ({
-      state: 'done',
-      detail: compact([`${plural(archives.length, 'archive')}, taken ${date}, ${status}`, ...incomplete.slice(0, 3), lossy !== null && `LOSSY: ${lossy}`]).join(
-        '; ',
-      ),
-    }),
+    summary: ({ archives, status, date, incomplete, lossy }) =>
+      compact([`${plural(archives.length, 'archive')}, taken ${date}, ${status}`, ...incomplete.slice(0, 3), lossy !== null && `LOSSY: ${lossy}`]).join('; '),
   })
 
 // How much of a stored partition a restore keeps, and what of it the cluster already has.
@@ -326,7 +318,6 @@ export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext
     id: 'check-target',
     title: 'Check whether the cluster can take the backup',
     why: 'kdr looks for existing topics, full disks, limits and missing brokers before it creates anything.',
-    effect: 'read',
     aspects: ['contents'],
     budget: { expected: minutes(1), deadline: hours(12) },
     resolve: (world) => resolveRestorePlan(world, options, open, rebuilt),
@@ -338,17 +329,13 @@ export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext
     }),
     preview: ({ topics }, commands) => ({
       sentence: `${plural(topics.length, 'topic')}, ${topics.filter(({ was }) => was === 'missing').length} of them to be created`,
-      changes: [],
       commands: [commands.kafka('kafka-topics', ['--describe'])],
     }),
-    expect: (now) => now,
-    done: (_, { topics, partitions, records, bytes, notes }) => ({
-      state: 'done',
-      detail: [
+    summary: ({ topics, partitions, records, bytes, notes }) =>
+      [
         restoresData({ options })
           ? `${plural(topics.length, 'topic')}, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}`
           : plural(topics.length, 'topic'),
         ...notes,
       ].join('; '),
-    }),
   })

@@ -124,7 +124,6 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
         if (Object.keys(changes).length > 0) changesByTopic.set(plan.target, changes)
       }
       await alterTopicConfigs(world, changesByTopic, signal)
-      return undefined
     },
     expect: (now, target) =>
       projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {
@@ -233,7 +232,6 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         topics.flatMap(({ topic }) => [computeRetentionChanges(restore, now, topic)].flatMap((changes) => (changes === null ? [] : [[topic, changes]]))),
       )
       await alterTopicConfigs(world, changesByTopic, signal)
-      return undefined
     },
     expect: (now, { topics }) =>
       projectTopics(now, toTopicShapes(getTopicPlans(restore, { topics: topics.map(({ topic }) => topic) })), (topic, name) => {

@@ -73,10 +73,7 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
       changes: ['their records are lost for good; kdr creates the topics again from the backup'],
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
-    act: async (world, { topics }, signal) => {
-      await world.change.restore.deleteTopics(topics, signal)
-      return undefined
-    },
+    act: (world, { topics }, signal) => world.change.restore.deleteTopics(topics, signal),
     expect: (now, target) => projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), () => null),
     done: checkTopicsDeleted,
   })
@@ -168,7 +165,6 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
         done += batch.length
         world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
       }
-      return undefined
     },
     expect: (now, target) =>
       projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {

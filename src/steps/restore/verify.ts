@@ -142,14 +142,13 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
     title: 'Compare first and last records with the backup',
     why: 'A matching count does not prove that the records are the same.',
     effect: 'probe',
-    aspects: [],
     guards: [],
     budget: { expected: seconds(10), deadline: minutes(60) },
     resolve: async () => {
       const { length } = sample()
       return length === 0 ? { nothing: 'no records to compare' } : { target: { partitions: length } }
     },
-    preview: ({ partitions }) => ({ sentence: `compare the first and the last record of ${plural(partitions, 'partition')}`, changes: [], commands: [] }),
+    preview: ({ partitions }) => `compare the first and the last record of ${plural(partitions, 'partition')}`,
     act: async (world, { partitions }, signal) => {
       if ((await restore.sharing?.loaders?.finished(world.run, signal)) === true) {
         compared = 'each pod has compared the partitions that it loaded'
@@ -160,7 +159,6 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
         restore.plan.value().topics.map(({ topic }) => topic),
       )
       compared = describeComparison(await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal), partitions)
-      return undefined
     },
     expect: (now) => now,
     done: () => (compared === null ? { state: 'not-started', detail: 'not compared' } : { state: 'done', detail: compared }),
@@ -227,7 +225,6 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     id: 'verify-restore',
     title: 'Verify the restore',
     why: 'Every topic must have its settings, and every partition must end after its last record.',
-    effect: 'read',
     proves: 'recovery',
     examined: (now, { topics }) => toEvidence(topics - listUnreadableConfigs(restore, now).length, 'topic'),
     aspects: ['contents'],
@@ -236,8 +233,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
       return nothing === null ? { target: { topics: restore.plan.value().topics.length } } : { nothing }
     },
-    preview: ({ topics }) => ({ sentence: `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`, changes: [], commands: [] }),
-    expect: (now) => now,
+    preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,
     done: (now, { topics }) => {
       if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
       const loaded = checkLoadProgress(restore, now)
@@ -316,8 +312,6 @@ export const reportRestore = (
     id: RESTORE_REPORT_STEP_ID,
     title: 'List what was restored and what was not',
     why: 'A backup cannot bring back passwords, some settings and the offsets of running groups. These need your attention.',
-    effect: 'read',
-    aspects: [],
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
       // The partitions have the ids of the new topics.
@@ -347,11 +341,9 @@ export const reportRestore = (
       world.saveEvidence('restore-report.json', () => `${JSON.stringify(report, null, 2)}\n`)
       return { target: report }
     },
-    preview: ({ notRestored }) => ({ sentence: `write the report; ${plural(notRestored.length, 'item')} cannot be restored`, changes: [], commands: [] }),
-    expect: (now) => now,
-    done: (_, { records, topics, notRestored }) => ({
-      state: 'done',
-      detail: `${plural(topics, 'topic')}, ${plural(records, 'record')}${
+    preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
+    summary: ({ records, topics, notRestored }) =>
+      `${plural(topics, 'topic')}, ${plural(records, 'record')}${
         notRestored.length === 0
           ? ''
           : `; not restored: ${notRestored
@@ -359,5 +351,4 @@ export const reportRestore = (
               .slice(0, 5)
               .join(', ')}${notRestored.length > 5 ? ' …' : ''}`
       }`,
-    }),
   }).step

@@ -345,7 +345,6 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       // A wait must end with the first Ctrl-C.
       await loaders.start(world.run, (detail) => world.reportProgress({ detail }), AbortSignal.any([signal, world.interruptSignal]))
       started = true
-      return undefined
     },
     expect: (now) => now,
     done: (_, { workers }) =>

@@ -41,7 +41,7 @@ const sent = async (change: Change) => {
     run: 'run',
     clock,
     survey: async () => makeHealthySurvey('kraft'),
-    tell: () => {},
+    reportProgress: () => {},
     kafka: { ...ports.kafka, ...kafka },
     change: { probe: { ...write.probe, ...probe } },
   } as unknown as WriteWorld

@@ -55,8 +55,8 @@ const elect = (answerOf: (partition: number, times: number) => string | null, { 
     clock: { monotonic: () => now, sleep },
     kafka: { offsets, partialMetadata },
     change: { kafka: { electLeaders } },
-    tell: ({ measure }: { measure?: { done: number } }) => log.push(`told ${measure?.done}`),
-    stopping: stop.signal,
+    reportProgress: ({ measure }: { measure?: { done: number } }) => log.push(`told ${measure?.done}`),
+    interruptSignal: stop.signal,
   } as unknown as WriteWorld
   return electInBatches(world, PARTITIONS, new AbortController().signal)
 }

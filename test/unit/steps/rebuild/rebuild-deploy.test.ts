@@ -14,7 +14,12 @@ it('passes on what the operator said, and asks Kafka for its brokers', async () 
   const all: DeployRequest[] = []
   const builder = { deploy: async (_: unknown, building: DeployRequest) => void all.push(building) }
   const stop = new AbortController()
-  const world = { survey: async () => survey, tell: () => {}, stopping: stop.signal, change: { platform: { builder } } } as unknown as WriteWorld
+  const world = {
+    survey: async () => survey,
+    reportProgress: () => {},
+    interruptSignal: stop.signal,
+    change: { platform: { builder } },
+  } as unknown as WriteWorld
   if (isWriteStep(step)) await step.act(world, plan, new AbortController().signal)
   const [told] = all
   expect(told).toMatchObject({ digest: 'a', lost: ['/data/kafka1'] })

@@ -39,3 +39,24 @@ export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): nu
   for (const item of items) sum += getNumber(item)
   return sum
 }
+
+/** The items in lists of `size`; the last one may be shorter. Reads only as many items as the next list needs. */
+export function* inChunks<T>(items: Iterable<T>, size: number): Generator<T[]> {
+  let chunk: T[] = []
+  for (const item of items) {
+    if (chunk.push(item) < size) continue
+    yield chunk
+    chunk = []
+  }
+  if (chunk.length > 0) yield chunk
+}
+
+/** The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other workers go on. */
+export const forEachConcurrently = async <T>(items: Iterable<T>, concurrency: number, work: (item: T, at: number) => Promise<void>): Promise<void> => {
+  const queue = items[Symbol.iterator]()
+  let at = 0
+  const worker = async (): Promise<void> => {
+    for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value, at++)
+  }
+  await Promise.all(Array.from({ length: concurrency }, worker))
+}

@@ -85,3 +85,24 @@ export const onCode =
     if (hasCode(error, ...codes)) return fallback
     throw error
   }
+
+/** For `catch`: gives the result of `fallback` after any error, unless the signal is aborted. Then it throws the signal's reason. */
+export const unlessAborted =
+  <T>(signal: AbortSignal, fallback: (error: unknown) => T) =>
+  (error: unknown): T => {
+    signal.throwIfAborted()
+    return fallback(error)
+  }
+
+/** The same for expected failures only: throws any error again that is not a KdrError. */
+export const onKdrError = <T>(signal: AbortSignal, fallback: (error: KdrError) => T) =>
+  unlessAborted(signal, (error) => {
+    if (error instanceof KdrError) return fallback(error)
+    throw error
+  })
+
+/** For a promise that is awaited later, or perhaps never: its error is no unhandled rejection meanwhile. */
+export const markHandled = <T>(promise: Promise<T>): Promise<T> => {
+  promise.catch(() => {})
+  return promise
+}

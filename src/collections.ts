@@ -50,13 +50,3 @@ export function* inChunks<T>(items: Iterable<T>, size: number): Generator<T[]> {
   }
   if (chunk.length > 0) yield chunk
 }
-
-/** The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other workers go on. */
-export const forEachConcurrently = async <T>(items: Iterable<T>, concurrency: number, work: (item: T, at: number) => Promise<void>): Promise<void> => {
-  const queue = items[Symbol.iterator]()
-  let at = 0
-  const worker = async (): Promise<void> => {
-    for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value, at++)
-  }
-  await Promise.all(Array.from({ length: concurrency }, worker))
-}

@@ -100,9 +100,3 @@ export const onKdrError = <T>(signal: AbortSignal, fallback: (error: KdrError) =
     if (error instanceof KdrError) return fallback(error)
     throw error
   })
-
-/** For a promise that is awaited later, or perhaps never: its error is no unhandled rejection meanwhile. */
-export const markHandled = <T>(promise: Promise<T>): Promise<T> => {
-  promise.catch(() => {})
-  return promise
-}

@@ -1,4 +1,5 @@
 // Waiting for promises: against a signal, several at a time, or later than they begin.
+import { setMaxListeners } from 'node:events'
 
 /** Marks a promise that is awaited later, or never: its rejection before that must not end the process. */
 export const awaitedLater = <T>(work: Promise<T>): Promise<T> => {
@@ -15,16 +16,28 @@ export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> 
     work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
   })
 
+/** The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other workers go on. */
+export const forEachConcurrently = async <T>(items: Iterable<T>, concurrency: number, work: (item: T, at: number) => Promise<void>): Promise<void> => {
+  const queue = items[Symbol.iterator]()
+  let at = 0
+  const worker = async (): Promise<void> => {
+    for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value, at++)
+  }
+  await Promise.all(Array.from({ length: concurrency }, worker))
+}
+
 /** The results in the order of the items. A thousand requests must not be open at once. */
 export const mapConcurrently = async <T, U>(items: readonly T[], concurrency: number, work: (item: T) => Promise<U>): Promise<readonly U[]> => {
   const results = new Array<U>(items.length)
-  let next = 0
-  const worker = async (): Promise<void> => {
-    while (next < items.length) {
-      const at = next++
-      results[at] = await work(items[at] as T)
-    }
-  }
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker))
+  await forEachConcurrently(items, Math.min(concurrency, items.length), async (item, at) => {
+    results[at] = await work(item)
+  })
   return results
+}
+
+/** A new signal that is aborted with any of these. Hundreds of requests may listen to it at once: that is no leak. */
+export const createSharedSignal = (...signals: AbortSignal[]): AbortSignal => {
+  const shared = AbortSignal.any(signals)
+  setMaxListeners(0, shared)
+  return shared
 }

@@ -58,3 +58,12 @@ export const retry = async <T>(clock: RetryClock, work: (attempt: number) => T |
     }
   }
 }
+
+/** For `onWait`: reports a wait only when it begins. */
+export const firstTimeOnly = <Outcome>(report: (outcome: Outcome) => void): ((outcome: Outcome) => void) => {
+  let reported = false
+  return (outcome) => {
+    if (!reported) report(outcome)
+    reported = true
+  }
+}

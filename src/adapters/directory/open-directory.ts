@@ -2,37 +2,33 @@
 import type { Dirent } from 'node:fs'
 import { mkdir, readdir, stat, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { KdrError } from '../../errors.ts'
+import { compact, inChunks } from '../../collections.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
-import type { Instant } from '../../units.ts'
-import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
+import { GIB, MIB } from '../../units.ts'
+import { allocateRange, isValidObjectName, noSuchObjectError, requireObjectName, requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
 import {
   fsyncDirectory,
-  getSyscallErrorCode,
-  noSuchFileError,
   noSuchFolderError,
+  onFileError,
   openRegularFile,
   parseTemporaryName,
-  readFileRange,
+  readFileExactly,
   readRangeDirect,
   streamFileRange,
-  toDirectoryStoreError,
-  withDirectoryErrors,
   writeObjectAtomically,
 } from './file-io.ts'
 import { lockDirectoryStore } from './lock.ts'
 
-export interface DirectoryStoreOptions {
+interface DirectoryStoreOptions {
   /** The path as the user typed it. */
   readonly path: string
   /** Whether the first write may create the folder; if not, it must exist. */
   readonly create?: boolean
 }
 
-const MIB = 1024 * 1024
-
 /** File systems allow 2 TiB (ext3), 16 TiB (ext4) or more for a file. */
-const MAX_PART_BYTES = 1024 * 1024 * MIB
+const MAX_PART_BYTES = 1024 * GIB
 /** Larger direct I/O writes are hardly faster. */
 const WRITE_CHUNK_BYTES = 8 * MIB
 
@@ -42,13 +38,8 @@ const STAT_CONCURRENCY = 64
 const compareBytewise = (one: string, other: string): number => Buffer.compare(Buffer.from(one), Buffer.from(other))
 
 const statObject = async (path: string, name: string): Promise<StoredObject | null> => {
-  try {
-    const found = await stat(path)
-    return found.isFile() ? { name, bytes: found.size, modified: found.mtimeMs } : null
-  } catch (error) {
-    if (getSyscallErrorCode(error) === 'ENOENT' || getSyscallErrorCode(error) === 'ELOOP') return null
-    throw error
-  }
+  const found = await stat(path).catch(onCode(null, 'ENOENT', 'ELOOP'))
+  return found?.isFile() === true ? { name, bytes: found.size, modified: found.mtimeMs } : null
 }
 
 class StoreDirectory {
@@ -66,12 +57,7 @@ class StoreDirectory {
 
   /** Whether the folder exists. Throws `no-such-store` unless it may be created. */
   async exists(): Promise<boolean> {
-    const found = await withDirectoryErrors(this.path, 'look into', () =>
-      stat(this.path).catch((error: unknown) => {
-        if (getSyscallErrorCode(error) === 'ENOENT') return null
-        throw error
-      }),
-    )
+    const found = await stat(this.path).catch(onCode(null, 'ENOENT')).catch(onFileError(this.path, 'look into'))
     if (found?.isDirectory() === true) return true
     if (found !== null) throw noSuchFolderError(this.path, 'it is not a folder')
     if (this.#create) return false
@@ -82,50 +68,38 @@ class StoreDirectory {
   async make(name: string): Promise<void> {
     const folder = dirname(this.at(name))
     if ((await this.exists()) && folder === this.path) return
-    const first = await withDirectoryErrors(this.path, 'create', () => mkdir(folder, { recursive: true, mode: 0o700 }))
-    if (first !== undefined) await withDirectoryErrors(dirname(first), 'write to', () => fsyncDirectory(dirname(first)))
+    const first = await mkdir(folder, { recursive: true, mode: 0o700 }).catch(onFileError(this.path, 'create'))
+    if (first !== undefined) await fsyncDirectory(dirname(first)).catch(onFileError(dirname(first), 'write to'))
   }
 
   /** Entries of one folder inside it; empty where that does not exist. */
   async entries(folder: string): Promise<readonly Dirent[]> {
     if (!(await this.exists())) return []
-    try {
-      return await readdir(join(this.path, folder), { withFileTypes: true })
-    } catch (error) {
-      if (getSyscallErrorCode(error) === 'ENOENT') return []
-      throw toDirectoryStoreError(error, this.path, 'list')
-    }
+    return readdir(join(this.path, folder), { withFileTypes: true }).catch(onCode([], 'ENOENT')).catch(onFileError(this.path, 'list'))
   }
 }
 
 async function* listObjects(folder: StoreDirectory, prefix: string, signal: AbortSignal): AsyncGenerator<StoredObject> {
-  const inside = prefix.slice(0, prefix.lastIndexOf('/') + 1)
-  if (inside !== '') requireObjectName(inside.slice(0, -1))
+  const inside = requirePrefixFolder(prefix)
   const entries = await folder.entries(inside)
   const names = entries
     .filter((entry) => entry.isFile() || entry.isSymbolicLink())
     .map((entry) => `${inside}${entry.name}`)
     .filter((name) => name.startsWith(prefix) && isValidObjectName(name))
     .sort(compareBytewise)
-  for (let at = 0; at < names.length; at += STAT_CONCURRENCY) {
+  for (const chunk of inChunks(names, STAT_CONCURRENCY)) {
     signal.throwIfAborted()
-    const found = await withDirectoryErrors(folder.path, 'list', () =>
-      Promise.all(names.slice(at, at + STAT_CONCURRENCY).map((name) => statObject(join(folder.path, name), name))),
-    )
-    for (const each of found) if (each !== null) yield each
+    yield* compact(await Promise.all(chunk.map((name) => statObject(join(folder.path, name), name))).catch(onFileError(folder.path, 'list')))
   }
 }
 
 /** Throws `no-such-object` where there is no such file, `no-such-store` where there is no folder at all. */
 const openObject = async (folder: StoreDirectory, where: string, name: string) => {
   const path = folder.at(name)
-  const handle = await openRegularFile(path).catch((error: unknown) => {
-    if (getSyscallErrorCode(error) === 'ENOENT') return null
-    throw toDirectoryStoreError(error, path, 'read')
-  })
+  const handle = await openRegularFile(path).catch(onCode(null, 'ENOENT')).catch(onFileError(path, 'read'))
   if (handle !== null) return { handle, path }
   await folder.exists()
-  throw noSuchFileError(where, name)
+  throw noSuchObjectError(where, name)
 }
 
 const removeObject = async (folder: StoreDirectory, name: string): Promise<void> => {
@@ -133,8 +107,8 @@ const removeObject = async (folder: StoreDirectory, name: string): Promise<void>
   try {
     await unlink(path)
   } catch (error) {
-    if (getSyscallErrorCode(error) === 'ENOENT') return void (await folder.exists())
-    if (getSyscallErrorCode(error) !== 'EPERM') throw toDirectoryStoreError(error, path, 'remove')
+    if (hasCode(error, 'ENOENT')) return void (await folder.exists())
+    if (!hasCode(error, 'EPERM')) onFileError(path, 'remove')(error)
     throw new KdrError(`${path} cannot be removed: it is immutable, or belongs to another user`, {
       code: 'object-locked',
       exit: 'refused',
@@ -143,22 +117,18 @@ const removeObject = async (folder: StoreDirectory, name: string): Promise<void>
     })
   }
   // So that after a crash, files come back only in the reverse order of their removal.
-  await withDirectoryErrors(path, 'remove', () => fsyncDirectory(dirname(path)))
+  await fsyncDirectory(dirname(path)).catch(onFileError(path, 'remove'))
 }
 
-const clearTemporaryFiles = async (
-  folder: StoreDirectory,
-  { olderThan, ours }: { readonly olderThan: Instant; readonly ours: RegExp },
-  signal: AbortSignal,
-): Promise<number> => {
+const removeTemporaryFiles = async (folder: StoreDirectory, { olderThan, ours }: UnfinishedWrites, signal: AbortSignal): Promise<number> => {
   let cleared = 0
   for (const { name } of await folder.entries('')) {
     signal.throwIfAborted()
     const path = join(folder.path, name)
     const finalName = parseTemporaryName(name)
-    const found = finalName !== null && ours.test(finalName) ? await withDirectoryErrors(path, 'look at', () => statObject(path, name)) : null
+    const found = finalName !== null && ours.test(finalName) ? await statObject(path, name).catch(onFileError(path, 'look at')) : null
     if (found === null || found.modified >= olderThan) continue
-    await withDirectoryErrors(path, 'remove', () => unlink(path))
+    await unlink(path).catch(onFileError(path, 'remove'))
     cleared += 1
   }
   return cleared
@@ -175,7 +145,7 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
     head: async (name, signal) => {
       signal.throwIfAborted()
       const at = folder.at(name)
-      const found = await withDirectoryErrors(at, 'look at', () => statObject(at, name))
+      const found = await statObject(at, name).catch(onFileError(at, 'look at'))
       if (found === null) await folder.exists()
       return found
     },
@@ -185,7 +155,7 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
       const pages = await readRangeDirect(folder.at(name), range, into).catch(() => null)
       if (pages !== null) return pages
       const { handle, path: at } = await openObject(folder, path, name)
-      return readFileRange(handle, at, range, into).finally(() => handle.close())
+      return readFileExactly(handle, at, allocateRange(range, into), range.start).finally(() => handle.close())
     },
     stream: async function* (name, range, signal) {
       signal.throwIfAborted()
@@ -208,7 +178,7 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
         await removeObject(folder, name)
       }
     },
-    removeUnfinished: (what, signal) => clearTemporaryFiles(folder, what, signal),
+    removeUnfinished: (what, signal) => removeTemporaryFiles(folder, what, signal),
     lock: async (key, holder, signal) => {
       signal.throwIfAborted()
       await folder.make('lock')

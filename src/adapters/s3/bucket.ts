@@ -5,9 +5,8 @@ import { setMaxListeners } from 'node:events'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
-import { type Millis, seconds } from '../../units.ts'
+import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.ts'
+import { type Instant, type Millis, seconds } from '../../units.ts'
 import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
 
 interface S3Location {
@@ -16,6 +15,11 @@ interface S3Location {
   readonly bucket: string
   /** `S3 at http://127.0.0.1:8333`, `AWS S3 in eu-west-1` */
   readonly server: string
+}
+
+export interface S3ObjectAddress {
+  readonly Bucket: string
+  readonly Key: string
 }
 
 const DENIED_HINTS: Readonly<Record<string, string>> = {
@@ -39,11 +43,7 @@ const NETWORK_ERROR_PATTERN =
 
 const getErrorName = (error: unknown): string => (error instanceof Error ? error.name : '')
 
-export const getS3Status = (error: unknown): number => {
-  if (typeof error !== 'object' || error === null || !('$metadata' in error)) return 0
-  const metadata = error.$metadata
-  return typeof metadata === 'object' && metadata !== null && 'httpStatusCode' in metadata ? Number(metadata.httpStatusCode) || 0 : 0
-}
+export const getS3Status = (error: unknown): number => Number((error as Partial<sdk.S3ServiceException> | null)?.$metadata?.httpStatusCode) || 0
 
 /** Another writer was faster: an object exists that should not, or has changed. */
 export const isS3Conflict = (error: unknown): boolean =>
@@ -52,10 +52,14 @@ export const isS3Conflict = (error: unknown): boolean =>
 export const isS3KeyMissing = (error: unknown): boolean =>
   (getS3Status(error) === 404 && getErrorName(error) !== 'NoSuchBucket') || getErrorName(error) === 'NoSuchKey'
 
-const getNetworkErrorCode = (error: unknown): string =>
-  error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : errorMessage(error) === 'aborted' ? 'aborted' : getErrorName(error)
+/** For `catch`: gives null if the object does not exist. */
+export const onS3KeyMissing = (error: unknown): null => {
+  if (isS3KeyMissing(error)) return null
+  throw error
+}
 
-const isNetworkError = (error: unknown): boolean => NETWORK_ERROR_PATTERN.test(getNetworkErrorCode(error))
+const isNetworkError = (error: unknown): boolean =>
+  NETWORK_ERROR_PATTERN.test(errorCode(error) ?? (errorMessage(error) === 'aborted' ? 'aborted' : getErrorName(error)))
 
 const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknown): KdrError =>
   new KdrError(`no backup store at ${where}: ${server} has no bucket ${bucket}`, {
@@ -64,9 +68,6 @@ const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknow
     hint: 'check --store, region and endpoint',
     cause,
   })
-
-export const noSuchS3ObjectError = ({ where }: S3Location, name: string): KdrError =>
-  new KdrError(`there is no ${name} in ${where}`, { code: 'no-such-object', exit: 'noSuchStore', hint: `kdr backup list --store ${shellQuote(where)}` })
 
 export const noConditionalWritesError = ({ server }: S3Location, cause?: unknown): KdrError =>
   new KdrError(`${server} does not support conditional writes (If-None-Match), so two kdr could overwrite each other's backups`, {
@@ -106,14 +107,10 @@ export const toS3StoreError = (error: unknown, location: S3Location, action: str
   if (error instanceof KdrError) return error
   if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
   if (getS3Status(error) === 501) return notImplementedError(error, location, action)
-  const { code, hint } = classifyError(error)
   const status = getS3Status(error)
   const message = [getErrorName(error), errorMessage(error)].filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at).join(': ')
-  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${status === 0 ? 'did not answer' : `answered ${status}`} (${message})`, {
-    code,
-    cause: error,
-    ...omitUndefined({ hint }),
-  })
+  const outcome = status === 0 ? 'did not answer' : `answered ${status}`
+  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, { ...classifyError(error), cause: error })
 }
 
 export interface S3StoreOptions {
@@ -134,15 +131,10 @@ export interface S3StoreOptions {
   readonly silence?: Millis
 }
 
-type S3Sdk = typeof sdk
-
-export interface S3Session {
-  readonly sdk: S3Sdk
-  readonly client: S3Client
+interface S3Clients {
+  readonly normal: S3Client
   /** For requests that may take a server minutes. */
-  readonly slowClient: S3Client
-  /** How far the server's clock is ahead of this machine's. */
-  clockSkew(): number
+  readonly slow: S3Client
 }
 
 const MAX_ATTEMPTS = 5
@@ -151,12 +143,12 @@ const CONNECT_TIMEOUT_MS: Millis = seconds(8)
 const SOCKET_TIMEOUT_MS: Millis = seconds(10)
 const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 
-const createClient = (options: S3StoreOptions, region: string | undefined, socketTimeout: Millis): S3Client => {
-  const endpoint = options.endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
-  return new sdk.S3Client({
-    ...(region === undefined ? {} : { region }),
-    ...(options.endpoint === undefined ? {} : { endpoint: options.endpoint }),
-    forcePathStyle: options.pathStyle ?? endpoint !== undefined,
+const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined => endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
+
+const createClient = (options: S3StoreOptions, region: string | undefined, socketTimeout: Millis): S3Client =>
+  new sdk.S3Client({
+    ...omitUndefined({ region, endpoint: options.endpoint }),
+    forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
     followRegionRedirects: true,
     maxAttempts: MAX_ATTEMPTS,
     retryMode: 'standard',
@@ -164,7 +156,6 @@ const createClient = (options: S3StoreOptions, region: string | undefined, socke
     responseChecksumValidation: 'WHEN_REQUIRED',
     requestHandler: { connectionTimeout: CONNECT_TIMEOUT_MS, socketTimeout, throwOnRequestTimeout: true },
   })
-}
 
 /** TLS and each part's CRC-32 protect the bytes. Hashing them for the signature, too, would double the work. */
 const disablePayloadSigning = (client: S3Client): void =>
@@ -183,46 +174,46 @@ const parseDateHeader = (response: unknown): number => {
   return Date.parse(String((response.headers as Record<string, unknown>)['date'] ?? ''))
 }
 
-const openSession = async (options: S3StoreOptions): Promise<S3Session> => {
+/** `onServerTime` gets the time of each response. */
+const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant) => void): Promise<S3Clients> => {
   // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   const first = createClient(options, options.region, SOCKET_TIMEOUT_MS)
   // Most other servers need no region, and AWS itself tells a bucket's region.
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
-  const clients = [options.silence ?? SOCKET_TIMEOUT_MS, SLOW_SOCKET_TIMEOUT_MS].map((socketTimeout) => createClient(options, region, socketTimeout))
-  let clockSkew = 0
-  for (const client of clients) {
+  const clients = { normal: createClient(options, region, options.silence ?? SOCKET_TIMEOUT_MS), slow: createClient(options, region, SLOW_SOCKET_TIMEOUT_MS) }
+  for (const client of Object.values(clients)) {
     disablePayloadSigning(client)
     client.middlewareStack.add(
       (next) => async (args) => {
         const result = await next(args)
         const date = parseDateHeader(result.response)
-        if (!Number.isNaN(date)) clockSkew = date - Date.now()
+        if (!Number.isNaN(date)) onServerTime(date)
         return result
       },
       { step: 'deserialize', name: 'kdrServerClock' },
     )
   }
-  const [client = first, slowClient = first] = clients
-  return { sdk, client, slowClient, clockSkew: () => clockSkew }
+  return clients
 }
 
 export class S3Bucket {
   readonly options: S3StoreOptions
   readonly where: string
   readonly #prefix: string
-  #session: Promise<S3Session> | null = null
+  #clients: Promise<S3Clients> | null = null
   #server: string
-  /** Whether kdr has seen that the bucket exists. */
-  #seen = false
+  #knownToExist = false
+  /** How far the server's clock is ahead of this machine's. */
+  clockSkew = 0
 
   constructor(options: S3StoreOptions) {
     const prefix = (options.prefix ?? '').split('/').filter((part) => part !== '')
     this.options = options
     this.#prefix = prefix.map((part) => `${part}/`).join('')
     this.where = `s3://${[options.bucket, ...prefix].join('/')}`
-    const endpoint = options.endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
+    const endpoint = findEndpoint(options)
     this.#server = endpoint === undefined ? 'AWS S3' : `S3 at ${endpoint}`
   }
 
@@ -230,9 +221,9 @@ export class S3Bucket {
     return { where: this.where, bucket: this.options.bucket, server: this.#server }
   }
 
-  /** The key of an object, by its name in the store. */
-  key(name: string): string {
-    return `${this.#prefix}${requireObjectName(name)}`
+  /** An object, by its name in the store, as requests name it. */
+  object(name: string): S3ObjectAddress {
+    return { Bucket: this.options.bucket, Key: this.under(requireObjectName(name)) }
   }
 
   /** The beginning of keys; also for the store's own objects, which have no valid object name. */
@@ -246,55 +237,52 @@ export class S3Bucket {
     return key.startsWith(this.#prefix) && isValidObjectName(name) ? name : null
   }
 
-  async #open(): Promise<S3Session> {
-    this.#session ??= openSession(this.options)
-    const session = await this.#session
-    if (this.options.endpoint === undefined && this.#server === 'AWS S3') this.#server = `AWS S3 in ${await session.client.config.region()}`
-    return session
+  async #open(): Promise<S3Clients> {
+    this.#clients ??= openClients(this.options, (time) => {
+      this.clockSkew = time - Date.now()
+    })
+    const clients = await this.#clients
+    if (this.#server === 'AWS S3') this.#server = `AWS S3 in ${await clients.normal.config.region()}`
+    return clients
   }
 
   /** Throws the SDK's errors unchanged, or the signal's reason. */
-  async raw<T>(signal: AbortSignal, use: (session: S3Session) => Promise<T>): Promise<T> {
+  async send<Input extends sdk.ServiceInputTypes, Output extends sdk.ServiceOutputTypes>(
+    command: sdk.$Command<Input, Output, sdk.S3ClientResolvedConfig, sdk.ServiceInputTypes, sdk.ServiceOutputTypes>,
+    signal: AbortSignal,
+    client: keyof S3Clients = 'normal',
+  ): Promise<Output> {
     signal.throwIfAborted()
     // Many parallel requests use one signal: that is no leak.
     setMaxListeners(0, signal)
     try {
-      return await use(await this.#open())
+      return await (await this.#open())[client].send(command, { abortSignal: signal })
     } catch (error) {
       signal.throwIfAborted()
       throw error
     }
   }
 
-  async run<T>(action: string, signal: AbortSignal, use: (session: S3Session) => Promise<T>): Promise<T> {
-    try {
-      return await this.raw(signal, use)
-    } catch (error) {
-      if (signal.aborted) throw error
+  /** For `catch`: throws the translated error of `action`, or the signal's reason. */
+  onError(action: string, signal: AbortSignal): (error: unknown) => never {
+    return unlessAborted(signal, (error) => {
       throw toS3StoreError(error, this.location, action)
-    }
-  }
-
-  /** null: no such object. Throws `no-such-store` for a missing bucket, which the first answer alone does not show. */
-  async head(key: string, action: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
-    const Bucket = this.options.bucket
-    return this.run(action, signal, async ({ sdk, client }) => {
-      try {
-        return await client.send(new sdk.HeadObjectCommand({ Bucket, Key: key }), { abortSignal: signal })
-      } catch (error) {
-        if (!isS3KeyMissing(error)) throw error
-      }
-      if (this.#seen) return null
-      const bucket = await client.send(new sdk.HeadBucketCommand({ Bucket }), { abortSignal: signal }).catch((error: unknown) => error)
-      if (getS3Status(bucket) === 404) throw noSuchBucketError(this.location, bucket)
-      this.#seen = true
-      return null
     })
   }
 
+  /** null: no such object. Throws `no-such-store` for a missing bucket, which the first answer alone does not show. */
+  async head(object: S3ObjectAddress, action: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
+    const head = await this.send(new sdk.HeadObjectCommand(object), signal).catch(onS3KeyMissing).catch(this.onError(action, signal))
+    if (head !== null || this.#knownToExist) return head
+    const bucket = await this.send(new sdk.HeadBucketCommand({ Bucket: object.Bucket }), signal).catch((error: unknown) => error)
+    if (getS3Status(bucket) === 404) throw noSuchBucketError(this.location, bucket)
+    this.#knownToExist = true
+    return null
+  }
+
   async close(): Promise<void> {
-    const session = await this.#session?.catch(() => null)
-    session?.client.destroy()
-    session?.slowClient.destroy()
+    const clients = await this.#clients?.catch(() => null)
+    clients?.normal.destroy()
+    clients?.slow.destroy()
   }
 }

@@ -1,42 +1,36 @@
 // An S3 bucket, or a prefix of it, as a backup store: lists objects, and removes objects (as far as the bucket allows
 // it) and unfinished uploads. Credentials come only from the usual sources: environment, profile, web identity,
 // container and instance roles.
-import type { HeadObjectCommandOutput, ListMultipartUploadsCommandOutput, ListObjectsV2CommandOutput, MultipartUpload } from '@aws-sdk/client-s3'
+import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant } from '../../units.ts'
-import { requireObjectName } from '../stores/objects.ts'
-import { getS3Status, S3Bucket, type S3Session, type S3StoreOptions, toS3StoreError } from './bucket.ts'
+import { requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
+import { getS3Status, S3Bucket, type S3ObjectAddress, type S3StoreOptions } from './bucket.ts'
 import { readS3Range, streamS3Range } from './download.ts'
 import { createS3Locks } from './lock.ts'
 import { MAX_S3_OBJECT_BYTES, uploadS3Object } from './upload.ts'
 
-interface ObjectRetention {
-  readonly until: Instant
-  readonly why: string
+/** null: the time has passed. */
+const describeRetention = (mode: string | undefined, date: Date | undefined): string | null => {
+  const until = date?.getTime() ?? 0
+  return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${mode?.toLowerCase()})`
 }
 
-/** Until when Object Lock protects the object; null where it does not, or where the principal may not see it. */
-const parseObjectLock = ({ ObjectLockMode, ObjectLockRetainUntilDate, ObjectLockLegalHoldStatus }: HeadObjectCommandOutput): ObjectRetention | null => {
-  if (ObjectLockLegalHoldStatus === 'ON') return { until: Number.POSITIVE_INFINITY, why: 'under legal hold' }
-  const until = ObjectLockRetainUntilDate?.getTime() ?? 0
-  return ObjectLockMode === undefined || until <= Date.now() ? null : { until, why: `kept until ${formatInstant(until)} (${ObjectLockMode.toLowerCase()})` }
+/** How Object Lock protects the object; null where it does not, or where the principal may not see it. */
+const describeObjectLock = ({ ObjectLockMode, ObjectLockRetainUntilDate, ObjectLockLegalHoldStatus }: sdk.HeadObjectCommandOutput): string | null => {
+  if (ObjectLockLegalHoldStatus === 'ON') return 'under legal hold'
+  return ObjectLockMode === undefined ? null : describeRetention(ObjectLockMode, ObjectLockRetainUntilDate)
 }
 
 /** Some servers leave the bucket's default retention out of HEAD. If kdr may not ask, the deletion itself shows it. */
-const readRetention = async (bucket: S3Bucket, key: string, signal: AbortSignal): Promise<ObjectRetention | null> => {
-  const what = { Bucket: bucket.options.bucket, Key: key }
-  const answer = await bucket
-    .raw(signal, ({ sdk, client }) => client.send(new sdk.GetObjectRetentionCommand(what), { abortSignal: signal }))
-    .catch((error: unknown) => {
-      signal.throwIfAborted()
-      const status = getS3Status(error) ?? 0
-      if ((status >= 400 && status < 500) || status === 501) return undefined
-      throw toS3StoreError(error, bucket.location, `read the retention of ${key}`)
-    })
-  const until = answer?.Retention?.RetainUntilDate?.getTime() ?? 0
-  return until <= Date.now() ? null : { until, why: `kept until ${formatInstant(until)} (${answer?.Retention?.Mode?.toLowerCase()})` }
+const readRetention = async (bucket: S3Bucket, object: S3ObjectAddress, signal: AbortSignal): Promise<string | null> => {
+  const answer = await bucket.send(new sdk.GetObjectRetentionCommand(object), signal).catch((error: unknown) => {
+    const status = getS3Status(error)
+    return (status >= 400 && status < 500) || status === 501 ? null : bucket.onError(`read the retention of ${object.Key}`, signal)(error)
+  })
+  return describeRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
 }
 
 const objectLockedError = ({ where }: S3Bucket, name: string, why: string, cause?: unknown): KdrError =>
@@ -52,48 +46,36 @@ const objectLockedError = ({ where }: S3Bucket, name: string, why: string, cause
  * caller wants; the locked version stays.
  */
 const removeObject = async (bucket: S3Bucket, name: string, hide: boolean, signal: AbortSignal): Promise<void> => {
-  const key = bucket.key(name)
-  const head = await bucket.head(key, `remove ${name}`, signal)
+  const object = bucket.object(name)
+  const head = await bucket.head(object, `remove ${name}`, signal)
   if (head === null) return
   if (!hide) {
-    const retention = parseObjectLock(head) ?? (head.VersionId === undefined || head.VersionId === 'null' ? null : await readRetention(bucket, key, signal))
-    if (retention !== null) throw objectLockedError(bucket, name, retention.why)
+    const why = describeObjectLock(head) ?? (head.VersionId === undefined || head.VersionId === 'null' ? null : await readRetention(bucket, object, signal))
+    if (why !== null) throw objectLockedError(bucket, name, why)
   }
-  await bucket.run(`remove ${name}`, signal, async ({ sdk, client }) => {
-    try {
-      await client.send(new sdk.DeleteObjectCommand({ Bucket: bucket.options.bucket, Key: key }), { abortSignal: signal })
-    } catch (error) {
-      const retention = getS3Status(error) === 403 ? await readRetention(bucket, key, signal) : null
-      throw retention === null ? error : objectLockedError(bucket, name, retention.why, error)
-    }
+  await bucket.send(new sdk.DeleteObjectCommand(object), signal).catch(async (error: unknown) => {
+    const why = getS3Status(error) === 403 ? await readRetention(bucket, object, signal) : null
+    bucket.onError(`remove ${name}`, signal)(why === null ? error : objectLockedError(bucket, name, why, error))
   })
 }
 
 /** All unfinished uploads under the prefix. */
-async function* listUnfinishedUploads(bucket: S3Bucket, signal: AbortSignal): AsyncGenerator<MultipartUpload> {
-  let from: { readonly KeyMarker?: string; readonly UploadIdMarker?: string } | null = {}
-  while (from !== null) {
-    const what = { Bucket: bucket.options.bucket, Prefix: bucket.under(''), ...from }
-    const page: ListMultipartUploadsCommandOutput = await bucket.run('list unfinished uploads', signal, ({ sdk, slowClient }) =>
-      slowClient.send(new sdk.ListMultipartUploadsCommand(what), { abortSignal: signal }),
-    )
+async function* listUnfinishedUploads(bucket: S3Bucket, signal: AbortSignal): AsyncGenerator<sdk.MultipartUpload> {
+  for (let from = {}; ; ) {
+    const command = new sdk.ListMultipartUploadsCommand({ Bucket: bucket.options.bucket, Prefix: bucket.under(''), ...from })
+    const page = await bucket.send(command, signal, 'slow').catch(bucket.onError('list unfinished uploads', signal))
     yield* page.Uploads ?? []
-    const { IsTruncated, NextKeyMarker, NextUploadIdMarker } = page
-    const more: boolean = IsTruncated === true && NextKeyMarker !== undefined
-    from = more ? { KeyMarker: NextKeyMarker ?? '', ...(NextUploadIdMarker ? { UploadIdMarker: NextUploadIdMarker } : {}) } : null
+    if (page.IsTruncated !== true || page.NextKeyMarker === undefined) return
+    from = omitUndefined({ KeyMarker: page.NextKeyMarker, UploadIdMarker: page.NextUploadIdMarker || undefined })
   }
 }
 
 /** When the upload last received a part: an upload that runs for many hours is old, but not abandoned. */
-const readLastPartTime = async (
-  { sdk, client }: S3Session,
-  what: { Bucket: string; Key: string; UploadId: string },
-  abortSignal: AbortSignal,
-): Promise<Instant> => {
+const readLastPartTime = async (bucket: S3Bucket, upload: sdk.ListPartsCommandInput, signal: AbortSignal): Promise<Instant> => {
   let newest = 0
   let from: string | undefined
   do {
-    const page = await client.send(new sdk.ListPartsCommand({ ...what, ...omitUndefined({ PartNumberMarker: from }) }), { abortSignal })
+    const page = await bucket.send(new sdk.ListPartsCommand({ ...upload, ...omitUndefined({ PartNumberMarker: from }) }), signal)
     for (const { LastModified } of page.Parts ?? []) newest = Math.max(newest, LastModified?.getTime() ?? 0)
     from = page.IsTruncated === true ? page.NextPartNumberMarker : undefined
   } while (from !== undefined)
@@ -103,26 +85,19 @@ const readLastPartTime = async (
 /** A bucket may be shared: uploads with other names, and those in folders of this store, belong to others. */
 const isOwnUpload = (name: string | null, ours: RegExp): boolean => name !== null && !name.includes('/') && ours.test(name)
 
-const abortStaleUploads = async (
-  bucket: S3Bucket,
-  { olderThan, ours }: { readonly olderThan: Instant; readonly ours: RegExp },
-  signal: AbortSignal,
-): Promise<number> => {
+const abortStaleUploads = async (bucket: S3Bucket, { olderThan, ours }: UnfinishedWrites, signal: AbortSignal): Promise<number> => {
   let cleared = 0
   for await (const { Key, UploadId, Initiated } of listUnfinishedUploads(bucket, signal)) {
     if (Key === undefined || UploadId === undefined || !isOwnUpload(bucket.nameOf(Key), ours) || (Initiated?.getTime() ?? olderThan) >= olderThan) continue
-    const what = { Bucket: bucket.options.bucket, Key, UploadId }
-    cleared += await bucket.run(`clear an unfinished upload of ${Key}`, signal, async (session) => {
-      try {
-        if ((await readLastPartTime(session, what, signal)) >= olderThan) return 0
-        await session.client.send(new session.sdk.AbortMultipartUploadCommand(what), { abortSignal: signal })
-        return 1
-      } catch (error) {
-        // Another client has finished or removed it meanwhile.
-        if (error instanceof Error && error.name === 'NoSuchUpload') return 0
-        throw error
-      }
-    })
+    const upload = { Bucket: bucket.options.bucket, Key, UploadId }
+    try {
+      if ((await readLastPartTime(bucket, upload, signal)) >= olderThan) continue
+      await bucket.send(new sdk.AbortMultipartUploadCommand(upload), signal)
+      cleared += 1
+    } catch (error) {
+      // Another client has finished or removed it meanwhile.
+      if (!(error instanceof Error && error.name === 'NoSuchUpload')) bucket.onError(`clear an unfinished upload of ${Key}`, signal)(error)
+    }
   }
   return cleared
 }
@@ -131,14 +106,11 @@ const abortStaleUploads = async (
 const toModifiedTime = (at: Date | undefined): Instant => at?.getTime() ?? Date.now()
 
 async function* listObjects(bucket: S3Bucket, prefix: string, signal: AbortSignal): AsyncGenerator<StoredObject> {
-  const inside = prefix.slice(0, prefix.lastIndexOf('/') + 1)
-  if (inside !== '') requireObjectName(inside.slice(0, -1))
+  requirePrefixFolder(prefix)
   let from: string | undefined
   do {
-    const what = { Bucket: bucket.options.bucket, Prefix: bucket.under(prefix), Delimiter: '/', ...omitUndefined({ ContinuationToken: from }) }
-    const page: ListObjectsV2CommandOutput = await bucket.run('list', signal, ({ sdk, client }) =>
-      client.send(new sdk.ListObjectsV2Command(what), { abortSignal: signal }),
-    )
+    const input = { Bucket: bucket.options.bucket, Prefix: bucket.under(prefix), Delimiter: '/', ...omitUndefined({ ContinuationToken: from }) }
+    const page: sdk.ListObjectsV2CommandOutput = await bucket.send(new sdk.ListObjectsV2Command(input), signal).catch(bucket.onError('list', signal))
     for (const { Key = '', Size = 0, LastModified } of page.Contents ?? []) {
       const name = bucket.nameOf(Key)
       if (name !== null) yield { name, bytes: Size, modified: toModifiedTime(LastModified) }
@@ -159,13 +131,13 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     partLimit: MAX_S3_OBJECT_BYTES,
     list: ({ prefix = '' }, signal) => listObjects(bucket, prefix, signal),
     head: async (name, signal) => {
-      const head = await bucket.head(bucket.key(name), `look for ${name}`, signal)
+      const head = await bucket.head(bucket.object(name), `look for ${name}`, signal)
       return head === null ? null : { name, bytes: head.ContentLength ?? 0, modified: toModifiedTime(head.LastModified) }
     },
-    read: async (name, range, signal, into) => readS3Range(bucket, name, range, into, signal),
+    read: (name, range, signal, into) => readS3Range(bucket, name, range, into, signal),
     stream: (name, range, signal) => streamS3Range(bucket, name, range, signal),
     close: () => bucket.close(),
-    put: async (name, source, signal) => uploadS3Object(bucket, name, source, locks.check, signal),
+    put: (name, source, signal) => uploadS3Object(bucket, name, source, locks.check, signal),
     remove: async (names, signal, { hide } = { hide: false }) => {
       for (const name of names) {
         locks.check()
@@ -173,6 +145,6 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
       }
     },
     removeUnfinished: (what, signal) => abortStaleUploads(bucket, what, signal),
-    lock: (key, holder, signal) => locks.take(key, holder, signal),
+    lock: locks.take,
   }
 }

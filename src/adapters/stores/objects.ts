@@ -1,7 +1,12 @@
-// The rules for objects that all stores share: valid names, and reading the source of an upload.
+// The rules for objects that all stores share: valid names, common errors, and reading the source of an upload.
 // A name that cannot lead out of a folder is also safe in a bucket. Names with a leading dot belong to the store
 // itself: locks and incomplete files.
+import { createHash } from 'node:crypto'
 import { KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { BackupStoreWriter, ByteRange } from '../../ports/backup-store.ts'
+import { formatInstant, type Instant } from '../../units.ts'
 
 /** Leaves room in the longest file name for the endings of temporary files. */
 const MAX_NAME_LENGTH = 220
@@ -24,15 +29,34 @@ export const requireObjectName = (name: string): string => {
   })
 }
 
-const nextOrAbort = <T>(iterator: AsyncIterator<T>, signal: AbortSignal): Promise<IteratorResult<T>> =>
-  new Promise((resolve, reject) => {
-    const abort = () => reject(signal.reason)
-    signal.addEventListener('abort', abort, { once: true })
-    iterator
-      .next()
-      .then(resolve, reject)
-      .finally(() => signal.removeEventListener('abort', abort))
-  })
+/** Throws `bad-object-name` (exit 2) if the prefix begins with an invalid folder. Returns that folder with its slash, or ''. */
+export const requirePrefixFolder = (prefix: string): string => {
+  const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1)
+  if (folder !== '') requireObjectName(folder.slice(0, -1))
+  return folder
+}
+
+export const toLockObjectName = (key: string): string =>
+  `.kdr-${/^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)}.lock`
+
+export const noSuchObjectError = (where: string, name: string): KdrError =>
+  new KdrError(`there is no ${name} in ${where}`, { code: 'no-such-object', exit: 'noSuchStore', hint: `kdr backup list --store ${shellQuote(where)}` })
+
+export const objectExistsError = (what: string): KdrError =>
+  new KdrError(`${what}, and kdr never overwrites a backup`, { code: 'object-exists', exit: 'refused', hint: 'choose another name' })
+
+type StoreLockOwner = Readonly<{ holder: string; user: string; host: string; pid: number; since: Instant }>
+
+export const storeLockedError = (where: string, owner: StoreLockOwner | null, hint: string): KdrError => {
+  const who = owner === null ? 'another kdr' : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
+  return new KdrError(`${where} is locked by ${who}`, { code: 'store-locked', exit: 'locked', hint })
+}
+
+/** Memory for the bytes of a range: `into` if that is long enough. */
+export const allocateRange = ({ start, end }: ByteRange, into: Buffer | undefined): Buffer => {
+  const length = Math.max(0, end - start)
+  return into !== undefined && into.length >= length ? into.subarray(0, length) : Buffer.allocUnsafe(length)
+}
 
 /**
  * The chunks of `source`. Throws the signal's reason once it is aborted, without waiting for the source: a source that hangs must not keep a half-written
@@ -44,9 +68,9 @@ export async function* iterateUntilAborted<T>(source: AsyncIterable<T>, signal: 
   let ended = false
   try {
     for (;;) {
-      const { done, value } = await nextOrAbort(iterator, signal)
+      const { done, value } = await raceAbort(iterator.next(), signal)
       ended = done === true
-      if (done === true) return
+      if (ended) return
       yield value
       signal.throwIfAborted()
     }
@@ -57,3 +81,6 @@ export async function* iterateUntilAborted<T>(source: AsyncIterable<T>, signal: 
     else closing?.catch(() => {})
   }
 }
+
+/** Selects the remains of unfinished writes. */
+export type UnfinishedWrites = Parameters<BackupStoreWriter['removeUnfinished']>[0]

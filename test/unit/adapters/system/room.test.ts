@@ -16,10 +16,15 @@ afterEach(() => {
   fs.rmSync(root, { recursive: true })
 })
 
-const full = (code = 'ENOSPC') =>
-  vi.spyOn(fs, 'writeSync').mockImplementation(() => {
+const full = async (code: string) => {
+  const fail = () => {
     throw Object.assign(new Error(`${code}: write`), { code })
-  })
+  }
+  const handle = await fs.promises.open(root)
+  vi.spyOn(Object.getPrototypeOf(handle), 'writeFile').mockImplementation(fail)
+  await handle.close()
+  vi.spyOn(fs, 'writeSync').mockImplementation(fail)
+}
 const thrownBy = (act: () => unknown): unknown => {
   try {
     return act()
@@ -33,7 +38,7 @@ it.each([
   ['ENOSPC', 'is full'],
   ['EROFS', 'is read-only'],
 ])('reports the state folder after %s, and leaves no files', async (code, words) => {
-  full(code)
+  await full(code)
   const refused = { message: expect.stringContaining(`the state folder ${root} ${words}`), hint: expect.stringContaining('XDG_STATE_HOME=') }
   expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({ code: 'run-store-unwritable', ...refused })
   expect(checkStateFolderWritable(root)).toMatchObject(refused)

@@ -1,5 +1,5 @@
 // Every contract on the simulation, in both modes: it is only worth what this shows.
-import { createSimulation } from '../../src/adapters/simulated/open.ts'
+import { createSimulation } from '../simulated/simulation.ts'
 import { describeClockContract } from './clock.contract.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
 import { describeFaultsContract } from './faults.contract.ts'

@@ -1,6 +1,5 @@
 // A toy domain for the engine's tests: lamps that are on or off, which a survey shows as its groups.
 // The engine knows nothing of Kafka, so these tests need none.
-import { createSimulation, type Simulation } from '../../src/adapters/simulated/open.ts'
 import type { Gate, RunEvent, StoredJournalEntry } from '../../src/engine/events.ts'
 import type { FailureChoice, GateAnswer, RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
@@ -9,6 +8,7 @@ import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { createSimulation, type Simulation } from '../simulated/simulation.ts'
 
 export interface LampRoom {
   readonly lamps: Map<string, string>

@@ -1,11 +1,11 @@
 // A run that a released kdr left unfinished goes on in this kdr, whatever became of its broker meanwhile.
 import { afterEach, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
 import { loadRunState, resumeRun } from '../../src/engine/runner.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun, listViolations, openSimulation } from '../simulated/harness.ts'
+import type { Simulation } from '../simulated/simulation.ts'
 import { RELEASED_COMMITS, type ReleasedCommit, type ReleasedSamples, UNFINISHED_RUNS, unpackReleasedSamples } from './release-samples.ts'
 
 const never = new AbortController().signal

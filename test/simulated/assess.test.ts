@@ -1,6 +1,5 @@
 // Losses counted on whole clusters: after an unclean election, after a deletion, and after a restore.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { manifestToSavedSurvey, parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { findLatestRecoveryRuns, listRecordedRecoveries, listRestoredTopics } from '../../src/cli/commands/assess/baseline.ts'
@@ -15,6 +14,7 @@ import { seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const saved = ({ ports }: Simulation): Promise<SavedSurvey> => takeSavedSurvey(ports, { cluster: 'simulated', timeout: seconds(60) }, signal)
 

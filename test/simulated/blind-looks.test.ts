@@ -1,6 +1,5 @@
 // The first looks of a recovery do not answer, as when a node is just dying: kdr looks again, and does nothing until it can tell.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
@@ -9,6 +8,7 @@ import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { multiBrokerRunbook, registryRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun } from './harness.ts'
 import { openWithSchemas } from './registry-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const CASES = [
   { scenario: singleBrokerRunbook, fault: 'kill-broker' },

@@ -1,6 +1,5 @@
 // kill -9 at every journal line, and the next life has other steps than the one that was killed: it reaches the same end.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import type { Runbook, RunbookPart, Step } from '../../src/engine/step.ts'
@@ -8,6 +7,7 @@ import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 /** Lines that change what the next life knows of a step. */

@@ -1,9 +1,6 @@
 // Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, and another incident happens
 // while kdr waits at a gate. Whatever the outcome, kdr must not make anything worse, and no good news may be false.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
-import type { MisbehaviourOptions } from '../../src/adapters/simulated/misbehaviour.ts'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
-import type { AcknowledgedRecord } from '../../src/adapters/simulated/state.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
@@ -36,6 +33,9 @@ import {
   OUTAGE_INCIDENTS,
   pickRandom,
 } from './incidents.ts'
+import type { AcknowledgedRecord } from './inspector.ts'
+import type { MisbehaviourOptions } from './misbehaviour.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 /** Most of a run is polling, which is not under test here. */
 const SLOW_POLLING = { poll: seconds(10), heartbeat: seconds(60) }

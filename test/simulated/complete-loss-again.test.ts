@@ -1,7 +1,6 @@
 // A recovery from complete loss that was stopped for good in each of its phases, and then started again. Also its handling of records,
 // offsets and events that are easily lost on the way.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
@@ -10,6 +9,7 @@ import { type CompleteLossSetup, composeRebuild, openBackedUpCluster, openLostCl
 import { getDisasters } from './disasters.ts'
 import { listViolations } from './harness.ts'
 import { backUpSimulation, dumpAllPartitions, dumpPartition, produceSampleRecords } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const PACE = { poll: seconds(2), heartbeat: seconds(15) }

@@ -1,7 +1,7 @@
 // kill -9 of kdr around every effect of a recovery from complete loss, then resume.
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { describeKills } from './kill-and-resume.ts'
+import type { Simulation } from './simulation.ts'
 
 const options = { mode: 'kraft', registries: 1 } as const
 const template = await openLostCluster(options)

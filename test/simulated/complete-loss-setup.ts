@@ -1,5 +1,4 @@
 // A simulated cluster with applications and a backup. Everything is lost, and the recovery is composed as src/cli does it.
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
@@ -12,6 +11,7 @@ import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun } from './harness.ts'
 import { backUpSimulation, DEFAULT_RESTORE_OPTIONS, dumpAllPartitions, openSourceCluster, produceSampleRecords } from './restore-setup.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const completeLossRunbook = await loadRunbook(completeLossScenario)
 

@@ -1,6 +1,5 @@
 // Everything is lost, disks included: the cluster is built again, has its data, and its applications run.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { isClusterDataLost } from '../../src/cli/commands/recover/rebuild-options.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
@@ -13,6 +12,7 @@ import { composeRebuild, openBackedUpCluster, openLostCluster } from './complete
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations } from './harness.ts'
 import { backUpSimulation, dumpAllPartitions, dumpPartition } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
@@ -256,7 +256,7 @@ describe('complete loss', () => {
 
   it('names applications that do not come back, and starts the others', async () => {
     const applications = [
-      { name: 'billing', topic: 'bills', ails: true as const },
+      { name: 'billing', topic: 'bills', neverReady: true as const },
       { name: 'asleep', topic: 'x', replicas: 0 },
       { name: 'shop', topic: 'orders', replicas: 3 },
     ]

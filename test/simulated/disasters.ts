@@ -3,12 +3,61 @@ import { getSimNode, type SimCluster } from '../../src/adapters/simulated/cluste
 import { reconcileCluster } from '../../src/adapters/simulated/controller.ts'
 import { type DiskFillOptions, fillSimDisk } from '../../src/adapters/simulated/disks.ts'
 import { injectSimKill, injectSimTotalLoss } from '../../src/adapters/simulated/faults.ts'
-import { crashWithFault, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import type { FolderDamage, StartupFault } from '../../src/adapters/simulated/state.ts'
+import { crashWithFault, getSimDataDir, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+import { formatDiskFullLog } from '../../src/adapters/simulated/log-lines.ts'
+import type { FolderDamage, ReplicaLog, SimNode } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
+import { getUnmountedDisks } from './inspector.ts'
+import type { Simulation } from './simulation.ts'
+
+/** A problem that makes a node exit at every start, until it is repaired. */
+export type StartupFault = 'strange-folder' | 'disk-full' | 'bad-configuration' | 'torn-log'
+
+/** A folder that belongs to no partition: `LogManager.loadLogs`. */
+const formatStrayFolderLog = (data: string): readonly string[] => [
+  `ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)`,
+  `org.apache.kafka.common.KafkaException: Found directory ${data}/broken, 'broken' is not in the form of topic-partition or topic-partition.uniqueId-delete (if marked for deletion).`,
+]
+
+const formatBadConfigLog = (): readonly string[] => [
+  'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
+  'org.apache.kafka.common.config.ConfigException: Invalid value 7d for configuration log.retention.hours: Not a number of type INT',
+]
+
+/** The newest log file is empty, as after a full disk: `ZKDatabase.loadDataBase`. */
+const formatTornTxnLog = (): readonly string[] => [
+  'ERROR Unable to load database on disk (org.apache.zookeeper.server.quorum.QuorumPeer)',
+  'java.io.EOFException',
+  'ERROR Unexpected exception, exiting abnormally (org.apache.zookeeper.server.quorum.QuorumPeerMain)',
+]
+
+const STARTUP_FAULT_LOGS: Readonly<Record<StartupFault, (data: string) => readonly string[]>> = {
+  'strange-folder': formatStrayFolderLog,
+  'disk-full': formatDiskFullLog,
+  'bad-configuration': formatBadConfigLog,
+  'torn-log': formatTornTxnLog,
+}
+
+const setStartupFault = (node: SimNode, kind: StartupFault | null): void => {
+  node.startupFault = kind === null ? null : { kind, lines: STARTUP_FAULT_LOGS[kind](getSimDataDir(node)) }
+}
+
+/** Its machine went down before the last records were on the disk. */
+const dropLastRecords = (log: ReplicaLog, count: number): void => {
+  log.records.length = Math.max(log.start, log.end - count)
+  log.producers.clear()
+}
+
+const moveDisk = (broker: number, from: SimCluster['disks'], to: SimCluster['disks']): void => {
+  to.set(broker, from.get(broker) ?? new Map())
+  from.delete(broker)
+}
 
 export interface Disasters {
+  /** An operator's `kafka-storage format` on a controller's empty disk. */
+  format(node: string): void
+  /** Puts a folder on a node's disk with which it cannot start, or removes it again. */
+  spoil(node: string, broken: boolean): void
   /** Kills all nodes at once, or only these. */
   cutPower(nodes?: readonly string[]): void
   /**
@@ -51,6 +100,10 @@ export interface Disasters {
 }
 
 export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
+  format: (name) => {
+    getSimNode(cluster, name).formatted = true
+  },
+  spoil: (name, broken) => setStartupFault(getSimNode(cluster, name), broken ? 'strange-folder' : null),
   cutPower: (names) => {
     for (const node of cluster.nodes) if (names === undefined || names.includes(node.name)) injectSimKill(cluster, node)
   },
@@ -63,7 +116,7 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     for (const node of cluster.nodes) injectSimKill(cluster, node)
     for (const partition of cluster.partitions()) {
       const whole = partition.isr[cluster.random.between(0, partition.isr.length - 1)]
-      for (const id of partition.isr) if (id !== whole) cluster.getLog(id, partition).dropLastRecords(cluster.random.between(0, 2))
+      for (const id of partition.isr) if (id !== whole) dropLastRecords(cluster.getLog(id, partition), cluster.random.between(0, 2))
     }
   },
   cutOff: (name, apart) => {
@@ -72,7 +125,7 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   },
   failDirectory: (name, broken) => {
     const { secondLogDir } = getSimNode(cluster, name)
-    if (cluster.logDirs === 1) throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
+    if (cluster.options.logDirs === 1) throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
     Object.assign(secondLogDir, { broken, offline: broken || secondLogDir.offline })
     reconcileCluster(cluster)
   },
@@ -82,8 +135,8 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   },
   ail: (name, of) => {
     const node = getSimNode(cluster, name)
-    node.startupFault = of
-    crashWithFault(cluster, node, of)
+    setStartupFault(node, of)
+    crashWithFault(cluster, node)
   },
   mend: (name) => {
     getSimNode(cluster, name).startupFault = null
@@ -92,7 +145,7 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     const node = getSimNode(cluster, name)
     injectSimKill(cluster, node)
     Object.assign(node, { unmounted: true, disk: 'blank' })
-    cluster.unmount(node.id)
+    moveDisk(node.id, cluster.disks, getUnmountedDisks(cluster))
   },
   damageFolder: (name, at, kind) => {
     const node = getSimNode(cluster, name)
@@ -102,7 +155,7 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     const highWatermark = cluster.getCheckpoint(node.id, partition)
     if (kind === 'missing') cluster.drop(node.id, partition)
     const log = cluster.getLog(node.id, partition)
-    if (kind === 'shortened') log.dropLastRecords(Math.ceil(log.end / 2))
+    if (kind === 'shortened') dropLastRecords(log, Math.ceil(log.end / 2))
     log.damage = { kind: kind === 'shortened' ? (log.damage?.kind ?? kind) : kind, highWatermark }
   },
   loseEverything: () => {
@@ -124,17 +177,17 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     const node = getSimNode(cluster, name)
     injectSimKill(cluster, node)
     Object.assign(node, { released: true, claimed: false, disk: 'blank' })
-    if (node.role === 'broker') cluster.unmount(node.id)
+    if (node.role === 'broker') moveDisk(node.id, cluster.disks, getUnmountedDisks(cluster))
   },
   giveBack: (name) => {
     const node = getSimNode(cluster, name)
     Object.assign(node, { released: false, claimed: true, disk: 'intact' })
-    if (node.role === 'broker') cluster.mount(node.id)
+    if (node.role === 'broker') moveDisk(node.id, getUnmountedDisks(cluster), cluster.disks)
   },
   mount: (name) => {
     const node = getSimNode(cluster, name)
     if (node.state !== 'stopped') throw new KdrError(`${name} runs on another folder in place of its disk`, { code: 'member-changed', exit: 'refused' })
     Object.assign(node, { unmounted: false, disk: 'intact' })
-    cluster.mount(node.id)
+    moveDisk(node.id, getUnmountedDisks(cluster), cluster.disks)
   },
 })

@@ -1,6 +1,5 @@
 // A full disk on one broker: each way to make room, what refuses, and kdr killed around every effect.
 import { describe, expect, it } from 'vitest'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
@@ -11,6 +10,7 @@ import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
 import { describeKills } from './kill-and-resume.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const never = new AbortController().signal
 const scenario = await loadRunbook(diskFullScenario)

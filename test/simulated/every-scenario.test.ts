@@ -1,6 +1,5 @@
 // What holds for every scenario there is, and for each that will be: found out by going through the registry.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
@@ -16,6 +15,7 @@ import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type RecoveryOptions, type Scenario } from '../../src/scenarios/scenario.ts'
 import { listUnknownVariants } from '../helpers/survey.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const

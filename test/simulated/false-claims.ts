@@ -1,6 +1,4 @@
 // Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only false good news counts.
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
-import type { AcknowledgedRecord } from '../../src/adapters/simulated/state.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
@@ -14,6 +12,8 @@ import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun } from './harness.ts'
+import type { AcknowledgedRecord } from './inspector.ts'
+import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 

@@ -1,6 +1,5 @@
 // A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed, cut or replaced.
 import { describe, expect, it } from 'vitest'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { FolderDamage } from '../../src/adapters/simulated/state.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
@@ -8,6 +7,7 @@ import { seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const never = new AbortController().signal
 const AT = { topic: 'orders', partition: 0 }

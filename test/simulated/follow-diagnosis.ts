@@ -1,5 +1,4 @@
 // Recovers as an operator does: diagnose, run the advised command, and diagnose again.
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
@@ -9,6 +8,7 @@ import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { composeRun, listViolations } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(60) }

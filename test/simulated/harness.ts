@@ -1,6 +1,5 @@
 // Whole runs in the simulation, composed as src/cli composes them: the same scenario, engine, survey
 // and judgement, with virtual time.
-import { createSimulation, type Simulation, type SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
@@ -11,6 +10,7 @@ import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { createSimulation, type Simulation, type SimulationOptions } from './simulation.ts'
 
 export const openSimulation = (options: Partial<SimulationOptions> = {}): Simulation => createSimulation({ seed: 1, mode: 'zookeeper', ...options })
 

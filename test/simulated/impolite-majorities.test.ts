@@ -1,13 +1,13 @@
 // Several brokers lost on clusters as people run them: all replicas crashed at once, brokers that nothing runs any more, and
 // reassignments that wait for a broker which will not come back.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }

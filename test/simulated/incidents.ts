@@ -1,11 +1,10 @@
 // Realistic clusters and the incidents that hit them, drawn from one seed, so that every case can be reproduced.
-import type { SimTopicOptions } from '../../src/adapters/simulated/build.ts'
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
-import type { FolderDamage, StartupFault } from '../../src/adapters/simulated/state.ts'
+import type { FolderDamage, SimTopicOptions } from '../../src/adapters/simulated/state.ts'
 import { KdrError } from '../../src/errors.ts'
-import { getDisasters } from './disasters.ts'
+import { getDisasters, type StartupFault } from './disasters.ts'
 import { openSimulation } from './harness.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 
@@ -51,7 +50,7 @@ const OPTIONS_BY_SHAPE: Readonly<Record<ClusterShape, (random: SeededRandom) => 
     racks: ['a', 'a', 'b', 'b', 'c'],
     topics: makeMessyTopics(random),
     observers: pickRandom(random, [0, 2]),
-    words: ['srvr'],
+    fourLetterWords: ['srvr'],
     chroot: pickRandom(random, ['', '/kafka']),
     logDirs: 2,
   }),

@@ -1,13 +1,13 @@
 // Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be applied twice.
 // One file per scenario lists the cases.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import type { RunOutcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import type { PlainWord } from '../../src/model/evidence.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun, listViolations } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 export interface KillCase {
   readonly name: string

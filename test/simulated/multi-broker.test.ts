@@ -1,12 +1,12 @@
 // The multi-broker list in the simulated world: majorities lost in every way, both kinds of cluster.
 import { describe, expect, it } from 'vitest'
-import type { MisbehaviourOptions } from '../../src/adapters/simulated/misbehaviour.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import type { MisbehaviourOptions } from './misbehaviour.ts'
 import { openStaggeredOutage } from './staggered-outage.ts'
 
 const never = new AbortController().signal

@@ -9,6 +9,7 @@ import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes } from '../../src/units.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 
 const never = new AbortController().signal
@@ -88,7 +89,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
 
   it('works around a first pod that never starts, says which, and goes on once that is mended', async () => {
     const simulation = await scaled(mode)
-    simulation.spoil('kafka-0', true)
+    getDisasters(simulation).spoil('kafka-0', true)
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover() })
     const first = await startRun(deps)
     expect(first.outcome, first.why).not.toBe('recovered')
@@ -97,7 +98,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     await simulation.clock.sleep(60_000)
     expect(simulation.world.registered()).toEqual([2, 3])
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0)).toEqual([])
-    simulation.spoil('kafka-0', false)
+    getDisasters(simulation).spoil('kafka-0', false)
     const next = simulation.reboot()
     const resumed = await resumeRun(composeRun(next, { scenario: multiBrokerRunbook, approver: createDrillApprover(), takeOver: first.run }).deps, first.run)
     expect(resumed.outcome, resumed.why).toBe('recovered')
@@ -106,7 +107,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
 
   it('is held up by a first pod that crashes while the others are wanted and not made', async () => {
     const simulation = openSimulation({ mode, set: true })
-    simulation.spoil('kafka-0', true)
+    getDisasters(simulation).spoil('kafka-0', true)
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(15_000)
     await simulation.faults.inject('kill-two', {}, never)

@@ -1,12 +1,12 @@
 // Quorum and brokers are dead at the same time, with every disk intact: one command brings back both, for every kind of node.
 import { describe, expect, it } from 'vitest'
-import type { SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import type { SimulationOptions } from './simulation.ts'
 
 const never = new AbortController().signal
 

@@ -1,6 +1,5 @@
 // A quorum that came back empty with the old cluster id. It has a leader, and the brokers serve on from memory.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
@@ -14,6 +13,7 @@ import { minutes, seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 

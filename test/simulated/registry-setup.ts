@@ -1,11 +1,11 @@
 // A simulated cluster with two registries that hold the sample schemas.
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { serializeSchemaManifest } from '../../src/backup/format/schema-manifest.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import type { SchemaManifestFile } from '../../src/steps/registry/assess.ts'
 import { exportSchemas } from '../../src/survey/export-schemas.ts'
 import { formatSchemaVersions, registerSampleSchemas } from '../helpers/sample-schemas.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 export const REGISTRY_URLS = ['http://127.0.0.1:19081', 'http://127.0.0.1:19082'] as const

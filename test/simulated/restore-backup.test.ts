@@ -2,7 +2,6 @@
 // kept, groups at the next unread record.
 import { describe, expect, it } from 'vitest'
 import { createSeededRandom } from '../../src/adapters/simulated/clock.ts'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { GAP_REASON_DELETED, GAP_REASON_EXPIRED } from '../../src/backup/format/manifest.ts'
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
@@ -27,6 +26,7 @@ import {
   SOURCE_TOPICS,
   signal,
 } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 describe('restore of a backup', () => {
   it('brings back every record at its offset, settings and groups', async () => {

@@ -1,11 +1,11 @@
 // A broker that dies within a minute of a deletion forgets it, if no other replica knows it (UnifiedLog: the log start offset is saved once
 // a minute). The empty records that moved a partition to its offset are then back, and must not count as restored ones.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, dumpAllPartitions, dumpPartition, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 /** As `openSourceCluster`, and empty-0 goes on at 15, with no record. */
 const emptied = async (): Promise<Simulation> => {

@@ -1,6 +1,5 @@
 // A simulated cluster with some topics and a group, its backup, and a restore that is composed as src/cli does it.
 import { expect } from 'vitest'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../src/backup/restore/options.ts'
@@ -11,6 +10,7 @@ import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 export const signal = new AbortController().signal
 export const FIRST_TIMESTAMP = 1_767_225_600_000

@@ -1,6 +1,5 @@
 // Several kdr load one restore. Some of them die, never come, or come twice: each record is there once, in order.
 import { expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { acquireRestoreShard, type HeldRestoreShard, LoadWriteLease, stopShardedLoads } from '../../src/backup/restore/shard-lease.ts'
 import { type LoadMarkerStore, listShardedLoads } from '../../src/backup/restore/shard-markers.ts'
@@ -17,6 +16,7 @@ import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, dumpPartition, produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const OF = 4
 const PARTITIONS = 16

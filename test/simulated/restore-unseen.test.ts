@@ -1,12 +1,12 @@
 // What a restore does where something could not be seen: it never takes that for absent, for compared or for done.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, dumpAllPartitions, findRestoreReport, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 /** Fetches of orders-0 end in this error, once `begun` says so. */
 const failing = (simulation: Simulation, error: string, begun = () => true): KafkaRestoreReader => ({

@@ -1,12 +1,12 @@
 // One broker was scaled away, and a topic has its only replica there: no pod shows the disk, so kdr mounts it before the start.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }

@@ -1,7 +1,6 @@
 // Contexts of a registry have modes of their own: each is put into mode IMPORT, which only an empty one takes
 // (KafkaSchemaRegistry.setMode, InMemoryCache.mode), and none is left in it.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
@@ -9,6 +8,7 @@ import { getSubjectContext, type SchemaVersion } from '../../src/model/schema-re
 import { registryRunbook } from '../helpers/runbooks.ts'
 import { composeRun } from './harness.ts'
 import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from './registry-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const [FIRST] = REGISTRY_URLS

@@ -1,6 +1,5 @@
 // The schema registry's list in the simulated world: every cause, every branch of the restore, every way of driving it.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
@@ -20,6 +19,7 @@ import { registryRunbook } from '../helpers/runbooks.ts'
 import { formatSchemaVersions, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
 import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from './registry-setup.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const [FIRST, SECOND] = REGISTRY_URLS

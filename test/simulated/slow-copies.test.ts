@@ -1,7 +1,6 @@
 // Replicas of terabytes: a broker that is back needs hours until they are in sync, and an operator's own reassignment is
 // still under way when kdr begins.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
@@ -9,6 +8,7 @@ import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }

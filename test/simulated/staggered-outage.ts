@@ -1,6 +1,6 @@
 // A majority of brokers that fails one after the other, for tests of which replica may be elected afterwards.
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 const EVENTS_TOPIC = { name: 'events', partitions: 3, configs: { 'min.insync.replicas': '1' } }

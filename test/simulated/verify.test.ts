@@ -1,6 +1,5 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
 import { describe, expect, it } from 'vitest'
-import type { Simulation, SimulationOptions } from '../../src/adapters/simulated/open.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { computeOverallGrade, type VerifyGrade } from '../../src/judgement/findings.ts'
@@ -16,6 +15,7 @@ import { getDisasters } from './disasters.ts'
 import { composeRun, findEffectsWithoutIntent, openSimulation } from './harness.ts'
 import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
 import { produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const OPTIONS: VerifyOptions = {
   parts: ['system', 'application', 'performance'],

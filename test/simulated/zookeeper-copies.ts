@@ -1,6 +1,6 @@
 // A copy of a simulated ZooKeeper server's data, as an operator would have one.
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import type { ZkSnapshotFiles } from '../../src/steps/quorum/snapshot.ts'
+import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 

@@ -1,11 +1,11 @@
 // ZooKeeper lost its disks and was started again on new ones: it serves an empty tree, and there is a copy of the old one.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal

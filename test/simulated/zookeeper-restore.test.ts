@@ -1,11 +1,11 @@
 // An ensemble that has lost every disk, restored from a copy in the simulated world: kdr stops the brokers, compares their disks, and
 // starts brokers that lack records only when another broker leads.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal

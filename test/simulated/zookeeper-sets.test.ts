@@ -1,11 +1,12 @@
 // An ensemble that has lost every disk, restored from a copy where StatefulSets create brokers and ZooKeeper nodes: every stopped node
 // would be back at once, and no pod shows the disks of nodes that do not run.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
@@ -61,12 +62,12 @@ const startsOf = (simulation: Simulation) => doneBy(simulation).filter((what) =>
 const behind = async (broker: number) => {
   const simulation = openSimulation({ set: true })
   await write(simulation, 'before')
-  simulation.spoil(`kafka-${broker - 1}`, true)
+  getDisasters(simulation).spoil(`kafka-${broker - 1}`, true)
   await simulation.faults.inject('kill-broker', { broker }, never)
   await simulation.clock.sleep(LONG)
   const snapshot = await copyZooKeeperData(simulation)
   await write(simulation, 'without it')
-  simulation.spoil(`kafka-${broker - 1}`, false)
+  getDisasters(simulation).spoil(`kafka-${broker - 1}`, false)
   await simulation.clock.sleep(4 * LONG)
   await lose(simulation)
   return { simulation, given: { scenario: quorumRunbook, snapshot } }

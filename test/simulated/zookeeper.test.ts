@@ -1,7 +1,6 @@
 // The quorum's list in the simulated world: every case of ZooKeeper and of KRaft's controllers, under a ledger, in
 // a dry run, without a grant, and against clusters that have become other ones.
 import { describe, expect, it } from 'vitest'
-import type { Simulation } from '../../src/adapters/simulated/open.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -13,7 +12,9 @@ import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const scenario = { scenario: quorumRunbook }
@@ -244,7 +245,7 @@ describe('controllers', () => {
       hint: expect.stringMatching(/format ctl3 for .*; then run this again$/),
     })
     expect(doneBy(simulation)).toEqual([])
-    simulation.format('ctl3')
+    getDisasters(simulation).format('ctl3')
     expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
     expect(touched(simulation)).toEqual(['start ctl3'])
     expect(listViolations(simulation)).toEqual([])

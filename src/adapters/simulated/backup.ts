@@ -1,16 +1,16 @@
 // The reads of a backup and the writes of a restore, on the simulated cluster.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
-import { known, unknown } from '../../model/known.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset, GroupOffsets, KafkaRestoreReader, KafkaRestoreWriter, NewTopic, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
-import type { ProcessLife } from './clock.ts'
 import { addSimAcls, addSimQuotas, addSimScramUser, listSimPermissions, type SimCluster } from './cluster.ts'
-import { createSimTopic, deleteSimTopic, getSimHighWatermark, reconcileCluster, replicateToIsr, simKafkaError } from './controller.ts'
+import { assignRoundRobin, createSimTopic, deleteSimTopic, getSimHighWatermark, reconcileCluster, replicateToIsr, simKafkaError } from './controller.ts'
 import { applyConfigChanges } from './kafka.ts'
-import { connectToAnyBroker, findConnectError, SIM_REQUEST_TIMEOUT_MS, waitForSimController, waitForSimState } from './kafka-client.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import { connectToBroker, findConnectError, SIM_REQUEST_TIMEOUT_MS, waitForSimController, waitForSimState } from './kafka-client.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { fetchSimBatches, produceSimBatches } from './record-batches.ts'
 import type { SimTopic } from './state.ts'
 
@@ -22,28 +22,23 @@ const validateNewTopic = (cluster: SimCluster, { name, partitions, replicationFa
   if (cluster.topics.has(name)) return `TOPIC_ALREADY_EXISTS: Topic '${name}' already exists.`
   if (partitions < 1) return 'INVALID_PARTITIONS: Number of partitions must be larger than 0.'
   const live = cluster.brokers.filter(({ id }) => cluster.isLive(id)).length
-  if (replicationFactor < 1 || replicationFactor > live) {
+  if (replicationFactor < 1 || replicationFactor > live)
     return `INVALID_REPLICATION_FACTOR: Unable to replicate the partition ${replicationFactor} time(s): only ${live} broker(s) are registered.`
-  }
   return null
 }
 
-const assignAndCreateTopic = (cluster: SimCluster, topic: NewTopic): void => {
+const assignAndCreateTopic = (cluster: SimCluster, { name, partitions, replicationFactor, configs }: NewTopic): void => {
   const live = cluster.brokers.map(({ id }) => id).filter((id) => cluster.isLive(id))
-  const first = cluster.topics.size
-  const assignments = Array.from({ length: topic.partitions }, (_, partition) =>
-    Array.from({ length: topic.replicationFactor }, (__, at) => live[(first + partition + at) % live.length] as number),
-  )
-  createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs })
+  createSimTopic(cluster, { name, assignments: assignRoundRobin(live, partitions, replicationFactor, cluster.topics.size), configs })
 }
 
-const createTopics = (cluster: SimCluster, life: ProcessLife, topics: readonly NewTopic[]): ReadonlyMap<string, string> => {
+const createTopics = ({ cluster, record }: SimPortContext, topics: readonly NewTopic[]): ReadonlyMap<string, string> => {
   const refused = new Map<string, string>()
   for (const topic of topics) {
     const why = validateNewTopic(cluster, topic)
     if (why === null) {
       assignAndCreateTopic(cluster, topic)
-      cluster.recordEffect('kdr', life.number, 'create-topic', topic.name)
+      record('create-topic', topic.name)
     } else refused.set(topic.name, why)
   }
   return refused
@@ -55,12 +50,11 @@ const waitForLeader = async (cluster: SimCluster, { topic, partition: index }: T
   if (partition === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
   if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => partition.leader >= 0)))
     throw new KdrError(`${what}: no leader`, { code: 'no-leader' })
-  const why = await findConnectError(cluster, partition.leader, signal)
-  if (why !== null) throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
+  await connectToBroker(cluster, partition.leader, what, signal)
   return partition
 }
 
-const deleteRecords = async (cluster: SimCluster, life: ProcessLife, row: TopicPartition & { readonly before: bigint }, signal: AbortSignal): Promise<void> => {
+const deleteRecords = async ({ cluster, record }: SimPortContext, row: TopicPartition & { readonly before: bigint }, signal: AbortSignal): Promise<void> => {
   const what = `cannot delete records of ${formatPartition(row)}`
   const partition = await waitForLeader(cluster, row, what, signal)
   if (!(partition.topic.configs.get('cleanup.policy') ?? 'delete').includes('delete')) throw simKafkaError('POLICY_VIOLATION', what)
@@ -70,20 +64,16 @@ const deleteRecords = async (cluster: SimCluster, life: ProcessLife, row: TopicP
   const log = cluster.getLog(partition.leader, partition)
   log.startAt(Math.max(log.start, before), cluster.now)
   replicateToIsr(cluster, partition)
-  cluster.recordEffect('kdr', life.number, 'delete-records', `${formatPartition(row)} before ${before}`)
+  record('delete-records', `${formatPartition(row)} before ${before}`)
   cluster.notifyWatchers()
 }
 
-const commitOffsets = async (cluster: SimCluster, life: ProcessLife, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
+const commitOffsets = async ({ cluster, record }: SimPortContext, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
   const what = `cannot commit offsets for group ${group}`
   if (!cluster.topics.has(OFFSETS_TOPIC)) {
     await waitForSimController(cluster, what, signal)
-    assignAndCreateTopic(cluster, {
-      name: OFFSETS_TOPIC,
-      partitions: 5,
-      replicationFactor: Math.min(3, cluster.announced.length),
-      configs: { 'cleanup.policy': 'compact' },
-    })
+    const replicationFactor = Math.min(3, cluster.announced.length)
+    assignAndCreateTopic(cluster, { name: OFFSETS_TOPIC, partitions: 5, replicationFactor, configs: { 'cleanup.policy': 'compact' } })
   }
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions.length ?? 1
   await waitForLeader(cluster, { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitions) }, what, signal)
@@ -92,87 +82,70 @@ const commitOffsets = async (cluster: SimCluster, life: ProcessLife, group: stri
   const missing = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
   if (missing !== undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot commit the offset of ${formatPartition(missing)} for group ${group}`)
   found.state = 'Empty'
-  for (const { topic, partition, offset, metadata } of offsets) {
+  for (const { topic, partition, offset, metadata } of offsets)
     found.offsets.set(formatPartition({ topic, partition }), { topic, partition, offset, leaderEpoch: -1, metadata: metadata ?? '' })
-  }
   cluster.groups.set(group, found)
-  cluster.recordEffect('kdr', life.number, 'commit-offsets', group)
+  record('commit-offsets', group)
 }
 
 /** Some calls need the controller, all others the leaders of partitions. */
-export const createSimRestoreWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaRestoreWriter => ({
-  createTopics: (topics, signal) =>
-    call('restore.createTopics', signal, async () => {
-      await waitForSimController(cluster, 'cannot create topics', signal)
-      return createTopics(cluster, life, topics)
-    }),
-  alterTopics: (changes, signal) =>
-    call('restore.alterTopics', signal, async () => {
-      await waitForSimController(cluster, 'cannot change topics', signal)
-      const refused = new Map<string, string>()
-      for (const [name, configs] of changes) {
-        const topic = cluster.topics.get(name)
-        if (topic === undefined) refused.set(name, 'UNKNOWN_TOPIC_OR_PARTITION')
-        else {
-          applyConfigChanges(topic.configs, configs)
-          cluster.recordEffect('kdr', life.number, 'alter-configs', name)
+export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWriter => {
+  const { cluster, call, callBroker, callController, record } = context
+  return {
+    createTopics: (topics, signal) => callController('restore.createTopics', 'cannot create topics', signal, () => createTopics(context, topics)),
+    alterTopics: (changes, signal) =>
+      callController('restore.alterTopics', 'cannot change topics', signal, () => {
+        const refused = new Map<string, string>()
+        for (const [name, configs] of changes) {
+          const topic = cluster.topics.get(name)
+          if (topic === undefined) refused.set(name, 'UNKNOWN_TOPIC_OR_PARTITION')
+          else {
+            applyConfigChanges(topic.configs, configs)
+            record('alter-configs', name)
+          }
         }
-      }
-      reconcileCluster(cluster)
-      return refused
-    }),
-  deleteTopics: (topics, signal) =>
-    call('restore.deleteTopics', signal, async () => {
-      await waitForSimController(cluster, 'cannot delete topics', signal)
-      for (const topic of topics) {
-        if (!cluster.topics.has(topic)) continue
-        deleteSimTopic(cluster, topic)
-        cluster.recordEffect('kdr', life.number, 'delete-topic', topic)
-      }
-    }),
-  deleteRecords: (rows, signal) =>
-    call('restore.deleteRecords', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      for (const row of rows) await deleteRecords(cluster, life, row, signal)
-    }),
-  createAcls: (bindings, signal) =>
-    call('restore.createAcls', signal, async () => {
-      await waitForSimController(cluster, 'cannot create ACLs', signal)
-      if (bindings.length === 0) return
-      if (cluster.security.acls === null) throw simKafkaError('SECURITY_DISABLED', 'cannot create ACLs')
-      addSimAcls(cluster.security.acls, bindings)
-      cluster.recordEffect('kdr', life.number, 'create-acls', `${bindings.length}`)
-    }),
-  alterQuotas: (quotas, signal) =>
-    call('restore.alterQuotas', signal, async () => {
-      await waitForSimController(cluster, 'cannot set quotas', signal)
-      addSimQuotas(cluster.security.quotas, quotas)
-      if (quotas.length > 0) cluster.recordEffect('kdr', life.number, 'alter-quotas', `${quotas.length}`)
-    }),
-  setScramUser: (login, signal) =>
-    call('restore.setScramUser', signal, async () => {
-      await waitForSimController(cluster, `cannot create user ${login.user}`, signal)
-      addSimScramUser(cluster.security, login)
-      cluster.recordEffect('kdr', life.number, 'set-scram-user', login.user)
-    }),
-  commitOffsets: (group, offsets, signal) =>
-    call('restore.commitOffsets', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      await commitOffsets(cluster, life, group, offsets, signal)
-    }),
-  producer: (signal) =>
-    call('restore.producer', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      cluster.lastProducer += 1n
-      return { id: cluster.lastProducer, epoch: 0 }
-    }),
-  produceRaw: (rows, signal) =>
-    call('restore.produceRaw', signal, async () => {
-      const stored = await produceSimBatches(cluster, rows, signal)
-      for (const row of stored) if (row.error === null) cluster.recordEffect('kdr', life.number, 'produce', formatPartition(row))
-      return stored
-    }),
-})
+        reconcileCluster(cluster)
+        return refused
+      }),
+    deleteTopics: (topics, signal) =>
+      callController('restore.deleteTopics', 'cannot delete topics', signal, () => {
+        for (const topic of topics) if (deleteSimTopic(cluster, topic)) record('delete-topic', topic)
+      }),
+    deleteRecords: (rows, signal) =>
+      callBroker('restore.deleteRecords', signal, async () => {
+        for (const row of rows) await deleteRecords(context, row, signal)
+      }),
+    createAcls: (bindings, signal) =>
+      callController('restore.createAcls', 'cannot create ACLs', signal, () => {
+        if (bindings.length === 0) return
+        if (cluster.security.acls === null) throw simKafkaError('SECURITY_DISABLED', 'cannot create ACLs')
+        addSimAcls(cluster.security.acls, bindings)
+        record('create-acls', `${bindings.length}`)
+      }),
+    alterQuotas: (quotas, signal) =>
+      callController('restore.alterQuotas', 'cannot set quotas', signal, () => {
+        addSimQuotas(cluster.security.quotas, quotas)
+        if (quotas.length > 0) record('alter-quotas', `${quotas.length}`)
+      }),
+    setScramUser: (login, signal) =>
+      callController('restore.setScramUser', `cannot create user ${login.user}`, signal, () => {
+        addSimScramUser(cluster.security, login)
+        record('set-scram-user', login.user)
+      }),
+    commitOffsets: (group, offsets, signal) => callBroker('restore.commitOffsets', signal, () => commitOffsets(context, group, offsets, signal)),
+    producer: (signal) =>
+      callBroker('restore.producer', signal, () => {
+        cluster.lastProducer += 1n
+        return { id: cluster.lastProducer, epoch: 0 }
+      }),
+    produceRaw: (rows, signal) =>
+      call('restore.produceRaw', signal, async () => {
+        const stored = await produceSimBatches(cluster, rows, signal)
+        for (const row of stored) if (row.error === null) record('produce', formatPartition(row))
+        return stored
+      }),
+  }
+}
 
 const toBackupTopic = ({ name, id, internal, partitions }: SimTopic): TopicMetadata => ({
   name,
@@ -192,8 +165,6 @@ const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by
   complete: known(true, `Metadata from ${by}`),
 })
 
-const groupsIncompleteError = (why: string): KdrError => new KdrError(why, { code: 'groups-incomplete' })
-
 const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
   const { state, protocolType, offsets } = cluster.groups.get(group) ?? { state: 'Dead', protocolType: '', offsets: new Map() }
   return { group, state, protocolType, offsets: [...offsets.values()] }
@@ -206,7 +177,7 @@ const readGroupOffsets = async (cluster: SimCluster, groups: readonly string[] |
     groups === null || partitions.length === 0 ? partitions : groups.flatMap((group) => partitions[computeCoordinatorPartition(group, partitions.length)] ?? [])
   for (const partition of new Set(asked)) {
     const why = partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
-    if (why !== null) throw groupsIncompleteError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`)
+    if (why !== null) throw new KdrError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`, { code: 'groups-incomplete' })
   }
   return [...(groups ?? cluster.groups.keys())].sort().map((group) => toGroupOffsets(cluster, group))
 }
@@ -222,61 +193,39 @@ const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise
   return names
 }
 
-export const createSimBackupReader = (cluster: SimCluster, call: SimPortCall): KafkaRestoreReader => ({
-  topics: (names, signal) => call('backup.topics', signal, async () => describeTopics(cluster, names, (await connectToAnyBroker(cluster, signal)).address)),
+const describeOverrides = (cluster: SimCluster, name: string, by: string): Known<Map<string, string>> => {
+  const own = cluster.topics.get(name)?.configs
+  return own === undefined ? unknown('UNKNOWN_TOPIC_OR_PARTITION', by) : known(new Map(own), by)
+}
+
+const listBrokerSettings = (cluster: SimCluster) =>
+  [null, ...cluster.announced]
+    .map((broker) => ({ broker, configs: Object.fromEntries(cluster.getBrokerConfigs(String(broker ?? '')) ?? []) }))
+    .filter(({ configs }) => Object.keys(configs).length > 0)
+
+export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortContext): KafkaRestoreReader => ({
+  topics: (names, signal) => callBroker('backup.topics', signal, ({ address }) => describeTopics(cluster, names, address)),
   topicOverrides: (names, signal) =>
-    call('backup.topicOverrides', signal, async () => {
-      const { address } = await connectToAnyBroker(cluster, signal)
-      const by = `DescribeConfigs from ${address}`
-      return new Map(
-        names.map((name) => {
-          const own = cluster.topics.get(name)?.configs
-          return [name, own === undefined ? unknown('UNKNOWN_TOPIC_OR_PARTITION', by) : known(new Map(own), by)]
-        }),
-      )
-    }),
-  acls: (signal) =>
-    call('backup.acls', signal, async () =>
-      known([...(cluster.security.acls?.values() ?? [])], `DescribeAcls from ${(await connectToAnyBroker(cluster, signal)).address}`),
+    callBroker(
+      'backup.topicOverrides',
+      signal,
+      ({ address }) => new Map(names.map((name) => [name, describeOverrides(cluster, name, `DescribeConfigs from ${address}`)])),
     ),
+  acls: (signal) => callBroker('backup.acls', signal, ({ address }) => known([...(cluster.security.acls?.values() ?? [])], `DescribeAcls from ${address}`)),
   quotas: (signal) =>
-    call('backup.quotas', signal, async () =>
-      known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${(await connectToAnyBroker(cluster, signal)).address}`),
-    ),
+    callBroker('backup.quotas', signal, ({ address }) => known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${address}`)),
   scramUsers: (signal) =>
-    call('backup.scramUsers', signal, async () =>
-      known(cluster.security.users, `DescribeUserScramCredentials from ${(await connectToAnyBroker(cluster, signal)).address}`),
-    ),
-  brokerSettings: (signal) =>
-    call('backup.brokerSettings', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      const settings = [null, ...cluster.announced].map((broker) => {
-        const configs = Object.fromEntries(cluster.getBrokerConfigs(broker === null ? '' : String(broker)) ?? [])
-        return { broker, configs }
-      })
-      return known(
-        settings.filter(({ configs }) => Object.keys(configs).length > 0),
-        'DescribeConfigs',
-      )
-    }),
-  groupOffsets: (groups, signal) =>
-    call('backup.groupOffsets', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      return readGroupOffsets(cluster, groups, signal)
-    }),
-  groupNames: (signal) =>
-    call('backup.groupNames', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      return listGroupNames(cluster, signal)
-    }),
+    callBroker('backup.scramUsers', signal, ({ address }) => known(cluster.security.users, `DescribeUserScramCredentials from ${address}`)),
+  brokerSettings: (signal) => callBroker('backup.brokerSettings', signal, () => known(listBrokerSettings(cluster), 'DescribeConfigs')),
+  groupOffsets: (groups, signal) => callBroker('backup.groupOffsets', signal, () => readGroupOffsets(cluster, groups, signal)),
+  groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
   authorizedOperations: (names, groups, signal) =>
-    call('backup.permits', signal, async () =>
-      listSimPermissions(cluster.security, names, groups, `Metadata from ${(await connectToAnyBroker(cluster, signal)).address}`),
-    ),
+    callBroker('backup.permits', signal, ({ address }) => listSimPermissions(cluster.security, names, groups, `Metadata from ${address}`)),
   validateTopics: (topics, signal) =>
-    call('backup.judgeTopics', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      return new Map(topics.flatMap((topic) => [validateNewTopic(cluster, topic)].flatMap((why) => (why === null ? [] : [[topic.name, why] as const]))))
-    }),
+    callBroker(
+      'backup.judgeTopics',
+      signal,
+      () => new Map(topics.flatMap((topic) => compact([validateNewTopic(cluster, topic)]).map((why) => [topic.name, why]))),
+    ),
   fetchRaw: (at, offset, options, signal) => call('backup.fetchRaw', signal, () => fetchSimBatches(cluster, at, offset, options.maxBytes, signal)),
 })

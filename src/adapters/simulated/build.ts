@@ -2,61 +2,44 @@
 // leader is the preferred one.
 import { compact } from '../../collections.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
-import type { GroupOffsets } from '../../ports/kafka-backup.ts'
-import type { Millis } from '../../units.ts'
+import { hours } from '../../units.ts'
 import { createSeededRandom, type VirtualTime } from './clock.ts'
-import { createSimSecurity, SimCluster, type SimQuorumKind, type SimSecurityOptions, seedGroups } from './cluster.ts'
-import { createSimTopic, formatSimUuid, reconcileCluster } from './controller.ts'
-import { createSimApplications, type SimApplicationOptions, watchSimApplications } from './deployment.ts'
-import { initRunningNode, onQuorumChange, reconcileStatefulSet } from './lifecycle.ts'
-import { createMisbehaviour, type MisbehaviourOptions } from './misbehaviour.ts'
+import { SimCluster } from './cluster.ts'
+import { assignRoundRobin, createSimTopic, formatSimUuid, reconcileCluster } from './controller.ts'
+import { createSimApplications, watchSimApplications } from './deployment.ts'
+import { initRunningNode, onQuorumChange } from './lifecycle.ts'
 import { SimQuorum } from './quorum.ts'
-import { bootRegistry, createRegistryGroup, createSimSchemasTopic } from './registry.ts'
-import type { SimNode, SimStatefulSet } from './state.ts'
+import { bootRegistry, createSimSchemasTopic, listSimRegistries } from './registry.ts'
+import type { SimClusterOptions, SimNode, SimStatefulSet, SimTopicOptions } from './state.ts'
 
-export interface SimTopicOptions {
-  readonly name: string
-  readonly partitions: number
-  readonly replicationFactor?: number
-  readonly configs?: Readonly<Record<string, string>>
-  /** Replaces the default, in which the brokers lead in turn; may name brokers that no longer exist. */
-  readonly assignments?: readonly (readonly number[])[]
-}
+export type SimClusterOverrides = Pick<SimClusterOptions, 'seed' | 'mode'> & Partial<SimClusterOptions>
 
-export interface SimClusterOptions {
-  readonly seed: number
-  readonly mode: SimQuorumKind
-  readonly ids: readonly number[]
-  readonly combined: number
-  readonly racks: readonly string[]
-  readonly observers: number
-  readonly words: readonly string[]
-  readonly chroot: string
-  readonly logDirs: 1 | 2
-  readonly capsMinIsr: boolean
-  readonly cluster: string
-  readonly topics: readonly SimTopicOptions[]
-  readonly faults: MisbehaviourOptions
-  readonly revives: 'never' | 'always'
-  /** The number of schema registries. They exist before any topic has a record. */
-  readonly registries: number
-  readonly sameUrl: boolean
-  /** Brokers and ZooKeeper servers are pods of one StatefulSet each, which creates them in order. */
-  readonly set: boolean
-  readonly applications: readonly SimApplicationOptions[]
-  readonly rights: SimSecurityOptions
-  readonly groups: readonly GroupOffsets[]
-}
+export const buildDefaultSimTopics = (partitions = 6): readonly SimTopicOptions[] => [
+  { name: 'orders', partitions, configs: { 'min.insync.replicas': '2' } },
+  { name: '__consumer_offsets', partitions: 5, configs: { 'min.insync.replicas': '2', 'cleanup.policy': 'compact' } },
+]
 
-const INITIAL_UPTIME_MS: Millis = 3_600_000
+const applyDefaults = (overrides: SimClusterOverrides): SimClusterOptions => ({
+  cluster: 'simulated',
+  ids: [1, 2, 3],
+  combined: 0,
+  racks: [],
+  observers: 0,
+  fourLetterWords: ['srvr', 'mntr', 'ruok'],
+  chroot: '',
+  logDirs: 1,
+  // As in the labs.
+  capsMinIsr: overrides.mode === 'kraft',
+  topics: buildDefaultSimTopics(),
+  revives: overrides.set === true ? 'always' : 'never',
+  registries: 0,
+  sameUrl: false,
+  set: false,
+  applications: [],
+  ...overrides,
+})
 
-const createNode = (
-  name: string,
-  role: SimNode['role'],
-  id: number,
-  port: number,
-  more: Partial<Pick<SimNode, 'combined' | 'observer' | 'rack'>> = {},
-): SimNode => ({
+const createNode = (name: string, role: SimNode['role'], id: number, port: number, more: Partial<SimNode> = {}): SimNode => ({
   name,
   role,
   id,
@@ -112,25 +95,16 @@ const createNodes = (options: SimClusterOptions): readonly SimNode[] => {
   ]
 }
 
-const createStatefulSet = (name: string, role: SimStatefulSet['role'], replicas: number): SimStatefulSet => ({
-  name,
-  role,
-  version: 1,
-  replicas,
-  first: 0,
-  ordered: true,
-  held: false,
-  reconcile: () => {},
-})
+const createStatefulSets = ({ ids, mode }: SimClusterOptions): readonly SimStatefulSet[] => {
+  const defaults = { version: 1, first: 0, ordered: true, held: false }
+  return compact<SimStatefulSet>([
+    { ...defaults, name: 'kafka', role: 'broker', replicas: ids.length },
+    mode === 'zookeeper' && { ...defaults, name: 'zookeeper', role: 'zookeeper', replicas: 3 },
+  ])
+}
 
-const createStatefulSets = ({ ids, mode }: SimClusterOptions): readonly SimStatefulSet[] =>
-  compact([createStatefulSet('kafka', 'broker', ids.length), mode === 'zookeeper' && createStatefulSet('zookeeper', 'zookeeper', 3)])
-
-/** The brokers lead in turn; each partition's followers are the brokers after its leader. */
-const assignRoundRobin = (ids: readonly number[], partitions: number, factor: number): readonly (readonly number[])[] =>
-  Array.from({ length: partitions }, (_, index) => Array.from({ length: Math.min(factor, ids.length) }, (__, at) => ids[(index + at) % ids.length] as number))
-
-export const buildSimCluster = (options: SimClusterOptions, time: VirtualTime): SimCluster => {
+export const buildSimCluster = (overrides: SimClusterOverrides, time: VirtualTime): SimCluster => {
+  const options = applyDefaults(overrides)
   const random = createSeededRandom(options.seed, 'world')
   const nodes = createNodes(options)
   const quorumNodes = nodes.filter(({ role, combined }) => role === 'zookeeper' || role === 'controller' || combined)
@@ -138,42 +112,19 @@ export const buildSimCluster = (options: SimClusterOptions, time: VirtualTime): 
     node.state = 'running'
     node.voting = true
   }
-  const misbehaviour = createMisbehaviour(options.faults, createSeededRandom(options.seed, 'misbehaviour'))
-  const cluster = new SimCluster({
-    name: options.cluster,
-    clusterId: formatSimUuid(random.hex(16)),
-    mode: options.mode,
-    revives: options.revives,
-    time,
-    random,
-    misbehaviour,
-    members: nodes,
-    ensemble: new SimQuorum(quorumNodes, time, random, misbehaviour.elects),
-    registries: createRegistryGroup(options.sameUrl),
-    sets: options.set ? createStatefulSets(options) : [],
-    applications: createSimApplications(options.applications, options.registries),
-    rights: createSimSecurity(options.rights),
-    capsMinIsr: options.capsMinIsr,
-    words: options.words,
-    chroot: options.chroot,
-    logDirs: options.logDirs,
-  })
-  for (const set of cluster.statefulSets) set.reconcile = () => reconcileStatefulSet(cluster, set)
-  for (const [at, node] of nodes.entries()) initRunningNode(cluster, node, time.begins - INITIAL_UPTIME_MS + at * 900)
+  const cluster = new SimCluster(options, formatSimUuid(random.hex(16)), time, random, nodes, new SimQuorum(quorumNodes, time, random))
+  cluster.statefulSets = options.set ? createStatefulSets(options) : []
+  cluster.applications = createSimApplications(options.applications, options.registries)
+  for (const [at, node] of nodes.entries()) initRunningNode(cluster, node, time.begins - hours(1) + at * 900)
   reconcileCluster(cluster)
   for (const topic of options.topics) {
     const assignments = topic.assignments ?? assignRoundRobin(options.ids, topic.partitions, topic.replicationFactor ?? 3)
     createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs ?? {} })
   }
-  seedGroups(cluster.groups, options.groups)
-  const hanging = options.faults.hangingTransaction
-  const partition = hanging === undefined ? undefined : cluster.partition(hanging.topic, hanging.partition)
-  if (partition !== undefined)
-    cluster.hanging.set(partition, { producerId: 4711n, producerEpoch: 3, lastTimestamp: time.begins - INITIAL_UPTIME_MS, openSince: 0n })
   if (options.registries > 0 && !cluster.topics.has(REGISTRY_DEFAULTS.topic)) createSimSchemasTopic(cluster)
   const process = { later: () => {}, exit: () => {}, serve: () => {} }
-  for (const node of nodes) if (node.role === 'schema-registry') bootRegistry(cluster, node, process)
-  cluster.ensemble.onChange(() => onQuorumChange(cluster))
+  for (const node of listSimRegistries(cluster)) bootRegistry(cluster, node, process)
+  cluster.ensemble.onChange = () => onQuorumChange(cluster)
   watchSimApplications(cluster)
   return cluster
 }

@@ -50,22 +50,18 @@ export class ProcessLife {
   readonly number: number
   /** The disks of nodes without a pod that this process has read, with the node's boot count at that time. */
   readonly inspectedDisks = new Map<string, { readonly boot: number; readonly replicas: boolean }>()
-  #alive = true
+  alive = true
 
   constructor(number: number) {
     this.number = number
   }
 
-  get alive(): boolean {
-    return this.#alive
-  }
-
   kill(): void {
-    this.#alive = false
+    this.alive = false
   }
 
   throwIfKilled(): void {
-    if (!this.#alive) throw new ProcessKilledError()
+    if (!this.alive) throw new ProcessKilledError()
   }
 }
 
@@ -93,7 +89,7 @@ const hasPendingFileIo = (): boolean => process.getActiveResourcesInfo().some((n
 export class VirtualTime {
   readonly begins: Instant
   #now: Millis = 0
-  #asked = 0
+  #sequence = 0
   #awaited = 0
   #calls = 0
   #pumping = false
@@ -107,11 +103,11 @@ export class VirtualTime {
     return this.#now
   }
 
-  /** Runs `run` after `length` ms. Returns a function that cancels it. */
+  /** Runs `run` after `durationMs`. Returns a function that cancels it. */
   after(durationMs: Millis, run: () => void, awaited = false, noticed = alwaysTrue): () => void {
-    this.#asked += 1
-    const event: TimerEvent = { at: this.#now + Math.max(0, durationMs), order: this.#asked, run, awaited, noticed }
-    this.#queue.splice(this.#placeOf(event), 0, event)
+    this.#sequence += 1
+    const event: TimerEvent = { at: this.#now + Math.max(0, durationMs), order: this.#sequence, run, awaited, noticed }
+    this.#queue.splice(this.#findPosition(event), 0, event)
     if (awaited) this.#awaited += 1
     this.#pump()
     return () => this.#remove(event)
@@ -126,7 +122,7 @@ export class VirtualTime {
     }
   }
 
-  #placeOf(event: TimerEvent): number {
+  #findPosition(event: TimerEvent): number {
     let low = 0
     let high = this.#queue.length
     while (low < high) {
@@ -139,39 +135,35 @@ export class VirtualTime {
   }
 
   #remove(event: TimerEvent): void {
-    const at = this.#placeOf(event)
+    const at = this.#findPosition(event)
     if (this.#queue[at] !== event) return
     this.#queue.splice(at, 1)
     if (event.awaited) this.#awaited -= 1
   }
 
-  #wanted(): boolean {
+  #mayAdvance(): boolean {
     return this.#queue.length > 0 && this.#awaited + this.#calls > 0
   }
 
   /** Two turns of the event loop: after them, everything that the last event caused has run, one more setImmediate included. */
   #pump(): void {
-    if (this.#pumping || !this.#wanted()) return
+    if (this.#pumping || !this.#mayAdvance()) return
     this.#pumping = true
     setImmediate(() => setImmediate(() => this.#turn()))
   }
 
   #turn(): void {
     this.#pumping = false
-    if (!this.#wanted()) return
-    if (hasPendingFileIo()) {
-      this.#pump()
-      return
-    }
+    if (!this.#mayAdvance()) return
     try {
-      while (this.#wanted() && !this.#next());
+      if (!hasPendingFileIo()) while (this.#mayAdvance() && !this.#runNextEvent());
     } finally {
       this.#pump()
     }
   }
 
   /** Runs the next event. Returns whether any code may have noticed it. */
-  #next(): boolean {
+  #runNextEvent(): boolean {
     const event = this.#queue[0] as TimerEvent
     this.#remove(event)
     this.#now = Math.max(this.#now, event.at)
@@ -188,14 +180,11 @@ export const sleepVirtual = (time: VirtualTime, durationMs: Millis, signal?: Abo
       cancel()
       reject(signal?.reason)
     }
-    const cancel = time.after(
-      durationMs,
-      () => {
-        signal?.removeEventListener('abort', aborted)
-        resolve()
-      },
-      true,
-    )
+    const wake = () => {
+      signal?.removeEventListener('abort', aborted)
+      resolve()
+    }
+    const cancel = time.after(durationMs, wake, true)
     signal?.addEventListener('abort', aborted, { once: true })
   })
 

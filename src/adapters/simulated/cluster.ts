@@ -3,21 +3,19 @@
 import { KdrError } from '../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerState } from '../../ports/kafka.ts'
-import type { AuthorizedOperations, GroupOffset, GroupOffsets, ScramLogin, ScramUser } from '../../ports/kafka-backup.ts'
+import type { AuthorizedOperations, GroupOffset, ScramLogin, ScramUser } from '../../ports/kafka-backup.ts'
 import { hours, type Millis } from '../../units.ts'
 import type { SeededRandom, VirtualTime } from './clock.ts'
-import type { Misbehaviour } from './misbehaviour.ts'
 import type { SimQuorum } from './quorum.ts'
 import {
+  createSimHooks,
   isInSecondLogDir,
   isNodeUp,
   ReplicaLog,
   type SimApplication,
+  type SimClusterOptions,
   type SimEffect,
-  type SimEffectCause,
-  SimHistory,
   type SimNode,
   type SimPartition,
   type SimRecord,
@@ -28,26 +26,18 @@ import {
 
 // ACLs, quotas, SCRAM users and committed offsets. They are stored to be read and restored, but not enforced.
 
-export interface SimSecurityOptions {
-  /** null or left out: there is no authorizer. */
-  readonly acls?: readonly AclBinding[] | null
-  readonly quotas?: readonly ClientQuota[]
-  readonly users?: readonly ScramUser[]
-  /** Which operations kdr's principal may do; default: all. Only reported, not enforced. */
-  readonly may?: SimAuthorizer
-}
-
 /** `resource`: CLUSTER, TOPIC or GROUP. */
 export type SimAuthorizer = (resource: string, name: string, operation: string) => boolean
 
 interface SimSecurity {
   /** By all their fields; null without an authorizer. */
-  readonly acls: Map<string, AclBinding> | null
+  acls: Map<string, AclBinding> | null
   readonly quotas: Map<string, ClientQuota>
   users: readonly ScramUser[]
   /** Passwords that kdr has set, by `user mechanism`. */
   readonly passwords: Map<string, string>
-  readonly may: SimAuthorizer
+  /** Which operations kdr's principal may do. */
+  may: SimAuthorizer
 }
 
 interface SimGroup {
@@ -86,13 +76,6 @@ export const addSimScramUser = (security: SimSecurity, { user, mechanism, iterat
   security.passwords.set(`${user} ${mechanism}`, password)
 }
 
-export const createSimSecurity = ({ acls = null, quotas = [], users = [], may = () => true }: SimSecurityOptions): SimSecurity => {
-  const security: SimSecurity = { acls: acls === null ? null : new Map(), quotas: new Map(), users, passwords: new Map(), may }
-  if (security.acls !== null) addSimAcls(security.acls, acls ?? [])
-  addSimQuotas(security.quotas, quotas)
-  return security
-}
-
 const ACL_OPERATIONS = ['READ', 'WRITE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION']
 
 export const listSimPermissions = ({ may }: SimSecurity, topics: readonly string[], groups: readonly string[], by: string): AuthorizedOperations => {
@@ -105,21 +88,12 @@ export const listSimPermissions = ({ may }: SimSecurity, topics: readonly string
   }
 }
 
-export const seedGroups = (groups: Map<string, SimGroup>, seeds: readonly GroupOffsets[]): void => {
-  for (const { group, state, protocolType, offsets } of seeds) {
-    groups.set(group, { state, protocolType, offsets: new Map(offsets.map((row) => [formatPartition(row), row])) })
-  }
-}
-
-export type SimQuorumKind = 'zookeeper' | 'kraft'
-
 /** As in both kinds of lab: zookeeper.session.timeout.ms and broker.session.timeout.ms. */
 export const SIM_SESSION_TIMEOUT_MS: Millis = 6000
 
 /** A broker's session in the quorum. It outlives the process until it expires. */
 export interface SimRegistration {
   readonly broker: number
-  readonly boot: number
   /** In ZooKeeper mode that of /brokers/ids/N, in KRaft the broker epoch. */
   readonly czxid: bigint
   readonly since: number
@@ -127,57 +101,31 @@ export interface SimRegistration {
   silent: boolean
 }
 
-interface SimClusterInit {
-  readonly name: string
-  readonly clusterId: string
-  readonly mode: SimQuorumKind
-  /** Whether a platform restarts every process that has ended. */
-  readonly revives: 'never' | 'always'
-  readonly time: VirtualTime
-  readonly random: SeededRandom
-  readonly misbehaviour: Misbehaviour
-  readonly members: readonly SimNode[]
-  readonly ensemble: SimQuorum
-  readonly registries: SimRegistryGroup
-  readonly sets: readonly SimStatefulSet[]
-  readonly applications: readonly SimApplication[]
-  readonly rights: SimSecurity
-  readonly capsMinIsr: boolean
-  /** Four-letter words that the ZooKeeper servers answer (4lw.commands.whitelist). */
-  readonly words: readonly string[]
-  /** The path of the cluster's znodes: `/kafka`, or '' for the root. */
-  readonly chroot: string
-  /** For each broker. */
-  readonly logDirs: 1 | 2
-}
-
 export class SimCluster {
+  readonly options: SimClusterOptions
   readonly name: string
   /** The platform's id of the cluster, which stays even when all disks are lost. */
   readonly origin: string
   clusterId: string
-  readonly mode: SimQuorumKind
-  /** Whether a platform restarts every process that has ended. */
-  readonly revives: 'never' | 'always'
+  readonly mode: SimClusterOptions['mode']
   readonly time: VirtualTime
   readonly random: SeededRandom
-  readonly misbehaviour: Misbehaviour
   readonly nodes: readonly SimNode[]
   readonly ensemble: SimQuorum
-  readonly registries: SimRegistryGroup
-  readonly applications: readonly SimApplication[]
+  /** When its machines started. */
+  poweredSince: number
+  applications: readonly SimApplication[] = []
   /** The StatefulSets of brokers and ZooKeeper servers; empty: there are none, and every node exists already. */
-  readonly statefulSets: readonly SimStatefulSet[]
-  readonly security: SimSecurity
-  readonly capsMinIsr: boolean
-  readonly fourLetterWords: readonly string[]
-  readonly chroot: string
-  readonly logDirs: 1 | 2
+  statefulSets: readonly SimStatefulSet[] = []
+  readonly hooks = createSimHooks()
+  readonly registries: SimRegistryGroup = { caches: new Map(), joined: new Set(), rebalancing: false, leader: null }
+  readonly security: SimSecurity = { acls: null, quotas: new Map(), users: [], passwords: new Map(), may: () => true }
   /** The groups' committed offsets, and whether they have members. */
   readonly groups = new Map<string, SimGroup>()
   /** The last id given to an idempotent producer. */
   lastProducer = 1000n
-  readonly history = new SimHistory()
+  readonly effects: SimEffect[] = []
+  readonly acknowledged = new Map<SimPartition, SimRecord[]>()
   readonly topics = new Map<string, SimTopic>()
   readonly registrations = new Map<number, SimRegistration>()
   /** The brokers that the last working controller has announced. Metadata answers with this list, however old it is. */
@@ -191,41 +139,40 @@ export class SimCluster {
   readonly catchingUp = new Set<string>()
   /** Transactions that no coordinator knows, as after a lost marker (KAFKA-20716). */
   readonly hanging = new Map<SimPartition, ProducerState>()
+  /** The mounted disks, by broker. */
+  readonly disks = new Map<number, Map<SimPartition, ReplicaLog>>()
   readonly #brokerConfigs = new Map<string, Map<string, string>>()
-  readonly #disks = new Map<number, Map<SimPartition, ReplicaLog>>()
-  /** Disks with all their data that are not mounted. */
-  readonly #away = new Map<number, Map<SimPartition, ReplicaLog>>()
   readonly #watchers = new Set<() => void>()
   #zxid = 0x100000000n
 
-  constructor(init: SimClusterInit) {
-    this.name = init.name
-    this.origin = init.clusterId
-    this.clusterId = init.clusterId
-    this.mode = init.mode
-    this.revives = init.revives
-    this.time = init.time
-    this.random = init.random
-    this.misbehaviour = init.misbehaviour
-    this.nodes = init.members
-    this.ensemble = init.ensemble
-    this.registries = init.registries
-    this.statefulSets = init.sets
-    this.applications = init.applications
-    this.security = init.rights
-    this.capsMinIsr = init.capsMinIsr
-    this.fourLetterWords = init.words
-    this.chroot = init.chroot
-    this.logDirs = init.logDirs
-    this.poweredSince = init.time.begins - hours(24)
+  constructor(options: SimClusterOptions, clusterId: string, time: VirtualTime, random: SeededRandom, nodes: readonly SimNode[], ensemble: SimQuorum) {
+    this.options = options
+    this.name = options.cluster
+    this.origin = clusterId
+    this.clusterId = clusterId
+    this.mode = options.mode
+    this.time = time
+    this.random = random
+    this.nodes = nodes
+    this.ensemble = ensemble
+    this.poweredSince = time.begins - hours(24)
   }
 
   get now(): number {
     return this.time.begins + this.time.now()
   }
 
+  nodesWithRole(role: SimNode['role']): readonly SimNode[] {
+    return this.nodes.filter((node) => node.role === role)
+  }
+
   get brokers(): readonly SimNode[] {
-    return this.nodes.filter((node) => node.role === 'broker')
+    return this.nodesWithRole('broker')
+  }
+
+  /** In ascending order. */
+  get registeredIds(): readonly number[] {
+    return [...this.registrations.keys()].sort((a, b) => a - b)
   }
 
   broker(id: number): SimNode | undefined {
@@ -236,9 +183,6 @@ export class SimCluster {
   findStatefulSet(node: SimNode): SimStatefulSet | null {
     return this.statefulSets.find(({ role }) => role === node.role) ?? null
   }
-
-  /** When its machines started. */
-  poweredSince: number
 
   /** Whether the broker answers requests now. */
   isUp(id: number): boolean {
@@ -253,7 +197,7 @@ export class SimCluster {
 
   /** Whether the broker is live and the log directory of this partition works. */
   hosts(id: number, partition: SimPartition): boolean {
-    if (this.#disks.get(id)?.get(partition)?.damage?.kind === 'foreign') return false
+    if (this.disks.get(id)?.get(partition)?.damage?.kind === 'foreign') return false
     return this.isLive(id) && !(this.broker(id)?.secondLogDir.offline === true && isInSecondLogDir(partition))
   }
 
@@ -276,8 +220,8 @@ export class SimCluster {
   }
 
   getLog(broker: number, partition: SimPartition): ReplicaLog {
-    const disk = this.#disks.get(broker) ?? new Map<SimPartition, ReplicaLog>()
-    this.#disks.set(broker, disk)
+    const disk = this.disks.get(broker) ?? new Map<SimPartition, ReplicaLog>()
+    this.disks.set(broker, disk)
     const log = disk.get(partition) ?? new ReplicaLog()
     disk.set(partition, log)
     return log
@@ -286,12 +230,12 @@ export class SimCluster {
   /** The high watermark in the broker's checkpoint: the end of the acknowledged records that its log had when the broker last ran. */
   getCheckpoint(broker: number, partition: SimPartition): number {
     const log = this.getLog(broker, partition)
-    return log.damage?.highWatermark ?? (this.history.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
+    return log.damage?.highWatermark ?? (this.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
   }
 
   /** A broker that joins the cluster creates missing folders. With KRaft it sets those of other topics aside, with ZooKeeper it leaves them and never serves them. */
   loadLogs(broker: number): void {
-    for (const [partition, log] of this.#disks.get(broker) ?? []) {
+    for (const [partition, log] of this.disks.get(broker) ?? []) {
       if (log.damage?.kind !== 'foreign') log.damage = null
       else if (this.mode === 'kraft') this.drop(broker, partition)
     }
@@ -305,38 +249,19 @@ export class SimCluster {
     return configs
   }
 
-  wipe(broker: number): void {
-    this.#disks.delete(broker)
-  }
-
-  unmount(broker: number): void {
-    this.#away.set(broker, this.#disks.get(broker) ?? new Map())
-    this.#disks.delete(broker)
-  }
-
-  mount(broker: number): void {
-    this.#disks.set(broker, this.#away.get(broker) ?? new Map())
-    this.#away.delete(broker)
-  }
-
-  /** The log that a broker will have when it is back. For a broker that is down, also from an unmounted disk. */
-  getLogAfterRestart(broker: number, partition: SimPartition): ReplicaLog {
-    return (this.isUp(broker) ? undefined : this.#away.get(broker)?.get(partition)) ?? this.getLog(broker, partition)
-  }
-
-  /** Whether a disk of this broker holds the record, mounted or not. The folder of another topic holds none. */
-  hasRecord(broker: number, partition: SimPartition, record: SimRecord): boolean {
-    const logs = [this.#disks, this.#away].flatMap((disks) => disks.get(broker)?.get(partition) ?? [])
-    return logs.some((log) => log.has(record) && log.damage?.kind !== 'foreign')
+  acknowledge(partition: SimPartition, records: readonly SimRecord[]): void {
+    const list = this.acknowledged.get(partition) ?? []
+    list.push(...records)
+    this.acknowledged.set(partition, list)
   }
 
   drop(broker: number, partition: SimPartition): void {
-    this.#disks.get(broker)?.delete(partition)
+    this.disks.get(broker)?.delete(partition)
   }
 
   forget(partition: SimPartition): void {
-    for (const disk of this.#disks.values()) disk.delete(partition)
-    this.history.acknowledged.delete(partition)
+    for (const disk of this.disks.values()) disk.delete(partition)
+    this.acknowledged.delete(partition)
   }
 
   /** Removes everything that the quorum knew: the next start founds another cluster. */
@@ -348,7 +273,7 @@ export class SimCluster {
     this.security.acls?.clear()
     this.security.quotas.clear()
     this.security.users = []
-    this.history.acknowledged.clear()
+    this.acknowledged.clear()
     this.ensemble.loseAll()
   }
 
@@ -362,8 +287,8 @@ export class SimCluster {
     for (const listener of [...this.#watchers]) listener()
   }
 
-  recordEffect(by: SimEffectCause, life: number, what: SimEffect['what'], target: string): void {
-    this.history.effects.push({ at: this.time.now(), by, life, what, target })
+  recordEffect(by: SimEffect['by'], life: number, what: SimEffect['what'], target: string): void {
+    this.effects.push({ at: this.time.now(), by, life, what, target })
   }
 }
 

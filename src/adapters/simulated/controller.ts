@@ -15,7 +15,7 @@ const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /** The topic's own setting, else the brokers' dynamic default, else that of their files. */
 export const isUncleanAllowed = (cluster: SimCluster, { configs }: SimTopic): boolean =>
-  (configs.get(UNCLEAN_ELECTION_KEY) ?? cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ?? cluster.misbehaviour.files[UNCLEAN_ELECTION_KEY]) === 'true'
+  (configs.get(UNCLEAN_ELECTION_KEY) ?? cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ?? cluster.hooks.files[UNCLEAN_ELECTION_KEY]) === 'true'
 
 interface LeaderChange {
   readonly leader: number
@@ -34,7 +34,7 @@ const applyLeaderChange = (cluster: SimCluster, partition: SimPartition, change:
   partition.leader = change.leader
   partition.isr = change.isr
   partition.version += 1
-  if (elected && change.leader >= 0) recordElection(cluster, partition, change.unclean === true)
+  if (elected && change.leader >= 0) cluster.hooks.onElection(partition, change.unclean === true)
   replicateToIsr(cluster, partition)
 }
 
@@ -51,18 +51,6 @@ const updateElr = (partition: SimPartition, change: LeaderChange): void => {
   partition.elr = before.filter((id) => !change.isr.includes(id))
 }
 
-const recordElection = (cluster: SimCluster, partition: SimPartition, unclean: boolean): void => {
-  cluster.history.elections.push({
-    at: cluster.time.now(),
-    topic: partition.topic.name,
-    partition: partition.index,
-    leader: partition.leader,
-    epoch: partition.epoch,
-    unclean,
-    missing: cluster.history.countMissing(partition, cluster.getLogAfterRestart(partition.leader, partition)),
-  })
-}
-
 /** Running followers in the ISR have exactly the leader's records. */
 export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0 || !cluster.isUp(partition.leader)) return
@@ -74,7 +62,7 @@ export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): vo
 export const reconcileCluster = (cluster: SimCluster): void => {
   if (cluster.mode === 'zookeeper' && cluster.ensemble.serving) electController(cluster)
   if (cluster.hasActiveController) {
-    cluster.announced = [...cluster.registrations.keys()].sort((a, b) => a - b)
+    cluster.announced = cluster.registeredIds
     for (const partition of cluster.partitions()) {
       applyLeaderChange(cluster, partition, chooseLeaderAndIsr(cluster, partition))
       completeReassignment(cluster, partition)
@@ -88,7 +76,7 @@ export const reconcileCluster = (cluster: SimCluster): void => {
 /** In real ZooKeeper mode the first broker that creates /controller; here the registered broker with the lowest id. */
 const electController = (cluster: SimCluster): void => {
   if (cluster.controller !== null && cluster.registrations.has(cluster.controller)) return
-  const next = [...cluster.registrations.keys()].filter((id) => !cluster.leaving.has(id)).sort((a, b) => a - b)[0]
+  const next = cluster.registeredIds.find((id) => cluster.isLive(id))
   cluster.controller = next ?? null
   if (next !== undefined) cluster.controllerEpoch += 1
 }
@@ -120,16 +108,10 @@ const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => 
   if (partition.leader < 0) return
   for (const id of partition.replicas) {
     const key = `${id}/${partition.topic.id}/${partition.index}`
-    if (
-      cluster.misbehaviour.hasFailedDir(id) ||
-      partition.isr.includes(id) ||
-      !cluster.isUp(id) ||
-      !cluster.hosts(id, partition) ||
-      cluster.catchingUp.has(key)
-    )
-      continue
+    const canFetch = cluster.isUp(id) && cluster.hosts(id, partition) && !cluster.hooks.hasFailedDir(id)
+    if (!canFetch || partition.isr.includes(id) || cluster.catchingUp.has(key)) continue
     cluster.catchingUp.add(key)
-    cluster.time.after(cluster.random.between(400, 2200) + cluster.misbehaviour.catchUpDelay(), () => {
+    cluster.time.after(cluster.random.between(400, 2200) + cluster.hooks.catchUpDelay(), () => {
       cluster.catchingUp.delete(key)
       rejoinIsr(cluster, partition, id)
     })
@@ -149,7 +131,7 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
   cluster.notifyWatchers()
 }
 
-const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] => ids.filter((id) => !gone.includes(id))
+export const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] => ids.filter((id) => !gone.includes(id))
 
 /** Removes the old replicas once all new ones are in sync. */
 const completeReassignment = (cluster: SimCluster, partition: SimPartition): void => {
@@ -173,9 +155,7 @@ const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: 
  * records, so it is no longer eligible. Only the last known leader may still be elected.
  */
 export const removeFromElr = (cluster: SimCluster, id: number): void => {
-  for (const partition of cluster.partitions()) {
-    if (partition.elr.includes(id)) partition.elr = partition.elr.filter((other) => other !== id)
-  }
+  for (const partition of cluster.partitions()) partition.elr = excludeIds(partition.elr, [id])
 }
 
 /** Controlled shutdown: moves leadership first and shrinks the ISR at once. True when no partition still needs this broker. */
@@ -226,6 +206,10 @@ interface SimTopicSpec {
   readonly configs: Readonly<Record<string, string>>
 }
 
+/** The brokers lead in turn, from the one at `first` on; each partition's followers are the brokers after its leader. */
+export const assignRoundRobin = (ids: readonly number[], partitions: number, factor: number, first = 0): SimTopicSpec['assignments'] =>
+  Array.from({ length: partitions }, (_, index) => ids.slice(0, factor).map((__, at) => ids[(first + index + at) % ids.length] as number))
+
 /** A refusal with Kafka's error name, in the form of the real adapter. */
 export const simKafkaError = (name: string, what: string): KdrError =>
   new KdrError(`${what}: ${name}`, { code: `kafka-${name.toLowerCase().replaceAll('_', '-')}` })
@@ -240,7 +224,7 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
     id: formatSimUuid(cluster.random.hex(16)),
     internal: plan.name === OFFSETS_TOPIC || plan.name === '__transaction_state',
     configs: new Map(Object.entries(plan.configs)),
-    capped: cluster.capsMinIsr,
+    capped: cluster.options.capsMinIsr,
     partitions: [],
     czxid: cluster.nextZxid(),
   }
@@ -255,16 +239,23 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
   return topic
 }
 
-/** A topic that does not exist is no error. */
-export const deleteSimTopic = (cluster: SimCluster, name: string): void => {
+/** A topic that a client or a broker creates by itself. */
+export const autoCreateTopic = (cluster: SimCluster, plan: SimTopicSpec): void => {
+  createSimTopic(cluster, plan)
+  cluster.recordEffect('world', 0, 'create-topic', plan.name)
+}
+
+/** Returns whether the topic existed. */
+export const deleteSimTopic = (cluster: SimCluster, name: string): boolean => {
   const topic = cluster.topics.get(name)
-  if (topic === undefined) return
+  if (topic === undefined) return false
   cluster.topics.delete(name)
   for (const partition of topic.partitions) cluster.forget(partition)
   // The coordinators forget the offsets of this topic; without `__consumer_offsets`, they forget everything.
   for (const { offsets } of cluster.groups.values()) for (const [key, row] of offsets) if (row.topic === name) offsets.delete(key)
   if (name === OFFSETS_TOPIC) cluster.groups.clear()
   reconcileCluster(cluster)
+  return true
 }
 
 /** One-shot ElectLeaders (KIP-460) for one partition: Kafka's error name, or null when it was elected. */
@@ -287,18 +278,14 @@ const electUnclean = (cluster: SimCluster, partition: SimPartition): string | nu
   return null
 }
 
-interface PendingAppend {
+export interface PendingAppend {
   readonly partition: SimPartition
   readonly leader: number
   readonly records: readonly SimRecord[]
 }
 
 /** The leader appends the records, and its running followers fetch them. Refuses below min ISR, as for acks=all. */
-export const appendToLeader = (
-  cluster: SimCluster,
-  partition: SimPartition,
-  inputs: readonly { readonly key: Buffer | null; readonly value: Buffer | null }[],
-): PendingAppend => {
+export const appendToLeader = (cluster: SimCluster, partition: SimPartition, inputs: readonly Pick<SimRecord, 'key' | 'value'>[]): PendingAppend => {
   if (partition.isr.length < getSimMinIsr(partition)) throw simKafkaError('NOT_ENOUGH_REPLICAS', `cannot produce to ${partition.topic.name}-${partition.index}`)
   const log = cluster.getLog(partition.leader, partition)
   const records = inputs.map((input, at) => ({ offset: log.end + at, epoch: partition.epoch, timestamp: cluster.now, key: input.key, value: input.value }))

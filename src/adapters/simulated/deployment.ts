@@ -6,26 +6,15 @@ import { known } from '../../model/known.ts'
 import type { DeploymentChange, DeploymentPlan, KafkaApplication, UnusedVolume } from '../../model/rebuild.ts'
 import type { RebuildReader, RebuildWriter } from '../../ports/platform.ts'
 import type { ServiceProbe } from '../../ports/services.ts'
-import type { ProcessLife } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
-import { appendToLeader, createSimTopic } from './controller.ts'
-import { killSimNode, startSimNode } from './lifecycle.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import { appendToLeader, autoCreateTopic } from './controller.ts'
+import { killSimNode, startSimNode, updateStatefulSet } from './lifecycle.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { listSimRegistries } from './registry.ts'
-import { isInOrdinalRange, isNodeUp, type SimApplication, type SimNode } from './state.ts'
+import { isInOrdinalRange, isNodeUp, type SimApplication, type SimApplicationOptions, type SimNode } from './state.ts'
 
 // Programs that use the simulated cluster: the registries, and applications that write a record once they
 // reach it. An application creates its topic if missing, as real ones do with auto.create.topics.enable.
-
-export interface SimApplicationOptions {
-  readonly name: string
-  /** The topic that it writes to. */
-  readonly topic: string
-  /** Default: 1. */
-  readonly replicas?: number
-  /** It runs, but never becomes ready. */
-  readonly ails?: true
-}
 
 const PLATFORM_SOURCE = 'simulated platform'
 const APP_STARTUP_MS = 1500
@@ -33,20 +22,17 @@ const APP_STARTUP_MS = 1500
 const RECONNECT_DELAY_MS = 400
 
 export const createSimApplications = (options: readonly SimApplicationOptions[], registries: number): readonly SimApplication[] => {
-  const defaults = { held: null, version: 1, ready: true, wrote: true }
-  return compact([
-    registries !== 0 && { ...defaults, name: 'schema-registry', role: 'schema-registry' as const, topic: null, ails: false, replicas: registries },
-    ...options.map(({ name, topic, replicas = 1, ails }) => ({ ...defaults, name, role: 'application' as const, topic, replicas, ails: ails === true })),
+  const defaults = { held: null, version: 1, ready: true, wrote: true, neverReady: false, replicas: 1 }
+  return compact<SimApplication>([
+    registries !== 0 && { ...defaults, name: 'schema-registry', role: 'schema-registry', topic: null, replicas: registries },
+    ...options.map((own) => ({ ...defaults, ...own, role: 'application' as const })),
   ])
 }
 
 const writeRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {
   const { topic } = app
   if (topic === null) return
-  if (!cluster.topics.has(topic)) {
-    createSimTopic(cluster, { name: topic, assignments: [[...cluster.registrations.keys()].sort((a, b) => a - b).slice(0, 1)], configs: {} })
-    cluster.recordEffect('world', 0, 'create-topic', topic)
-  }
+  if (!cluster.topics.has(topic)) autoCreateTopic(cluster, { name: topic, assignments: [cluster.registeredIds.slice(0, 1)], configs: {} })
   const partition = cluster.partition(topic, 0)
   if (partition !== undefined && partition.leader >= 0) appendToLeader(cluster, partition, [{ key: null, value }])
 }
@@ -57,13 +43,14 @@ const isClusterReachable = (cluster: SimCluster): boolean =>
 /** Lets each application write once as soon as it reaches the cluster. */
 export const watchSimApplications = (cluster: SimCluster): void => {
   const pending = new Set<SimApplication>()
+  const wantsToWrite = (app: SimApplication): boolean => !app.wrote && app.ready && isClusterReachable(cluster)
   cluster.watch(() => {
     for (const app of cluster.applications) {
-      if (app.wrote || !app.ready || pending.has(app) || !isClusterReachable(cluster)) continue
+      if (pending.has(app) || !wantsToWrite(app)) continue
       pending.add(app)
       cluster.time.after(RECONNECT_DELAY_MS, () => {
         pending.delete(app)
-        if (app.wrote || !app.ready || !isClusterReachable(cluster)) return
+        if (!wantsToWrite(app)) return
         app.wrote = true
         writeRecord(cluster, app, Buffer.from(`first of ${app.name}`))
       })
@@ -89,7 +76,7 @@ const startApplication = (cluster: SimCluster, app: SimApplication, replicas: nu
   for (const node of listApplicationNodes(cluster, app)) if (node.state === 'stopped') startSimNode(cluster, node)
   const { version } = app
   cluster.time.after(APP_STARTUP_MS, () => {
-    if (app.version !== version || app.ails) return
+    if (app.version !== version || app.neverReady) return
     app.ready = true
     cluster.notifyWatchers()
   })
@@ -118,7 +105,7 @@ const findApplicationByUrl = (cluster: SimCluster, url: string): SimApplication 
   return app
 }
 
-export const createSimServiceProbe = (cluster: SimCluster, call: SimPortCall): ServiceProbe => ({
+export const createSimServiceProbe = ({ cluster, call }: SimPortContext): ServiceProbe => ({
   health: (url, signal) => call('services.health', signal, () => (findApplicationByUrl(cluster, url).ready ? 200 : 503)),
   send: (url, event, signal) =>
     call('services.send', signal, () => {
@@ -129,10 +116,8 @@ export const createSimServiceProbe = (cluster: SimCluster, call: SimPortCall): S
     }),
 })
 
-const VOLUMES_SOURCE = 'simulated volumes'
-
 /** The nodes of the cluster itself, without applications. */
-const listKafkaNodes = (cluster: SimCluster): readonly SimNode[] => cluster.nodes.filter(({ role }) => role !== 'schema-registry')
+export const listSimKafkaNodes = (cluster: SimCluster): readonly SimNode[] => cluster.nodes.filter(({ role }) => role !== 'schema-registry')
 
 const isMissing = (cluster: SimCluster, node: SimNode): boolean => {
   const set = cluster.findStatefulSet(node)
@@ -140,7 +125,7 @@ const isMissing = (cluster: SimCluster, node: SimNode): boolean => {
 }
 
 const planDeployment = (cluster: SimCluster): DeploymentPlan => {
-  const changes = listKafkaNodes(cluster)
+  const changes = listSimKafkaNodes(cluster)
     .filter((node) => isMissing(cluster, node))
     .map(({ name, disk }): DeploymentChange => ({ what: `node ${name}`, change: disk === 'blank' ? 'create' : 'change', diff: [] }))
   return { source: `the start scripts of ${cluster.name}`, digest: createHash('sha256').update(JSON.stringify(changes)).digest('hex'), changes }
@@ -152,11 +137,11 @@ const listReleasedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
     .map(({ name }) => ({
       name: `pv-${name}`,
       what: `Released, formerly of volume claim data-${name}`,
-      state: known('intact', VOLUMES_SOURCE),
+      state: known('intact', 'simulated volumes'),
       giveBack: `(simulated) give pv-${name} back to data-${name}`,
     }))
 
-export const createSimRebuildReader = (cluster: SimCluster, call: SimPortCall): RebuildReader => ({
+export const createSimRebuildReader = ({ cluster, call }: SimPortContext): RebuildReader => ({
   applications: (named, signal) =>
     call('rebuild.applications', signal, () =>
       cluster.applications
@@ -175,33 +160,29 @@ const getUnchangedApplication = (cluster: SimCluster, { name, version }: { reado
 
 /** Gives the node a new disk if it has none. An old disk that is elsewhere will never fit the new cluster. */
 const deployNode = (cluster: SimCluster, node: SimNode): void => {
-  if (node.released || node.unmounted) cluster.history.harms.push(`${node.name} was rebuilt, although its old disk still has all data`)
+  cluster.hooks.beforeNodeAction('deploy', node)
   node.formatted = true
   const set = cluster.findStatefulSet(node)
   if (set === null) startSimNode(cluster, node)
-  else if (!isInOrdinalRange(set, node)) {
-    const all = cluster.nodes.filter((other) => cluster.findStatefulSet(other) === set)
-    Object.assign(set, { first: 0, replicas: all.length, version: set.version + 1 })
-    set.reconcile()
-  }
+  else if (!isInOrdinalRange(set, node)) updateStatefulSet(cluster, set, { first: 0, replicas: cluster.nodesWithRole(set.role).length })
 }
 
-export const createSimRebuildWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): RebuildWriter => ({
+export const createSimRebuildWriter = ({ cluster, call, record }: SimPortContext): RebuildWriter => ({
   hold: (application, signal) =>
     call('rebuild.hold', signal, () => {
       stopApplication(cluster, getUnchangedApplication(cluster, application))
-      cluster.recordEffect('kdr', life.number, 'hold', application.name)
+      record('hold', application.name)
     }),
   release: (application, replicas, signal) =>
     call('rebuild.release', signal, () => {
       startApplication(cluster, getUnchangedApplication(cluster, application), replicas)
-      cluster.recordEffect('kdr', life.number, 'release', application.name)
+      record('release', application.name)
     }),
   deploy: (_files, { digest }, signal) =>
     call('rebuild.deploy', signal, () => {
       if (planDeployment(cluster).digest !== digest)
         throw new KdrError('the deployment has changed since kdr showed it', { code: 'deployment-changed', exit: 'refused', hint: 'look again' })
-      for (const node of listKafkaNodes(cluster)) if (isMissing(cluster, node)) deployNode(cluster, node)
-      cluster.recordEffect('kdr', life.number, 'deploy', cluster.name)
+      for (const node of listSimKafkaNodes(cluster)) if (isMissing(cluster, node)) deployNode(cluster, node)
+      record('deploy', cluster.name)
     }),
 })

@@ -4,19 +4,20 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import type { DiskSpaceWriter, DiskUsageReader, VolumeClaimSize } from '../../ports/platform.ts'
+import { GIB } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
 import { reconcileCluster } from './controller.ts'
 import { crashWithFault, getSecondLogDir, getSimDataDir } from './lifecycle.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import { formatDiskFullLog } from './log-lines.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
 import { SIM_LAST_ZXID } from './zookeeper.ts'
 
 // Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as on
 // Kubernetes.
 
-const GIB = 1024 ** 3
-const DISK_BYTES = 64 * GIB
+export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
 const PARTITION_BYTES = GIB
 
 export interface DiskFillOptions {
@@ -41,7 +42,7 @@ interface FilledDisk extends DiskFillOptions {
 const filledDisks = new WeakMap<SimNode, FilledDisk>()
 
 const isOnFilledDisk = (cluster: SimCluster, { second }: DiskFillOptions, partition: SimPartition): boolean =>
-  cluster.logDirs === 1 || isInSecondLogDir(partition) === (second === true)
+  cluster.options.logDirs === 1 || isInSecondLogDir(partition) === (second === true)
 
 const listHostedPartitions = (cluster: SimCluster, { id }: SimNode) => [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
 
@@ -54,13 +55,14 @@ const computeFreeBytes = (cluster: SimCluster, node: SimNode, disk: FilledDisk):
 /** Fills one disk. A broker without another log directory exits when nothing is left. */
 export const fillSimDisk = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions = {}): void => {
   const { leftovers = 8 * GIB, left = 0, second } = fill
-  filledDisks.set(node, { ...fill, total: DISK_BYTES, leftovers, rest: Math.max(0, DISK_BYTES - leftovers - left - computeUsedBytes(cluster, node, fill)) })
+  const { total } = SIM_DISK_BYTES
+  filledDisks.set(node, { ...fill, total, leftovers, rest: Math.max(0, total - leftovers - left - computeUsedBytes(cluster, node, fill)) })
   if (second === true) {
     Object.assign(node.secondLogDir, { broken: true, offline: true })
     reconcileCluster(cluster)
   } else if (left === 0) {
-    node.startupFault = 'disk-full'
-    crashWithFault(cluster, node, 'disk-full')
+    node.startupFault = { kind: 'disk-full', lines: formatDiskFullLog(getSimDataDir(node)) }
+    crashWithFault(cluster, node)
   }
 }
 
@@ -68,7 +70,7 @@ export const fillSimDisk = (cluster: SimCluster, node: SimNode, fill: DiskFillOp
 const clearDiskFullFault = (cluster: SimCluster, node: SimNode, disk: FilledDisk): void => {
   if (computeFreeBytes(cluster, node, disk) === 0) return
   if (disk.second === true) node.secondLogDir.broken = false
-  else if (node.startupFault === 'disk-full') node.startupFault = null
+  else if (node.startupFault?.kind === 'disk-full') node.startupFault = null
 }
 
 /** Puts the free space of a filled disk into the node's volume. */
@@ -77,7 +79,7 @@ export const applyFreeSpace = (cluster: SimCluster, node: SimNode, volumes: read
   const [first] = volumes
   if (disk === undefined || first === undefined) return volumes
   // Only a command in its pod can tell.
-  const hidden = cluster.revives === 'always' && node.state !== 'running'
+  const hidden = cluster.options.revives === 'always' && node.state !== 'running'
   const toKnown = (bytes: number, { by }: Known<number>): Known<number> => (hidden ? unknown('its pod does not run', by) : known(bytes, by))
   const usableBytes = toKnown(computeFreeBytes(cluster, node, disk), first.usableBytes)
   const totalBytes = toKnown(disk.total, first.totalBytes)
@@ -89,18 +91,18 @@ const findClaimOwner = (cluster: SimCluster, claim: string): SimNode => getSimNo
 const getClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
   const owner = findClaimOwner(cluster, claim)
   const disk = filledDisks.get(owner)
-  const bytes = disk?.total ?? DISK_BYTES
+  const bytes = disk?.total ?? SIM_DISK_BYTES.total
   return { claim, bytes, wanted: bytes, fixed: disk?.fixed ?? null, pending: false, set: cluster.findStatefulSet(owner)?.name ?? null }
 }
 
-export const createSimDiskReader = (cluster: SimCluster, call: SimPortCall): DiskUsageReader => ({
+export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsageReader => ({
   usage: (name, _, signal) =>
     call('platform.disks.use', signal, () => {
       const node = getSimNode(cluster, name)
       // kdr cannot run a command in a crashed pod, and the pod still uses its volume claim.
-      if (cluster.revives === 'always' && node.state !== 'running') throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
+      if (cluster.options.revives === 'always' && node.state !== 'running') throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
       const disk = filledDisks.get(node)
-      const getLogDir = (second: boolean) => (cluster.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node))
+      const getLogDir = (second: boolean) => (cluster.options.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node))
       const partitions = listHostedPartitions(cluster, node).map((partition) => ({
         path: getLogDir(isInSecondLogDir(partition)),
         topic: partition.topic.name,
@@ -110,16 +112,16 @@ export const createSimDiskReader = (cluster: SimCluster, call: SimPortCall): Dis
       const bytes = disk?.leftovers ?? 0
       return { partitions, leftovers: bytes === 0 ? [] : [{ path: getLogDir(disk?.second === true), count: 8, bytes }], others: [], reserved: [] }
     }),
-  canClearUninspected: cluster.revives === 'always',
-  claim: cluster.revives === 'always' ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name)) : null,
+  canClearUninspected: cluster.options.revives === 'always',
+  claim: cluster.options.revives === 'always' ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name)) : null,
 })
 
-export const createSimDiskWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): DiskSpaceWriter => ({
+export const createSimDiskWriter = ({ cluster, call, record }: SimPortContext): DiskSpaceWriter => ({
   clear: (name, signal) =>
     call('platform.room.clear', signal, () => {
       const node = getSimNode(cluster, name)
       if (node.state !== 'stopped') throw new KdrError(`${name} runs`, { code: 'member-changed', exit: 'refused' })
-      cluster.recordEffect('kdr', life.number, 'wipe', `leftovers on ${name}`)
+      record('wipe', `leftovers on ${name}`)
       const disk = filledDisks.get(node)
       const bytes = disk?.leftovers ?? 0
       if (disk === undefined) return { bytes, enough: null }
@@ -130,7 +132,7 @@ export const createSimDiskWriter = (cluster: SimCluster, life: ProcessLife, call
   grow: (claim, bytes, signal) =>
     call('platform.room.grow', signal, () => {
       const node = findClaimOwner(cluster, claim.claim)
-      cluster.recordEffect('kdr', life.number, 'scale', claim.claim)
+      record('scale', claim.claim)
       const disk = filledDisks.get(node)
       if (disk === undefined) return
       disk.total = bytes
@@ -173,12 +175,12 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
     state: node.claimed ? toKnown(node.disk) : known('gone', SIM_PLATFORM_SOURCE),
     ...(node.role === 'zookeeper' && node.disk === 'intact' ? { zxid: BigInt(SIM_LAST_ZXID) } : {}),
     ...(hidden === null ? findPartitionFolder(cluster, node) : {}),
-    usableBytes: known(node.startupFault === 'disk-full' ? 0 : 48 * GIB, SIM_PLATFORM_SOURCE),
-    totalBytes: known(64 * GIB, SIM_PLATFORM_SOURCE),
+    usableBytes: known(node.startupFault?.kind === 'disk-full' ? 0 : SIM_DISK_BYTES.usable, SIM_PLATFORM_SOURCE),
+    totalBytes: known(SIM_DISK_BYTES.total, SIM_PLATFORM_SOURCE),
     clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
-    backing: cluster.revives === 'always' ? toBacking(node) : null,
+    backing: cluster.options.revives === 'always' ? toBacking(node) : null,
   }
-  if (node.role !== 'broker' || cluster.logDirs === 1) return [first]
+  if (node.role !== 'broker' || cluster.options.logDirs === 1) return [first]
   const error = 'ls: reading directory: Input/output error'
   return [first, { ...first, name: 'data2', path: getSecondLogDir(node), state: node.secondLogDir.broken ? unknown(error, SIM_PLATFORM_SOURCE) : first.state }]
 }

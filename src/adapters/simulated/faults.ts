@@ -2,14 +2,18 @@
 import { compact } from '../../collections.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
 import { COMMON_FAULTS, DISK_FAULTS, type Fault, type FaultInjector, impossibleFaultError, REGISTRY_FAULTS, STATEFULSET_FAULTS } from '../../ports/faults.ts'
+import { minutes } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
 import { deleteSimTopic, formatSimUuid, reassignSimPartition } from './controller.ts'
+import { listSimKafkaNodes } from './deployment.ts'
 import { fillSimDisk } from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
 import { killSimNode, pauseSimNode, startSimNode, terminateSimNode } from './lifecycle.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
 import { isNodeUp, type SimNode } from './state.ts'
+
+const FAULT_TIMEOUT_MS = minutes(2)
 
 export const injectSimKill = (cluster: SimCluster, node: SimNode): void => {
   cluster.recordEffect('fault', 0, 'kill', node.name)
@@ -20,13 +24,13 @@ const injectStop = async (cluster: SimCluster, node: SimNode, signal: AbortSigna
   cluster.recordEffect('fault', 0, 'stop', node.name)
   const boot = node.boot
   terminateSimNode(cluster, node)
-  if (!(await waitForSimState(cluster, 120_000, signal, () => node.boot !== boot || node.state === 'stopped'))) killSimNode(cluster, node)
+  if (!(await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => node.boot !== boot || node.state === 'stopped'))) killSimNode(cluster, node)
 }
 
 const injectWipe = (cluster: SimCluster, node: SimNode): void => {
   if (node.state !== 'stopped') injectSimKill(cluster, node)
   cluster.recordEffect('fault', 0, 'wipe', node.name)
-  cluster.wipe(node.id)
+  cluster.disks.delete(node.id)
   node.disk = 'blank'
   node.cleanShutdown = false
   cluster.notifyWatchers()
@@ -35,12 +39,6 @@ const injectWipe = (cluster: SimCluster, node: SimNode): void => {
 const injectPause = (cluster: SimCluster, node: SimNode): void => {
   cluster.recordEffect('fault', 0, 'pause', node.name)
   pauseSimNode(cluster, node)
-}
-
-const listNodesWithRole = (cluster: SimCluster, role: SimNode['role']): readonly SimNode[] => {
-  const nodes = cluster.nodes.filter((node) => node.role === role)
-  if (nodes.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
-  return nodes
 }
 
 interface SimQuorumFault {
@@ -63,7 +61,8 @@ const QUORUM_FAULTS: Readonly<Partial<Record<Fault, SimQuorumFault>>> = {
 }
 
 const injectQuorumFault = (cluster: SimCluster, { role, count, wiped }: SimQuorumFault): readonly SimNode[] => {
-  const all = listNodesWithRole(cluster, role)
+  const all = cluster.nodesWithRole(role)
+  if (all.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
   const running = all.filter(({ state }) => state === 'running')
   const hit = count === null ? all : running.slice(-count)
   if (hit.length === 0) throw impossibleFaultError(`no ${role} of ${cluster.name} runs`, 'nothing-to-break')
@@ -82,24 +81,24 @@ const injectQuorumFault = (cluster: SimCluster, { role, count, wiped }: SimQuoru
   return hit
 }
 
-interface SimFaultTargets {
+interface SimBrokerFault {
   readonly count: number
-  readonly broker: number | undefined
   /** States in which the named broker can be broken in this way. Without a name, a running broker is taken. */
   readonly from: readonly SimNode['state'][]
+  readonly inject: (cluster: SimCluster, node: SimNode, signal: AbortSignal) => void | Promise<void>
 }
 
-const BROKER_FAULTS: Readonly<Record<string, Omit<SimFaultTargets, 'broker'>>> = {
-  'kill-broker': { count: 1, from: ['running', 'paused'] },
-  'hang-broker': { count: 1, from: ['running'] },
-  'wipe-broker': { count: 1, from: ['running', 'paused', 'stopped'] },
-  'stop-broker': { count: 1, from: ['running'] },
-  'fill-disk': { count: 1, from: ['running'] },
-  'kill-two': { count: 2, from: ['running', 'paused'] },
+const BROKER_FAULTS: Readonly<Partial<Record<Fault, SimBrokerFault>>> = {
+  'kill-broker': { count: 1, from: ['running', 'paused'], inject: injectSimKill },
+  'hang-broker': { count: 1, from: ['running'], inject: injectPause },
+  'wipe-broker': { count: 1, from: ['running', 'paused', 'stopped'], inject: injectWipe },
+  'stop-broker': { count: 1, from: ['running'], inject: injectStop },
+  'fill-disk': { count: 1, from: ['running'], inject: (cluster, node) => fillSimDisk(cluster, node) },
+  'kill-two': { count: 2, from: ['running', 'paused'], inject: injectSimKill },
 }
 
 /** The named broker first, then running ones, the highest id first. */
-const chooseBrokers = (cluster: SimCluster, { count, broker: brokerId, from }: SimFaultTargets): readonly SimNode[] => {
+const chooseBrokers = (cluster: SimCluster, brokerId: number | undefined, count: number, from: SimBrokerFault['from'] = ['running']): readonly SimNode[] => {
   const named = brokerId === undefined ? undefined : cluster.broker(brokerId)
   if (brokerId !== undefined && named === undefined) throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
   if (named !== undefined && !from.includes(named.state))
@@ -111,39 +110,30 @@ const chooseBrokers = (cluster: SimCluster, { count, broker: brokerId, from }: S
 }
 
 /** Waits until exactly these brokers are registered. */
-const waitForRegistered = (cluster: SimCluster, ids: readonly number[], signal: AbortSignal): Promise<boolean> =>
-  waitForSimState(cluster, 120_000, signal, () => [...cluster.registrations.keys()].sort().join() === ids.join() && cluster.hasActiveController)
-
-const startAndWait = async (cluster: SimCluster, node: SimNode, signal: AbortSignal): Promise<void> => {
-  cluster.recordEffect('fault', 0, 'start', node.name)
-  startSimNode(cluster, node)
-  await waitForSimState(cluster, 120_000, signal, () => node.serving)
+const waitForRegistered = (cluster: SimCluster, nodes: readonly SimNode[], signal: AbortSignal): Promise<boolean> => {
+  const isExact = () => cluster.registrations.size === nodes.length && nodes.every(({ id }) => cluster.registrations.has(id))
+  return waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => isExact() && cluster.hasActiveController)
 }
 
-/**
- * As in a lab: the broker that falls behind first is the one that comes back, and the others' disks decide what can be elected.
- */
-const injectIsrFault = async (
-  cluster: SimCluster,
-  fault: 'lose-isr' | 'isr-apart',
-  brokerId: number | undefined,
-  signal: AbortSignal,
-): Promise<readonly SimNode[]> => {
-  const [last, ...others] = chooseBrokers(cluster, { count: cluster.brokers.length, broker: brokerId, from: ['running'] })
+/** As in a lab: the broker that falls behind first is the one that comes back, and the others' disks decide what can be elected. */
+const injectIsrFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
   const survivor = others.at(-1)
   if (last === undefined || survivor === undefined) throw impossibleFaultError(`${cluster.name} has too few brokers`, 'nothing-to-break')
   const rest = [last, ...others.filter((node) => node !== survivor)]
   if (fault === 'lose-isr') {
     for (const node of others) injectSimKill(cluster, node)
-    await waitForRegistered(cluster, [last.id], signal)
+    await waitForRegistered(cluster, [last], signal)
     injectWipe(cluster, last)
   } else {
     injectSimKill(cluster, survivor)
-    await waitForRegistered(cluster, rest.map(({ id }) => id).sort(), signal)
+    await waitForRegistered(cluster, rest, signal)
     for (const node of rest) injectSimKill(cluster, node)
   }
-  await waitForSimState(cluster, 120_000, signal, () => cluster.registrations.size === 0)
-  await startAndWait(cluster, survivor, signal)
+  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
+  cluster.recordEffect('fault', 0, 'start', survivor.name)
+  startSimNode(cluster, survivor)
+  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => survivor.serving)
   return rest
 }
 
@@ -151,29 +141,27 @@ const injectIsrFault = async (
 const injectScaleToZero = async (cluster: SimCluster, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
   const set = cluster.statefulSets.find(({ role }) => role === 'broker')
   if (set === undefined) throw impossibleFaultError(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
-  const [last, ...others] = chooseBrokers(cluster, { count: cluster.brokers.length, broker: brokerId, from: ['running'] })
+  const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
   if (last === undefined) return []
   set.held = true
   for (const node of others) injectSimKill(cluster, node)
-  await waitForRegistered(cluster, [last.id], signal)
+  await waitForRegistered(cluster, [last], signal)
   injectSimKill(cluster, last)
-  await waitForSimState(cluster, 120_000, signal, () => cluster.registrations.size === 0)
-  set.replicas = 0
-  set.version += 1
-  set.held = false
+  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => cluster.registrations.size === 0)
+  Object.assign(set, { replicas: 0, version: set.version + 1, held: false })
   return [last, ...others]
 }
 
 /** Empties only mounted disks: an unmounted disk keeps its data. */
 export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
-  const lost = cluster.nodes.filter(({ role }) => role !== 'schema-registry')
+  const lost = listSimKafkaNodes(cluster)
   // Without this, a StatefulSet would recreate its nodes at once.
   for (const set of cluster.statefulSets) Object.assign(set, { replicas: 0, version: set.version + 1 })
   for (const node of cluster.nodes) injectSimKill(cluster, node)
   for (const node of lost) {
     if (node.unmounted || node.released) continue
     cluster.recordEffect('fault', 0, 'wipe', node.name)
-    if (node.role === 'broker') cluster.wipe(node.id)
+    if (node.role === 'broker') cluster.disks.delete(node.id)
     Object.assign(node, { disk: 'blank', formatted: false, cleanShutdown: false, claimed: cluster.findStatefulSet(node) === null })
   }
   cluster.forgetEverything(formatSimUuid(cluster.random.hex(16)))
@@ -182,35 +170,21 @@ export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
   return lost
 }
 
-const injectClusterFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
-  if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
-  const quorum = QUORUM_FAULTS[fault]
-  if (quorum !== undefined) return injectQuorumFault(cluster, quorum)
-  if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
-  if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
-  const targets = Object.entries(BROKER_FAULTS).find(([name]) => name === fault)?.[1]
-  if (targets === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
-  const nodes = chooseBrokers(cluster, { ...targets, broker: brokerId })
-  for (const node of nodes) {
-    if (fault === 'kill-broker' || fault === 'kill-two') injectSimKill(cluster, node)
-    if (fault === 'hang-broker') injectPause(cluster, node)
-    if (fault === 'wipe-broker') injectWipe(cluster, node)
-    if (fault === 'stop-broker') await injectStop(cluster, node, signal)
-    if (fault === 'fill-disk') fillSimDisk(cluster, node)
-  }
-  return nodes
-}
-
 const listRunningRegistries = (cluster: SimCluster): readonly SimNode[] => {
   const nodes = listSimRegistries(cluster).filter(({ state }) => state === 'running')
   if (nodes.length === 0) throw impossibleFaultError(`no schema registry of ${cluster.name} runs`, 'nothing-to-break')
   return nodes
 }
 
-/** Like a real loss: the topic is recreated empty while the registries are down, and no error reports it. */
-const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly SimNode[]> => {
+const stopRegistries = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly SimNode[]> => {
   const nodes = listRunningRegistries(cluster)
   for (const node of nodes) await injectStop(cluster, node, signal)
+  return nodes
+}
+
+/** Like a real loss: the topic is recreated empty while the registries are down, and no error reports it. */
+const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  const nodes = await stopRegistries(cluster, signal)
   deleteSimTopic(cluster, REGISTRY_DEFAULTS.topic)
   createSimSchemasTopic(cluster)
   cluster.recordEffect('fault', 0, 'delete-topic', REGISTRY_DEFAULTS.topic)
@@ -230,21 +204,29 @@ const killSchemasHost = (cluster: SimCluster, brokerId: number | undefined): rea
   return [host]
 }
 
-const injectRegistryFault = async (cluster: SimCluster, fault: Fault, broker: number | undefined, signal: AbortSignal): Promise<readonly SimNode[] | null> => {
-  if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
-  if (fault === 'schemas-leaderless') return killSchemasHost(cluster, broker)
-  if (fault === 'stop-registry') {
-    const nodes = listRunningRegistries(cluster)
-    for (const node of nodes) await injectStop(cluster, node, signal)
-    return nodes
-  }
-  if (fault !== 'kill-registry') return null
-  const node = electRegistryLeader(cluster) ?? listRunningRegistries(cluster)[0]
-  if (node !== undefined) injectSimKill(cluster, node)
-  return node === undefined ? [] : [node]
+const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
+  const nodes = compact([electRegistryLeader(cluster) ?? listRunningRegistries(cluster)[0]])
+  for (const node of nodes) injectSimKill(cluster, node)
+  return nodes
 }
 
-export const createSimFaults = (cluster: SimCluster, call: SimPortCall): FaultInjector => ({
+const injectFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+  if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
+  if (fault === 'schemas-leaderless') return killSchemasHost(cluster, brokerId)
+  if (fault === 'stop-registry') return stopRegistries(cluster, signal)
+  if (fault === 'kill-registry') return killRegistryLeader(cluster)
+  if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
+  if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
+  if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
+  const [ofQuorum, ofBrokers] = [QUORUM_FAULTS[fault], BROKER_FAULTS[fault]]
+  if (ofQuorum !== undefined) return injectQuorumFault(cluster, ofQuorum)
+  if (ofBrokers === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
+  const nodes = chooseBrokers(cluster, brokerId, ofBrokers.count, ofBrokers.from)
+  for (const node of nodes) await ofBrokers.inject(cluster, node, signal)
+  return nodes
+}
+
+export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjector => ({
   supported: [
     ...COMMON_FAULTS,
     ...DISK_FAULTS,
@@ -252,9 +234,5 @@ export const createSimFaults = (cluster: SimCluster, call: SimPortCall): FaultIn
     ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
     ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),
   ],
-  inject: (fault, options, signal) =>
-    call('faults.inject', signal, async () => {
-      const nodes = (await injectRegistryFault(cluster, fault, options.broker, signal)) ?? (await injectClusterFault(cluster, fault, options.broker, signal))
-      return nodes.map((node) => node.name)
-    }),
+  inject: (fault, { broker }, signal) => call('faults.inject', signal, async () => (await injectFault(cluster, fault, broker, signal)).map(({ name }) => name)),
 })

@@ -1,11 +1,13 @@
 // How a client reaches the simulated brokers, and what it reads from their logs: offsets, epochs and records.
+import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
-import type { EpochEndResult, KafkaRecord, OffsetQuery, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { EpochEndResult, KafkaReader, KafkaRecord, OffsetQuery, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
 import type { Instant, Millis } from '../../units.ts'
 import { sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
-import { getSimHighWatermark, simKafkaError } from './controller.ts'
+import { getAppendStatus, getSimHighWatermark, type PendingAppend, simKafkaError } from './controller.ts'
 import { isNodeUp, type SimNode, type SimPartition, type SimRecord } from './state.ts'
 
 /** How long a client waits for a silent broker before it uses the others' answers. */
@@ -31,6 +33,12 @@ export const findConnectError = async (cluster: SimCluster, id: number, signal: 
     return `broker ${id} did not answer in time`
   }
   return node.serving ? null : `broker ${id} refused the connection`
+}
+
+/** Throws like a client if the broker does not answer. `what` begins the message. */
+export const connectToBroker = async (cluster: SimCluster, id: number, what: string, signal: AbortSignal): Promise<void> => {
+  const why = await findConnectError(cluster, id, signal)
+  if (why !== null) throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
 }
 
 /** One answer for each partition from its leader, or why there is none. */
@@ -73,7 +81,9 @@ export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): 
   return Math.min(getSimHighWatermark(cluster, partition), open === null ? Number.POSITIVE_INFINITY : Number(open))
 }
 
-const getLeaderOffset = (cluster: SimCluster, ask: 'high-watermark' | 'last-stable' | 'log-start', partition: SimPartition): number => {
+type LeaderOffsetKind = 'high-watermark' | 'last-stable' | 'log-start'
+
+const getLeaderOffset = (cluster: SimCluster, ask: LeaderOffsetKind, partition: SimPartition): number => {
   if (ask === 'log-start') return cluster.getLog(partition.leader, partition).start
   if (ask === 'last-stable') return getSimLastStable(cluster, partition)
   // An open transaction has at least its first record. The seeded one has none in the log, so it is added here.
@@ -94,12 +104,8 @@ const readOffsetByTime = async (cluster: SimCluster, since: Instant | null, at: 
     known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
   )
   const record = valueOr(found, null)
-  return {
-    ...at,
-    offset: found.known ? known(BigInt(record?.offset ?? -1), found.by) : found,
-    leaderEpoch: record?.epoch ?? null,
-    ...(record === null ? {} : { timestamp: record.timestamp }),
-  }
+  const offset = mapKnown(found, () => BigInt(record?.offset ?? -1))
+  return { ...at, offset, leaderEpoch: record?.epoch ?? null, ...omitUndefined({ timestamp: record?.timestamp }) }
 }
 
 export const handleListOffsets = async (cluster: SimCluster, request: OffsetQuery, at: TopicPartition, signal: AbortSignal): Promise<OffsetResult> => {
@@ -107,29 +113,21 @@ export const handleListOffsets = async (cluster: SimCluster, request: OffsetQuer
   if (request.ask === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
   if (request.ask === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
   if (request.ask === 'since') return readOffsetByTime(cluster, request.time, at, signal)
-  if ('broker' in request) {
-    const offset = await readLocalOffset(cluster, at, request.broker, request.ask === 'local-end', signal)
-    return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
-  }
-  const read = (partition: SimPartition) => known(BigInt(getLeaderOffset(cluster, request.ask, partition)), `ListOffsets from broker ${partition.leader}`)
-  const offset = await readFromSimLeader(cluster, at, signal, read)
+  const read = (ask: LeaderOffsetKind) => (partition: SimPartition) =>
+    known(BigInt(getLeaderOffset(cluster, ask, partition)), `ListOffsets from broker ${partition.leader}`)
+  const offset = await ('broker' in request
+    ? readLocalOffset(cluster, at, request.broker, request.ask === 'local-end', signal)
+    : readFromSimLeader(cluster, at, signal, read(request.ask)))
   return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
 }
 
-export const handleOffsetForEpoch = async (
-  cluster: SimCluster,
-  at: TopicPartition & { readonly epoch: number },
-  signal: AbortSignal,
-): Promise<EpochEndResult> => {
-  let epoch: number | null = null
-  const endOffset = await readFromSimLeader(cluster, at, signal, (partition) => {
-    const by = `OffsetForLeaderEpoch from broker ${partition.leader}`
-    const log = cluster.getLog(partition.leader, partition)
-    const found = at.epoch >= partition.epoch ? { epoch: partition.epoch, end: log.end } : log.endOfEpoch(at.epoch)
-    epoch = found.epoch
-    return known(BigInt(found.end), by)
+export const handleOffsetForEpoch = async (cluster: SimCluster, at: TopicPartition & { epoch: number }, signal: AbortSignal): Promise<EpochEndResult> => {
+  const found = await readFromSimLeader(cluster, at, signal, (partition) => {
+    const { leader, epoch } = partition
+    const log = cluster.getLog(leader, partition)
+    return known(at.epoch >= epoch ? { epoch, end: log.end } : log.endOfEpoch(at.epoch), `OffsetForLeaderEpoch from broker ${leader}`)
   })
-  return { topic: at.topic, partition: at.partition, endOffset, epoch }
+  return { topic: at.topic, partition: at.partition, endOffset: mapKnown(found, ({ end }) => BigInt(end)), epoch: valueOr(found, null)?.epoch ?? null }
 }
 
 const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from: number, maxBytes: number): readonly KafkaRecord[] => {
@@ -166,23 +164,20 @@ export const handleFetch = async (
   cluster: SimCluster,
   at: TopicPartition,
   offset: bigint,
-  options: { maxBytes: number; maxWait: Millis },
+  options: Parameters<KafkaReader['fetch']>[2],
   signal: AbortSignal,
 ) => {
+  const what = `cannot fetch ${formatPartition(at)}`
   const found = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
-  if (!found.known) throw new KdrError(`cannot fetch ${at.topic}-${at.partition}: ${found.why}`, { code: 'no-leader' })
+  if (!found.known) throw new KdrError(`${what}: ${found.why}`, { code: 'no-leader' })
   const partition = found.value
+  const { leader } = partition
   const from = Number(offset)
-  const log = cluster.getLog(partition.leader, partition)
-  if (from < log.start || from > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', `cannot fetch ${at.topic}-${at.partition}`)
-  const leader = partition.leader
-  await waitForSimState(
-    cluster,
-    options.maxWait,
-    signal,
-    () => partition.leader !== leader || !cluster.isUp(leader) || getSimHighWatermark(cluster, partition) > from,
-  )
-  if (partition.leader !== leader || !cluster.isUp(leader)) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', `cannot fetch ${at.topic}-${at.partition}`)
+  const log = cluster.getLog(leader, partition)
+  if (from < log.start || from > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
+  const isLeaderGone = () => partition.leader !== leader || !cluster.isUp(leader)
+  await waitForSimState(cluster, options.maxWait, signal, () => isLeaderGone() || getSimHighWatermark(cluster, partition) > from)
+  if (isLeaderGone()) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
   const records = readCommittedRecords(cluster, partition, from, options.maxBytes)
   return { records, next: (records.at(-1)?.offset ?? offset - 1n) + 1n }
 }
@@ -190,9 +185,23 @@ export const handleFetch = async (
 /** How long a request may wait: for the controller, or until the ISR has the records. */
 export const SIM_REQUEST_TIMEOUT_MS = 5000
 
+/** The status of an append as soon as it is decided; still `waiting` after the timeout. */
+export const waitForAppend = async (cluster: SimCluster, pending: PendingAppend, signal: AbortSignal): Promise<ReturnType<typeof getAppendStatus>> => {
+  let status = getAppendStatus(cluster, pending)
+  await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
+    status = getAppendStatus(cluster, pending)
+    return status !== 'waiting'
+  })
+  return status
+}
+
 /** Waits until the cluster can change topics. Throws Kafka's own error if it cannot. */
 export const waitForSimController = async (cluster: SimCluster, what: string, signal: AbortSignal): Promise<void> => {
   // Without a broker, the leader of the KRaft controllers accepts the requests that brokers would forward.
   if (cluster.mode === 'zookeeper' || cluster.ensemble.leader === null) await connectToAnyBroker(cluster, signal)
   if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => cluster.hasActiveController))) throw simKafkaError('REQUEST_TIMED_OUT', what)
 }
+
+/** Asks all at once. */
+export const answerEach = async <Key, T>(keys: readonly Key[], ask: (key: Key) => Promise<T>): Promise<ReadonlyMap<Key, T>> =>
+  new Map(await Promise.all(keys.map(async (key) => [key, await ask(key)] as const)))

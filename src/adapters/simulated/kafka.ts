@@ -1,8 +1,9 @@
 // The Kafka ports over the simulated cluster: Metadata, the quorum, configurations, elections, and probes on kdr's own
 // topics. Metadata keeps its old answers while the cluster has no quorum.
+import { compact, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import { type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../model/partitions.ts'
+import { isProbeTopic, type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../model/partitions.ts'
 import type { LogDir } from '../../model/survey.ts'
 import type {
   BrokerPing,
@@ -18,20 +19,21 @@ import type {
   RecordInput,
   TopicPartition,
 } from '../../ports/kafka.ts'
-import type { ProcessLife } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
 import {
   appendToLeader,
   createSimTopic,
   deleteSimTopic,
   electSimLeader,
-  getAppendStatus,
+  excludeIds,
   isUncleanAllowed,
   reassignSimPartition,
   reconcileCluster,
   simKafkaError,
 } from './controller.ts'
+import { SIM_DISK_BYTES } from './disks.ts'
 import {
+  answerEach,
   connectToAnyBroker,
   findConnectError,
   handleFetch,
@@ -40,12 +42,12 @@ import {
   readFromSimLeader,
   SIM_CLIENT_TIMEOUT_MS,
   SIM_REQUEST_TIMEOUT_MS,
+  waitForAppend,
   waitForClientTimeout,
-  waitForSimController,
   waitForSimState,
 } from './kafka-client.ts'
 import { getSecondLogDir, getSimDataDir } from './lifecycle.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { FIRST_FETCH_DELAY_MS } from './quorum.ts'
 import { describeSimGroup } from './registry.ts'
 import { getAdvertisedAddress, isActiveInQuorum, type SimNode, type SimPartition, type SimTopic } from './state.ts'
@@ -60,15 +62,15 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInf
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
 })
 
-const toPartitionRow = (partition: SimPartition): PartitionRow => ({
-  topic: partition.topic.name,
-  partition: partition.index,
-  leader: partition.leader,
-  leaderEpoch: partition.epoch,
-  replicas: partition.replicas,
-  isr: partition.isr,
-  elr: partition.elr,
-  lastKnownElr: partition.lastKnownElr,
+const toPartitionRow = ({ topic, index, leader, epoch, replicas, isr, elr, lastKnownElr }: SimPartition): PartitionRow => ({
+  topic: topic.name,
+  partition: index,
+  leader,
+  leaderEpoch: epoch,
+  replicas,
+  isr,
+  elr,
+  lastKnownElr,
 })
 
 const buildPartitionTable = (cluster: SimCluster, by: string, hidden: readonly string[] = []): PartitionTable =>
@@ -87,18 +89,15 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
     clusterId: cluster.clusterId,
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
-    partitions: buildPartitionTable(cluster, by, cluster.misbehaviour.hiddenTopics),
-    complete: cluster.misbehaviour.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
+    partitions: buildPartitionTable(cluster, by, cluster.hooks.hiddenTopics),
+    complete: cluster.hooks.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
     by: answering.address,
   }
 }
 
-const filterMetadata = ({ clusterId, controllerId, brokers, by, partitions }: MetadataView, topics: readonly string[]): PartialMetadata => ({
-  clusterId,
-  controllerId,
-  brokers,
-  rows: topics.flatMap((topic) => [...partitions.rowsOf(topic)]),
-  by,
+const filterMetadata = (view: MetadataView, topics: readonly string[]): PartialMetadata => ({
+  ...pick(view, ['clusterId', 'controllerId', 'brokers', 'by']),
+  rows: topics.flatMap((topic) => [...view.partitions.rowsOf(topic)]),
 })
 
 const INITIAL_METADATA_RECORDS = 1000n
@@ -107,9 +106,8 @@ const countIdleRecords = (length: number): bigint => BigInt(Math.floor(length / 
 
 const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   if (cluster.mode === 'zookeeper') return null
-  const { leader, epoch, voters: nodes } = cluster.ensemble
+  const { leader, epoch, voters: nodes, emptied, emptiedAt, electedAt } = cluster.ensemble
   if (leader === null) throw new KdrError('no controller of the quorum leads', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
-  const { emptied, emptiedAt, electedAt } = cluster.ensemble
   const end = emptied ? countIdleRecords(cluster.time.now() - emptiedAt) : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
   const voters = nodes.map((node) => {
     const behind = cluster.ensemble.lastFetchAgo(node)
@@ -140,73 +138,49 @@ const readControllerMetadata = (cluster: SimCluster, controllers: readonly strin
   return { partitions: buildPartitionTable(cluster, `the log of controller ${by}`), registered: cluster.announced, by }
 }
 
-const LOG_DIR_BYTES = { total: 64 * 1024 ** 3, usable: 48 * 1024 ** 3 }
-
 const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSignal): Promise<BrokerPing> => {
   const node = cluster.brokers.find((broker) => broker.address === endpoint)
-  const silent = (detail: string): BrokerPing => ({ endpoint, answer: 'silent', id: null, detail })
-  if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving)) {
+  if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving))
     return { endpoint, answer: 'refused', id: null, detail: `connect ECONNREFUSED ${endpoint}` }
-  }
-  if (node.state === 'paused' || cluster.misbehaviour.pingIsLost()) {
+  if (node.state === 'paused' || cluster.hooks.pingIsLost()) {
     await waitForClientTimeout(cluster, signal)
-    return silent('no answer to ApiVersions in time')
+    return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time' }
   }
   return { endpoint, answer: 'ready', id: node.id, detail: 'answered ApiVersions' }
 }
 
-const describeLogDirs = async (
-  cluster: SimCluster,
-  brokers: readonly number[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
-  const answers = await Promise.all(
-    brokers.map(async (id): Promise<readonly [number, Known<readonly LogDir[]>]> => {
-      const by = `DescribeLogDirs from broker ${id}`
-      const problem = await findConnectError(cluster, id, signal)
-      const node = cluster.broker(id)
-      if (problem !== null || node === undefined) return [id, unknown(problem ?? 'no such broker', by)]
-      const error = cluster.misbehaviour.hasFailedDir(id) ? 'KAFKA_STORAGE_ERROR' : null
-      // Kafka reports no sizes for a directory that has failed.
-      const dir = (path: string, why: string | null) => ({
-        path,
-        error: why,
-        usableBytes: why === null ? LOG_DIR_BYTES.usable : null,
-        totalBytes: why === null ? LOG_DIR_BYTES.total : null,
-      })
-      const second = cluster.logDirs === 1 ? [] : [dir(getSecondLogDir(node), node.secondLogDir.offline ? 'KAFKA_STORAGE_ERROR' : null)]
-      return [id, known([dir(getSimDataDir(node), error), ...second], by)]
-    }),
-  )
-  return new Map(answers)
+/** Kafka reports no sizes for a directory that has failed. */
+const toLogDir = (path: string, failed: boolean): LogDir =>
+  failed
+    ? { path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }
+    : { path, error: null, usableBytes: SIM_DISK_BYTES.usable, totalBytes: SIM_DISK_BYTES.total }
+
+const describeLogDirs = async (cluster: SimCluster, id: number, signal: AbortSignal): Promise<Known<readonly LogDir[]>> => {
+  const by = `DescribeLogDirs from broker ${id}`
+  const problem = await findConnectError(cluster, id, signal)
+  const node = cluster.broker(id)
+  if (problem !== null || node === undefined) return unknown(problem ?? 'no such broker', by)
+  const dirs = [toLogDir(getSimDataDir(node), cluster.hooks.hasFailedDir(id)), toLogDir(getSecondLogDir(node), node.secondLogDir.offline)]
+  return known(dirs.slice(0, cluster.options.logDirs), by)
 }
 
 const listReassignments = (cluster: SimCluster): readonly OngoingReassignment[] =>
   [...cluster.partitions()].flatMap(({ topic, index, replicas, moving }) => {
     if (moving === null) return []
-    const adding = moving.to.filter((id) => !moving.from.includes(id))
-    return [{ topic: topic.name, partition: index, replicas, adding, removing: moving.from.filter((id) => !moving.to.includes(id)) }]
+    return [{ topic: topic.name, partition: index, replicas, adding: excludeIds(moving.to, moving.from), removing: excludeIds(moving.from, moving.to) }]
   })
 
 /** The overrides, and defaults for the settings that kdr reads. */
-const describeConfigs = async (cluster: SimCluster, type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal) => {
-  await connectToAnyBroker(cluster, signal)
-  const answers = await Promise.all(
-    names.map(async (name): Promise<readonly [string, Known<ConfigValues>]> => {
-      const by = `DescribeConfigs of ${name}`
-      const problem = type === 'broker' ? await findConnectError(cluster, Number(name), signal) : null
-      const own = type === 'broker' ? cluster.getBrokerConfigs(name) : cluster.topics.get(name)?.configs
-      if (problem !== null || own === undefined) return [name, unknown(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)]
-      const files: Readonly<Record<string, string>> = {
-        ...DEFAULT_CONFIGS,
-        ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
-        ...cluster.misbehaviour.files,
-      }
-      return [name, known(new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])), by)]
-    }),
-  )
-  return new Map(answers)
+const describeConfigs = async (cluster: SimCluster, type: 'topic' | 'broker', name: string, keys: readonly string[], signal: AbortSignal) => {
+  const by = `DescribeConfigs of ${name}`
+  const problem = type === 'broker' ? await findConnectError(cluster, Number(name), signal) : null
+  const own = findConfigs(cluster, type, name)
+  if (problem !== null || own === undefined) return unknown<ConfigValues>(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)
+  const files: Readonly<Record<string, string>> = { ...DEFAULT_CONFIGS, ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS), ...cluster.hooks.files }
+  return known(new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])), by)
 }
+
+const findConfigs = (cluster: SimCluster, type: string, name: string) => (type === 'topic' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name))
 
 const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
   'unclean.leader.election.enable': 'false',
@@ -217,18 +191,22 @@ const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
 }
 const AUTHORIZER_CONFIGS = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 
-const describeProducers = (cluster: SimCluster, at: TopicPartition, signal: AbortSignal): Promise<ProducersResult> =>
-  readFromSimLeader(cluster, at, signal, (partition) => {
-    const open = cluster.hanging.get(partition)
-    return known(open === undefined ? [] : [open], `DescribeProducers from broker ${partition.leader}`)
-  }).then((answer) => ({ topic: at.topic, partition: at.partition, producers: answer }))
+const describeProducers = async (cluster: SimCluster, at: TopicPartition, signal: AbortSignal): Promise<ProducersResult> => {
+  const read = (partition: SimPartition) => known(compact([cluster.hanging.get(partition)]), `DescribeProducers from broker ${partition.leader}`)
+  return { topic: at.topic, partition: at.partition, producers: await readFromSimLeader(cluster, at, signal, read) }
+}
 
-export const createSimKafkaReader = (cluster: SimCluster, call: SimPortCall): KafkaReader => ({
+/** Throws unless every announced broker answers. */
+const connectToAllBrokers = async (cluster: SimCluster, what: string, code: string, signal: AbortSignal): Promise<void> => {
+  const [problem] = compact(await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal))))
+  if (problem !== undefined) throw new KdrError(`${what}: ${problem}`, { code })
+}
+
+export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortContext): KafkaReader => ({
   ping: (endpoints, signal) => call('kafka.ping', signal, () => Promise.all(endpoints.map((endpoint) => pingBroker(cluster, endpoint, signal)))),
-  metadata: (signal) => call('kafka.metadata', signal, async () => buildMetadata(cluster, await connectToAnyBroker(cluster, signal))),
-  partialMetadata: (topics, signal) =>
-    call('kafka.glance', signal, async () => filterMetadata(buildMetadata(cluster, await connectToAnyBroker(cluster, signal)), topics)),
-  logDirs: (brokers, signal) => call('kafka.logDirs', signal, () => describeLogDirs(cluster, brokers, signal)),
+  metadata: (signal) => callBroker('kafka.metadata', signal, (broker) => buildMetadata(cluster, broker)),
+  partialMetadata: (topics, signal) => callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
+  logDirs: (brokers, signal) => call('kafka.logDirs', signal, () => answerEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
       if (controllers === null) await connectToAnyBroker(cluster, signal)
@@ -246,41 +224,31 @@ export const createSimKafkaReader = (cluster: SimCluster, call: SimPortCall): Ka
     call('kafka.offsets', signal, () => Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal)))),
   endOfEpoch: (partitions, signal) => call('kafka.endOfEpoch', signal, () => Promise.all(partitions.map((at) => handleOffsetForEpoch(cluster, at, signal)))),
   reassigning: (signal) =>
-    call('kafka.reassigning', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
+    callBroker('kafka.reassigning', signal, async () => {
       if (!(await waitForSimState(cluster, SIM_CLIENT_TIMEOUT_MS, signal, () => cluster.hasActiveController)))
         throw new KdrError('no controller listed the reassignments', { code: 'no-controller' })
       return listReassignments(cluster)
     }),
-  configs: (type, names, keys, signal) => call('kafka.configs', signal, () => describeConfigs(cluster, type, names, keys, signal)),
+  configs: (type, names, keys, signal) =>
+    callBroker('kafka.configs', signal, () => answerEach(names, (name) => describeConfigs(cluster, type, name, keys, signal))),
   producers: (partitions, signal) => call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
   transactions: (signal) =>
-    call('kafka.transactions', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      const problems = await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal)))
-      const problem = problems.find((text) => text !== null)
-      if (problem !== undefined) throw new KdrError(`not every coordinator listed its transactions: ${problem}`, { code: 'transactions-incomplete' })
+    callBroker('kafka.transactions', signal, async () => {
+      await connectToAllBrokers(cluster, 'not every coordinator listed its transactions', 'transactions-incomplete', signal)
       return []
     }),
   groups: (signal) =>
-    call('kafka.groups', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      const problems = await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal)))
-      const problem = problems.find((text) => text !== null)
-      if (problem !== undefined) throw new KdrError(`not every broker listed its groups: ${problem}`, { code: 'groups-incomplete' })
+    callBroker('kafka.groups', signal, async () => {
+      await connectToAllBrokers(cluster, 'not every broker listed its groups', 'groups-incomplete', signal)
       return [...cluster.groups].map(([id, { state }]) => ({ id, state }))
     }),
-  describeGroup: (group, signal) =>
-    call('kafka.describeGroup', signal, async () => {
-      await connectToAnyBroker(cluster, signal)
-      return describeSimGroup(cluster, group)
-    }),
+  describeGroup: (group, signal) => callBroker('kafka.describeGroup', signal, () => describeSimGroup(cluster, group)),
   fetch: (at, offset, options, signal) => call('kafka.fetch', signal, () => handleFetch(cluster, at, offset, options, signal)),
   close: async () => undefined,
 })
 
 const assertProbeTopic = (topic: string): void => {
-  if (!topic.startsWith('__kdr_')) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
+  if (!isProbeTopic(topic)) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
 }
 
 const produce = async (cluster: SimCluster, at: TopicPartition, inputs: readonly RecordInput[], signal: AbortSignal): Promise<bigint> => {
@@ -295,14 +263,10 @@ const produce = async (cluster: SimCluster, at: TopicPartition, inputs: readonly
   if (!cluster.isUp(partition.leader) || leader?.misadvertised === true)
     throw new KdrError(`${what}: broker ${partition.leader} refused the connection`, { code: 'broker-refused' })
   const pending = appendToLeader(cluster, partition, inputs)
-  let status = getAppendStatus(cluster, pending)
-  await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
-    status = getAppendStatus(cluster, pending)
-    return status !== 'waiting'
-  })
+  const status = await waitForAppend(cluster, pending, signal)
   if (status === 'waiting') throw simKafkaError('REQUEST_TIMED_OUT', what)
   if (status !== 'acknowledged') throw status
-  cluster.history.acknowledge(partition, pending.records)
+  cluster.acknowledge(partition, pending.records)
   return BigInt(pending.records[0]?.offset ?? cluster.getLog(pending.leader, partition).end)
 }
 
@@ -314,32 +278,22 @@ export const applyConfigChanges = (configs: Map<string, string>, changes: Readon
   }
 }
 
-export const createSimKafkaProbe = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaProbe => ({
+export const createSimKafkaProbe = ({ cluster, call, callController, record }: SimPortContext): KafkaProbe => ({
   createTopic: async (name, assignments, configs, signal) => {
     assertProbeTopic(name)
-    await call(
-      'probe.createTopic',
-      signal,
-      async () => {
-        await waitForSimController(cluster, `cannot create ${name}`, signal)
-        createSimTopic(cluster, { name, assignments, configs })
-        cluster.recordEffect('kdr', life.number, 'create-topic', name)
-      },
-      cluster.random.between(40, 120),
-    )
+    const create = () => {
+      createSimTopic(cluster, { name, assignments, configs })
+      record('create-topic', name)
+    }
+    await callController('probe.createTopic', `cannot create ${name}`, signal, create, cluster.random.between(40, 120))
   },
   deleteTopic: async (name, signal) => {
     assertProbeTopic(name)
-    await call(
-      'probe.deleteTopic',
-      signal,
-      async () => {
-        await waitForSimController(cluster, `cannot delete ${name}`, signal)
-        deleteSimTopic(cluster, name)
-        cluster.recordEffect('kdr', life.number, 'delete-topic', name)
-      },
-      cluster.random.between(20, 60),
-    )
+    const remove = () => {
+      deleteSimTopic(cluster, name)
+      record('delete-topic', name)
+    }
+    await callController('probe.deleteTopic', `cannot delete ${name}`, signal, remove, cluster.random.between(20, 60))
   },
   produce: async (at, records, signal) => {
     assertProbeTopic(at.topic)
@@ -347,44 +301,41 @@ export const createSimKafkaProbe = (cluster: SimCluster, life: ProcessLife, call
   },
 })
 
-export const createSimKafkaWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): KafkaWriter => ({
+export const createSimKafkaWriter = ({ cluster, call, callController, record }: SimPortContext): KafkaWriter => ({
   append: (at, records, signal) =>
     call('kafka.append', signal, async () => {
       const base = await produce(cluster, at, records, signal)
-      cluster.recordEffect('kdr', life.number, 'append', `${at.topic}-${at.partition}`)
+      record('append', `${at.topic}-${at.partition}`)
       return base
     }),
   electLeaders: (kind, partitions, signal) =>
-    call('kafka.electLeaders', signal, async () => {
-      await waitForSimController(cluster, 'cannot elect leaders', signal)
+    callController('kafka.electLeaders', 'cannot elect leaders', signal, () => {
       const refused = new Map<string, string>()
       for (const at of partitions) {
         const name = `${at.topic}-${at.partition}`
         const error = electSimLeader(cluster, kind, cluster.partition(at.topic, at.partition))
         if (error !== null) refused.set(name, error)
-        else cluster.recordEffect('kdr', life.number, 'elect', `${kind} ${name}`)
+        else record('elect', `${kind} ${name}`)
       }
       reconcileCluster(cluster)
       return refused
     }),
   alterConfigs: (resource, changes, signal) =>
-    call('kafka.alterConfigs', signal, async () => {
-      await waitForSimController(cluster, `cannot change ${resource.type} ${resource.name}`, signal)
-      const configs = resource.type === 'topic' ? cluster.topics.get(resource.name)?.configs : cluster.getBrokerConfigs(resource.name)
+    callController('kafka.alterConfigs', `cannot change ${resource.type} ${resource.name}`, signal, () => {
+      const configs = findConfigs(cluster, resource.type, resource.name)
       if (configs === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
       applyConfigChanges(configs, changes)
-      cluster.recordEffect('kdr', life.number, 'alter-configs', resource.name)
+      record('alter-configs', resource.name)
       reconcileCluster(cluster)
     }),
   reassign: (moves, signal) =>
-    call('kafka.reassign', signal, async () => {
-      await waitForSimController(cluster, 'cannot reassign partitions', signal)
+    callController('kafka.reassign', 'cannot reassign partitions', signal, () => {
       const refused = new Map<string, string>()
       for (const { topic, partition, replicas } of moves) {
         const name = `${topic}-${partition}`
         const error = reassignSimPartition(cluster, cluster.partition(topic, partition), replicas)
         if (error !== null) refused.set(name, error)
-        else cluster.recordEffect('kdr', life.number, 'reassign', `${name} ${replicas?.join() ?? 'cancelled'}`)
+        else record('reassign', `${name} ${replicas?.join() ?? 'cancelled'}`)
       }
       reconcileCluster(cluster)
       return refused

@@ -1,9 +1,9 @@
 // What happens to simulated processes: start, registration, controlled shutdown, exit and hang, and the StatefulSets
 // that create their pods.
 import { KdrError } from '../../errors.ts'
-import { extendOrdinalRange, parsePodOrdinal } from '../../model/node.ts'
+import { parsePodOrdinal } from '../../model/node.ts'
 import type { WorkloadWriter } from '../../ports/platform.ts'
-import type { ProcessLife } from './clock.ts'
+import type { Instant } from '../../units.ts'
 import { SIM_SESSION_TIMEOUT_MS, type SimCluster, type SimRegistration } from './cluster.ts'
 import { moveLeadershipAway, reconcileCluster, removeFromElr } from './controller.ts'
 import {
@@ -18,13 +18,12 @@ import {
   KRAFT_CONTROLLER_LOG,
   type LifecycleLogLines,
   SCHEMA_REGISTRY_LOG,
-  STARTUP_FAULT_LOGS,
   ZOOKEEPER_BROKER_LOG,
   ZOOKEEPER_SERVER_LOG,
 } from './log-lines.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { bootRegistry, onRegistryExit } from './registry.ts'
-import { hasNoPod, isInOrdinalRange, isNodeUp, type SimNode, type SimStatefulSet, type StartupFault } from './state.ts'
+import { hasNoPod, isInOrdinalRange, isNodeUp, type SimNode, type SimStatefulSet } from './state.ts'
 
 /** Defaults of zookeeper.connection.timeout.ms and of initial.broker.registration.timeout.ms. */
 const REGISTRATION_TIMEOUT_MS = { zookeeper: 18_000, kraft: 60_000 } as const
@@ -43,7 +42,7 @@ const getLogLines = (cluster: SimCluster, node: SimNode): LifecycleLogLines => {
 export const getSimDataDir = (node: SimNode): string => `/var/lib/${node.name}/data`
 export const getSecondLogDir = (node: SimNode): string => `${getSimDataDir(node)}2`
 
-const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[]): void => {
+const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[] = []): void => {
   for (const line of lines) node.log.push(/^[A-Z]+ /.test(line) ? `${formatLog4jTime(cluster.now)} ${line}` : line)
 }
 
@@ -66,7 +65,7 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   node.log = []
   appendLog(cluster, node, getLogLines(cluster, node).starting(node.id, getSimDataDir(node)))
   const { startupFault: fault } = node
-  if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, STARTUP_FAULT_LOGS[fault](getSimDataDir(node))))
+  if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, fault.lines))
   else if (node.role === 'broker') bootBroker(cluster, node)
   else if (node.role === 'controller' && !node.formatted)
     scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, formatUnformattedLog(getSimDataDir(node))))
@@ -81,7 +80,7 @@ const bootNonBroker = (cluster: SimCluster, node: SimNode): void => {
     serve: ready,
   }
   const boot = node.role === 'schema-registry' ? () => bootRegistry(cluster, node, process) : ready
-  scheduleWhileRunning(cluster, node, cluster.random.between(900, 1800) + cluster.misbehaviour.startDelay(), boot)
+  scheduleWhileRunning(cluster, node, cluster.random.between(900, 1800) + cluster.hooks.startDelay(), boot)
 }
 
 const startServing = (cluster: SimCluster, node: SimNode): void => {
@@ -89,7 +88,8 @@ const startServing = (cluster: SimCluster, node: SimNode): void => {
   appendLog(cluster, node, getLogLines(cluster, node).started(node.id))
   if (node.role !== 'broker') joinQuorum(cluster, node)
   reconcileCluster(cluster)
-  cluster.findStatefulSet(node)?.reconcile()
+  const set = cluster.findStatefulSet(node)
+  if (set !== null) reconcileStatefulSet(cluster, set)
 }
 
 const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
@@ -105,11 +105,11 @@ const bootBroker = (cluster: SimCluster, node: SimNode): void => {
   // A combined node gets the quorum's data from the other controllers, or from none.
   if (node.combined) scheduleWhileRunning(cluster, node, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
   else node.disk = 'intact'
-  appendLog(cluster, node, getLogLines(cluster, node).recovering(getSimDataDir(node), node.cleanShutdown))
+  appendLog(cluster, node, getLogLines(cluster, node).recovering?.(getSimDataDir(node), node.cleanShutdown))
   const recovery = node.cleanShutdown ? 0 : cluster.random.between(300, 900)
-  const boot = format + cluster.random.between(2200, 3800) + recovery + cluster.misbehaviour.startDelay()
+  const boot = format + cluster.random.between(2200, 3800) + recovery + cluster.hooks.startDelay()
   scheduleWhileRunning(cluster, node, boot, () => registerBroker(cluster, node, 0))
-  const exitDelay = cluster.misbehaviour.exitAfter(node.id)
+  const exitDelay = cluster.hooks.exitAfter(node.id)
   if (exitDelay !== null) scheduleWhileRunning(cluster, node, exitDelay, () => exitProcess(cluster, node, 1, formatScriptedExitLog(node.id)))
 }
 
@@ -126,11 +126,13 @@ const registerBroker = (cluster: SimCluster, node: SimNode, waited: number): voi
   else exitProcess(cluster, node, 1, zookeeper ? formatNoZooKeeperLog(node.id) : formatNoQuorumLog(node.id))
 }
 
+const addRegistration = (cluster: SimCluster, { id }: SimNode, since: Instant): void => {
+  cluster.registrations.set(id, { broker: id, czxid: cluster.nextZxid(), since, silent: false })
+}
+
 /** In ZooKeeper mode a broker is visible before it serves. In KRaft it is fenced until it does. */
 const joinCluster = (cluster: SimCluster, node: SimNode): void => {
-  const join = () => {
-    cluster.registrations.set(node.id, { broker: node.id, boot: node.boot, czxid: cluster.nextZxid(), since: cluster.now, silent: false })
-  }
+  const join = () => addRegistration(cluster, node, cluster.now)
   cluster.loadLogs(node.id)
   if (cluster.mode === 'zookeeper') join()
   else if (!node.cleanShutdown) removeFromElr(cluster, node.id)
@@ -152,7 +154,7 @@ export const terminateSimNode = (cluster: SimCluster, node: SimNode): void => {
 /** Controlled shutdown: takes as long as the controller needs to move the broker's leaderships. */
 const runControlledShutdown = (cluster: SimCluster, node: SimNode): void => {
   const lines = getLogLines(cluster, node)
-  appendLog(cluster, node, lines.stopping(node.id))
+  appendLog(cluster, node, lines.stopping?.(node.id))
   const governed = cluster.hasActiveController
   cluster.leaving.add(node.id)
   const moved = governed && moveLeadershipAway(cluster, node.id)
@@ -160,7 +162,7 @@ const runControlledShutdown = (cluster: SimCluster, node: SimNode): void => {
   const stuck = cluster.mode === 'zookeeper' && !moved ? STUCK_SHUTDOWN_MS : 0
   scheduleWhileRunning(cluster, node, cluster.random.between(800, 1500) + (governed ? stuck : NO_CONTROLLER_SHUTDOWN_MS), () => {
     node.cleanShutdown = true
-    appendLog(cluster, node, lines.stopped(node.id))
+    appendLog(cluster, node, lines.stopped?.(node.id))
     exitProcess(cluster, node, 143, [])
   })
 }
@@ -172,9 +174,9 @@ export const killSimNode = (cluster: SimCluster, node: SimNode): void => {
   onProcessEnd(cluster, node, { code: 137, signal: 'SIGKILL', oomKilled: false })
 }
 
-/** Ends the node with the log lines of this fault. */
-export const crashWithFault = (cluster: SimCluster, node: SimNode, fault: StartupFault): void => {
-  if (node.state !== 'stopped') exitProcess(cluster, node, 1, STARTUP_FAULT_LOGS[fault](getSimDataDir(node)))
+/** Ends the node with the log lines of its startup fault. */
+export const crashWithFault = (cluster: SimCluster, node: SimNode): void => {
+  if (node.state !== 'stopped') exitProcess(cluster, node, 1, node.startupFault?.lines ?? [])
 }
 
 /** Like SIGSTOP: the process exists and its sockets accept connections, but nothing answers. */
@@ -211,8 +213,8 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   if (isNotOnlyBroker(node)) cluster.ensemble.reconcile()
   reconcileCluster(cluster)
   const set = cluster.findStatefulSet(node)
-  if (set !== null && hasNoPod(node)) set.reconcile()
-  else if (cluster.revives === 'always') scheduleRestart(cluster, node)
+  if (set !== null && hasNoPod(node)) reconcileStatefulSet(cluster, set)
+  else if (cluster.options.revives === 'always') scheduleRestart(cluster, node)
 }
 
 /** Like a kubelet: restarts at once after a deletion, and 10 s, 20 s, 40 s … up to 5 min after exits. */
@@ -247,9 +249,8 @@ export const onQuorumChange = (cluster: SimCluster): void => {
     cluster.registrations.clear()
     cluster.controller = null
   }
-  if (cluster.ensemble.serving) {
+  if (cluster.ensemble.serving)
     for (const registration of cluster.registrations.values()) if (registration.silent) scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS)
-  }
   reconcileCluster(cluster)
 }
 
@@ -263,12 +264,9 @@ export const initRunningNode = (cluster: SimCluster, node: SimNode, startedAt: n
   node.voting = isNotOnlyBroker(node)
   node.cleanShutdown = false
   const lines = getLogLines(cluster, node)
-  const all = [...lines.starting(node.id, getSimDataDir(node)), ...lines.recovering(getSimDataDir(node), true), ...lines.started(node.id)]
+  const all = [...lines.starting(node.id, getSimDataDir(node)), ...(lines.recovering?.(getSimDataDir(node), true) ?? []), ...lines.started(node.id)]
   for (const line of all) node.log.push(`${formatLog4jTime(startedAt)} ${line}`)
-  if (node.role !== 'broker') return
-  const registration: SimRegistration = { broker: node.id, boot: 1, czxid: cluster.nextZxid(), since: startedAt, silent: false }
-  cluster.registrations.set(node.id, registration)
-  if (!isNodeUp(node)) throw new Error(`${node.name} did not come up`)
+  if (node.role === 'broker') addRegistration(cluster, node, startedAt)
 }
 
 // StatefulSets of brokers and ZooKeeper servers. They create pods in order or all at once, and remove pods outside their ordinal range. The writes and their
@@ -282,16 +280,16 @@ const schedulePodCreation = (cluster: SimCluster, set: SimStatefulSet, node: Sim
   })
 }
 
-const listPods = (cluster: SimCluster, set: SimStatefulSet): readonly SimNode[] => cluster.nodes.filter((node) => cluster.findStatefulSet(node) === set)
-
 const canCreatePod = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): boolean =>
   !set.ordered ||
-  listPods(cluster, set).every((other) => !isInOrdinalRange(set, other) || parsePodOrdinal(other.name) >= parsePodOrdinal(node.name) || isNodeUp(other))
+  cluster
+    .nodesWithRole(set.role)
+    .every((other) => !isInOrdinalRange(set, other) || parsePodOrdinal(other.name) >= parsePodOrdinal(node.name) || isNodeUp(other))
 
 /** The controller's loop: the lowest ordinal first. */
-export const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void => {
+const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void => {
   if (set.held) return
-  for (const node of listPods(cluster, set)) {
+  for (const node of cluster.nodesWithRole(set.role)) {
     if (!isInOrdinalRange(set, node)) {
       node.exits = 0
       terminateSimNode(cluster, node)
@@ -299,47 +297,37 @@ export const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): 
   }
 }
 
-/** Scales the StatefulSet so that it includes this ordinal. */
-export const scaleToInclude = (set: SimStatefulSet, { name, role }: SimNode): void => {
-  const { first, replicas } = extendOrdinalRange(set, { name, roles: [role] })
-  set.first = first
-  set.replicas = replicas
-  set.version += 1
-  set.reconcile()
+export const updateStatefulSet = (cluster: SimCluster, set: SimStatefulSet, spec: Partial<Pick<SimStatefulSet, 'first' | 'replicas' | 'ordered'>>): void => {
+  Object.assign(set, spec, { version: set.version + 1 })
+  reconcileStatefulSet(cluster, set)
 }
 
 const findUnchangedStatefulSet = ({ statefulSets }: SimCluster, { name, version }: { readonly name: string; readonly version: string }): SimStatefulSet => {
   const set = statefulSets.find((each) => each.name === name)
   if (set !== undefined && version === String(set.version)) return set
-  throw new KdrError(`StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${set?.version ?? 'gone'})`, {
-    code: 'workload-changed',
-    exit: 'refused',
-    hint: 'look again',
-  })
+  const message = `StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${set?.version ?? 'gone'})`
+  throw new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: 'look again' })
 }
 
-const rejectUnsupported = async (): Promise<never> => {
-  throw new KdrError('the simulation has no such write', { code: 'not-on-this-platform', exit: 'usage' })
+export const throwSimUnsupported = (message: string): never => {
+  throw new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 }
 
-export const createSimWorkloadWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): WorkloadWriter => ({
+const rejectUnsupported = async (): Promise<never> => throwSimUnsupported('the simulation has no such write')
+
+export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContext): WorkloadWriter => ({
   scale: (of, replicas, signal) =>
     call('workloads.scale', signal, () => {
       const set = findUnchangedStatefulSet(cluster, of)
-      cluster.recordEffect('kdr', life.number, 'scale', set.name)
-      set.replicas = replicas
-      set.version += 1
-      set.reconcile()
+      record('scale', set.name)
+      updateStatefulSet(cluster, set, { replicas })
     }),
   recreate: (of, { podManagementPolicy, replicas }, keep, signal) =>
     call('workloads.recreate', signal, () => {
       const set = findUnchangedStatefulSet(cluster, of)
       keep(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: set.ordered ? 'OrderedReady' : 'Parallel' })}\n`)
-      cluster.recordEffect('kdr', life.number, 'recreate', set.name)
-      set.ordered = podManagementPolicy === 'OrderedReady'
-      set.replicas = replicas
-      set.version += 1
-      set.reconcile()
+      record('recreate', set.name)
+      updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),
   rollout: rejectUnsupported,
   apply: rejectUnsupported,

@@ -1,16 +1,16 @@
 // Log lines in the wording of Kafka and ZooKeeper, so that kdr recognises them like those of real logs.
 import { formatInstant, type Instant } from '../../units.ts'
-import type { StartupFault } from './state.ts'
 
 /** `[2026-01-15 03:00:00,000]`, log4j's pattern in Kafka's own configuration. */
 export const formatLog4jTime = (at: Instant): string => `[${formatInstant(at).replace('T', ' ').replace('.', ',').replace('Z', '')}]`
 
+/** A process that logs nothing at some stage has no function for it. */
 export interface LifecycleLogLines {
   readonly starting: (id: number, data: string) => readonly string[]
-  readonly recovering: (data: string, clean: boolean) => readonly string[]
+  readonly recovering?: (data: string, clean: boolean) => readonly string[]
   readonly started: (id: number) => readonly string[]
-  readonly stopping: (id: number) => readonly string[]
-  readonly stopped: (id: number) => readonly string[]
+  readonly stopping?: (id: number) => readonly string[]
+  readonly stopped?: (id: number) => readonly string[]
 }
 
 const formatRecoveryLines = (data: string, clean: boolean): readonly string[] =>
@@ -62,22 +62,15 @@ export const KRAFT_BROKER_LOG: LifecycleLogLines = {
   ],
 }
 
-const noLines = (): readonly string[] => []
-
 export const KRAFT_CONTROLLER_LOG: LifecycleLogLines = {
   starting: (id) => [`INFO [ControllerServer id=${id}] Starting controller (kafka.server.ControllerServer)`],
-  recovering: noLines,
   started: (id) => [`INFO [KafkaRaftServer nodeId=${id}] Kafka Server started (kafka.server.KafkaRaftServer)`],
   stopping: (id) => [`INFO [ControllerServer id=${id}] shutting down (kafka.server.ControllerServer)`],
-  stopped: noLines,
 }
 
 export const ZOOKEEPER_SERVER_LOG: LifecycleLogLines = {
   starting: (id, data) => [`INFO Starting quorum peer, myid=${id}, dataDir=${data} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`],
-  recovering: noLines,
   started: (id) => [`INFO [QuorumPeer[myid=${id}]] Peer state changed: following - broadcast (org.apache.zookeeper.server.quorum.QuorumPeer)`],
-  stopping: noLines,
-  stopped: noLines,
 }
 
 /** The znode of an earlier incarnation still exists: `KafkaZkClient.checkedEphemeralCreate`. */
@@ -109,37 +102,11 @@ export const formatUnformattedLog = (data: string): readonly string[] => [
   `java.lang.RuntimeException: No readable meta.properties files found in ${data}.`,
 ]
 
-/** A folder that belongs to no partition: `LogManager.loadLogs`. */
-const formatStrayFolderLog = (data: string): readonly string[] => [
-  `ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)`,
-  `org.apache.kafka.common.KafkaException: Found directory ${data}/broken, 'broken' is not in the form of topic-partition or topic-partition.uniqueId-delete (if marked for deletion).`,
-]
-
-const formatDiskFullLog = (data: string): readonly string[] => [
+export const formatDiskFullLog = (data: string): readonly string[] => [
   `ERROR Error while writing to checkpoint file ${data}/replication-offset-checkpoint (org.apache.kafka.storage.internals.log.LogDirFailureChannel)`,
   'java.io.IOException: No space left on device',
   `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
 ]
-
-const formatBadConfigLog = (): readonly string[] => [
-  'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
-  'org.apache.kafka.common.config.ConfigException: Invalid value 7d for configuration log.retention.hours: Not a number of type INT',
-]
-
-/** The newest log file is empty, as after a full disk: `ZKDatabase.loadDataBase`. */
-const formatTornTxnLog = (): readonly string[] => [
-  'ERROR Unable to load database on disk (org.apache.zookeeper.server.quorum.QuorumPeer)',
-  'java.io.EOFException',
-  'ERROR Unexpected exception, exiting abnormally (org.apache.zookeeper.server.quorum.QuorumPeerMain)',
-]
-
-/** The last log lines of a node that cannot start. */
-export const STARTUP_FAULT_LOGS: Readonly<Record<StartupFault, (data: string) => readonly string[]>> = {
-  'strange-folder': formatStrayFolderLog,
-  'disk-full': formatDiskFullLog,
-  'bad-configuration': formatBadConfigLog,
-  'torn-log': formatTornTxnLog,
-}
 
 /** For the scripted exit, which a restart cures. */
 export const formatScriptedExitLog = (id: number): readonly string[] => [`ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`]
@@ -147,9 +114,7 @@ export const formatScriptedExitLog = (id: number): readonly string[] => [`ERROR 
 /** Confluent's Schema Registry (7.5). */
 export const SCHEMA_REGISTRY_LOG: LifecycleLogLines = {
   starting: () => ['INFO SchemaRegistryConfig values: (io.confluent.kafka.schemaregistry.rest.SchemaRegistryConfig)'],
-  recovering: () => [],
   started: () => ['INFO Server started, listening for requests... (io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain)'],
-  stopping: () => [],
   stopped: () => ['INFO Shutting down schema registry (io.confluent.kafka.schemaregistry.storage.KafkaSchemaRegistry)'],
 }
 

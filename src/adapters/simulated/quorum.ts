@@ -27,24 +27,24 @@ export class SimQuorum {
   /** In virtual time: when the present leader was elected, and when the quorum lost its data. */
   electedAt = Number.NEGATIVE_INFINITY
   emptiedAt = 0
+  /** false: the nodes do not reach each other, so they elect no new leader. */
+  canElect = true
+  onChange = (): void => {}
   readonly #time: VirtualTime
   readonly #random: SeededRandom
-  readonly #elects: boolean
   readonly #following = new Map<SimNode, FollowerPeriod>()
   /** Nodes that have followed the empty leader and lost their data. */
-  readonly #forgot = new Set<SimNode>()
+  readonly #lostData = new Set<SimNode>()
   #electing = false
   /** Every disk was lost, so the next leader founds a new cluster, and no node has old data left to lose. */
-  #anew = false
-  #changed: () => void = () => undefined
+  #foundsNewCluster = false
 
-  constructor(nodes: readonly SimNode[], time: VirtualTime, random: SeededRandom, elects: boolean) {
+  constructor(nodes: readonly SimNode[], time: VirtualTime, random: SeededRandom) {
     this.nodes = nodes
     this.voters = nodes.filter(({ observer }) => !observer)
     this.#time = time
     this.#random = random
-    this.#elects = elects
-    this.leader = this.#best()
+    this.leader = this.#chooseLeader()
     for (const node of nodes) this.#following.set(node, { since: Number.NEGATIVE_INFINITY, until: null })
   }
 
@@ -59,26 +59,25 @@ export class SimQuorum {
 
   /** Call it when one node got its data back. It counts only while none of them runs. */
   restored(): void {
-    if (this.nodes.some(isActiveInQuorum)) return
-    this.#recall()
+    if (!this.nodes.some(isActiveInQuorum)) this.#regainData()
   }
 
-  #recall(): void {
+  #regainData(): void {
     this.emptied = false
     this.keepsId = false
-    this.#forgot.clear()
+    this.#lostData.clear()
   }
 
   /** Call it when no node runs, and every disk is empty. */
   loseAll(): void {
     this.restored()
     this.leader = null
-    this.#anew = true
+    this.#foundsNewCluster = true
   }
 
   /** Whether the quorum has lost its data, but this node still has it, until it follows the others. */
   hasOldData(node: SimNode): boolean {
-    return this.emptied && this.nodes.includes(node) && node.disk === 'intact' && !this.#forgot.has(node)
+    return this.emptied && this.nodes.includes(node) && node.disk === 'intact' && !this.#lostData.has(node)
   }
 
   /** As the KRaft leader counts it; null: no fetch since its election (LeaderState.lastFetchTimestamp). */
@@ -89,13 +88,9 @@ export class SimQuorum {
     return following === undefined || last < following.since + FIRST_FETCH_DELAY_MS ? null : this.#time.now() - last
   }
 
-  onChange(changed: () => void): void {
-    this.#changed = changed
-  }
-
   /** Call it after any node started or ended. */
   reconcile(): void {
-    const majority = this.#majority()
+    const majority = this.#hasMajority()
     const leads = this.voters.some((node) => node.id === this.leader && isActiveInQuorum(node))
     if (majority && leads) {
       this.#follow()
@@ -104,15 +99,15 @@ export class SimQuorum {
     }
     const before = this.leader
     this.leader = null
-    if (before !== null) this.#changed()
-    if (majority && this.#elects && !this.#electing) this.#elect()
+    if (before !== null) this.onChange()
+    if (majority && this.canElect && !this.#electing) this.#elect()
   }
 
   #follow(): void {
     const now = this.#time.now()
     for (const node of this.nodes) {
       const before = this.#following.get(node)
-      if (this.emptied && isActiveInQuorum(node)) this.#forgot.add(node)
+      if (this.emptied && isActiveInQuorum(node)) this.#lostData.add(node)
       if (!isActiveInQuorum(node)) {
         if (before !== undefined) before.until ??= now
       } else if (before === undefined || before.until !== null) this.#following.set(node, { since: now, until: null })
@@ -123,24 +118,24 @@ export class SimQuorum {
     this.#electing = true
     this.#time.after(this.#random.between(300, 900), () => {
       this.#electing = false
-      const best = this.#best()
+      const best = this.#chooseLeader()
       if (best === null) return
       this.leader = best
       this.epoch += 1
       this.electedAt = this.#time.now()
       const leader = this.voters.find(({ id }) => id === best)
       // The new leader's data replaces the empty history of the others.
-      if (leader !== undefined && this.hasOldData(leader)) this.#recall()
+      if (leader !== undefined && this.hasOldData(leader)) this.#regainData()
       if (leader?.disk === 'blank') {
         if (!this.emptied) this.emptiedAt = this.#time.now()
-        this.emptied = !this.#anew
+        this.emptied = !this.#foundsNewCluster
         leader.disk = 'intact'
       }
-      this.#anew = false
+      this.#foundsNewCluster = false
       this.#following.clear()
       this.#follow()
       this.#sync()
-      this.#changed()
+      this.onChange()
     })
   }
 
@@ -152,12 +147,12 @@ export class SimQuorum {
       this.#time.after(this.#random.between(500, 2500), () => {
         if (!this.serving || node.boot !== boot || !isActiveInQuorum(node) || node.disk === 'intact') return
         node.disk = 'intact'
-        this.#changed()
+        this.onChange()
       })
     }
   }
 
-  #majority(): boolean {
+  #hasMajority(): boolean {
     return this.voters.filter(isActiveInQuorum).length * 2 > this.voters.length
   }
 
@@ -165,8 +160,8 @@ export class SimQuorum {
    * Prefers nodes with data to those without, and nodes with the old history to those with a newer,
    * shorter one. Then the highest id wins (FastLeaderElection.totalOrderPredicate).
    */
-  #best(): number | null {
-    if (!this.#majority()) return null
+  #chooseLeader(): number | null {
+    if (!this.#hasMajority()) return null
     const up = this.voters.filter(isActiveInQuorum)
     const old = up.filter((node) => this.hasOldData(node))
     const full = old.length > 0 ? old : up.filter(({ disk }) => disk === 'intact')

@@ -7,8 +7,8 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { RawFetchResult, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
 import type { SimCluster } from './cluster.ts'
-import { getAppendStatus, getSimHighWatermark, getSimMinIsr, replicateToIsr } from './controller.ts'
-import { findConnectError, getSimLastStable, SIM_REQUEST_TIMEOUT_MS, waitForSimState } from './kafka-client.ts'
+import { getSimHighWatermark, getSimMinIsr, replicateToIsr } from './controller.ts'
+import { connectToBroker, getSimLastStable, waitForAppend, waitForSimState } from './kafka-client.ts'
 import type { ReplicaLog, SimBatch, SimPartition, SimRecord } from './state.ts'
 
 // Which batches a leader accepts and which it refuses (LogValidator, ProduceRequest, ProducerAppendInfo),
@@ -104,14 +104,8 @@ const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer)
   if (verdict !== null) return { base: verdict.base, records: log.records.slice(verdict.base, verdict.base + verdict.count), fresh: false }
   const records = decodeValidRecords(partition, view)
   if (records === null) return { error: 'INVALID_RECORD' }
-  const appended = records.map(({ timestamp, key, value }, at) => ({
-    offset: batch.base + at,
-    epoch: partition.epoch,
-    timestamp: Number(timestamp),
-    key,
-    value,
-    batch,
-  }))
+  const { epoch } = partition
+  const appended = records.map(({ timestamp, key, value }, at) => ({ offset: batch.base + at, epoch, timestamp: Number(timestamp), key, value, batch }))
   for (const record of appended) log.records.push(record)
   updateProducerState(log, batch)
   return { base: batch.base, records: appended, fresh: true }
@@ -164,9 +158,6 @@ const readBatches = (cluster: SimCluster, partition: SimPartition, from: number,
   return Buffer.concat(batches)
 }
 
-const connectionError = (what: string, why: string): KdrError =>
-  new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
-
 /** How long a client looks for a leader that answers. */
 const LEADER_WAIT_MS = 8000
 const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
@@ -216,22 +207,15 @@ const produceBatch = async (cluster: SimCluster, row: RawProduceBatch, signal: A
   const partition = cluster.partition(at.topic, at.partition)
   // Without a leader, nothing is sent.
   if (partition === undefined || partition.leader < 0) return toFailure('LEADER_NOT_AVAILABLE')
-  const why = await findConnectError(cluster, partition.leader, signal)
-  if (why !== null) throw connectionError(`cannot produce to ${formatPartition(at)}`, why)
-  // A copy, because the sender reuses its memory.
-  const appended = appendBatch(cluster, partition, Buffer.from(row.batch))
+  await connectToBroker(cluster, partition.leader, `cannot produce to ${formatPartition(at)}`, signal)
+  const appended = appendBatch(cluster, partition, row.batch)
   if ('error' in appended) return toFailure(appended.error)
   replicateToIsr(cluster, partition)
   cluster.notifyWatchers()
-  const pending = { partition, leader: partition.leader, records: appended.records }
-  let verdict = getAppendStatus(cluster, pending)
-  await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
-    verdict = getAppendStatus(cluster, pending)
-    return verdict !== 'waiting'
-  })
+  const verdict = await waitForAppend(cluster, { partition, leader: partition.leader, records: appended.records }, signal)
   if (verdict === 'waiting') return toFailure('REQUEST_TIMED_OUT')
   if (verdict !== 'acknowledged') return toFailure(toKafkaErrorName(verdict))
-  cluster.history.acknowledge(partition, appended.fresh ? appended.records : [])
+  cluster.acknowledge(partition, appended.fresh ? appended.records : [])
   return { ...at, error: null, message: null, baseOffset: BigInt(appended.base) }
 }
 

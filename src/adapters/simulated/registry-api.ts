@@ -3,35 +3,25 @@
 import { KdrError } from '../../errors.ts'
 import { CANARY_SUBJECT_PREFIX, GLOBAL_SUBJECT, type SchemaReference, type SchemaSet, type SchemaVersion } from '../../model/schema-registry.ts'
 import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
-import { type ProcessLife, sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
-import { SIM_CLIENT_TIMEOUT_MS } from './kafka-client.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import { waitForClientTimeout } from './kafka-client.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { electRegistryLeader, getSimRegistryUrl, listSimRegistries, refreshRegistryCache, simRegistryError, writeSchemasRecord } from './registry.ts'
 import { isNodeUp, type SimNode } from './state.ts'
 
 const listSubjectVersions = ({ versions }: SchemaSet, subject: string): readonly SchemaVersion[] => versions.filter((version) => version.subject === subject)
 const excludeDeleted = (versions: readonly SchemaVersion[]): readonly SchemaVersion[] => versions.filter(({ deleted }) => !deleted)
+const listVisible = ({ versions }: SchemaSet, deleted: boolean): readonly SchemaVersion[] => (deleted ? versions : excludeDeleted(versions))
+const omitDeletedFlag = ({ deleted: _, ...rest }: SchemaVersion): Omit<SchemaVersion, 'deleted'> => rest
 
-const listVersionNumbers = (schemas: SchemaSet, subject: string, deleted: boolean): readonly number[] => {
-  const found = listSubjectVersions(schemas, subject)
-  return (deleted ? found : excludeDeleted(found)).map(({ version }) => version)
-}
-
-const listSubjects = (schemas: SchemaSet, deleted: boolean): readonly string[] => [
-  ...new Set((deleted ? schemas.versions : excludeDeleted(schemas.versions)).map(({ subject }) => subject)),
-]
-
-const listAllVersions = (schemas: SchemaSet, deleted: boolean): readonly Omit<SchemaVersion, 'deleted'>[] =>
-  (deleted ? schemas.versions : excludeDeleted(schemas.versions)).map(({ deleted: _, ...rest }) => rest)
+const findVersion = ({ versions }: SchemaSet, subject: string, version: number): SchemaVersion | undefined =>
+  versions.find((each) => each.subject === subject && each.version === version)
 
 const getVersion = (schemas: SchemaSet, subject: string, version: number): Omit<SchemaVersion, 'deleted'> => {
-  const all = listSubjectVersions(schemas, subject)
-  const found = all.find((each) => each.version === version)
-  if (all.length === 0) throw simRegistryError(40401, `Subject '${subject}' not found.`)
+  const found = findVersion(schemas, subject, version)
+  if (listSubjectVersions(schemas, subject).length === 0) throw simRegistryError(40401, `Subject '${subject}' not found.`)
   if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
-  const { deleted: _, ...rest } = found
-  return rest
+  return omitDeletedFlag(found)
 }
 
 interface SimAvroField {
@@ -76,12 +66,12 @@ class SimRegistryWrite {
     this.#leader = leader
   }
 
-  get set(): SchemaSet {
+  get schemas(): SchemaSet {
     return refreshRegistryCache(this.#cluster, this.#leader).toSchemaSet()
   }
 
-  #modeOf(subject: string): string {
-    const { modes } = this.set
+  #getMode(subject: string): string {
+    const { modes } = this.schemas
     return modes[subject] ?? modes[GLOBAL_SUBJECT] ?? 'READWRITE'
   }
 
@@ -90,9 +80,9 @@ class SimRegistryWrite {
   }
 
   setMode(subject: string | null, mode: string): void {
-    const { versions } = this.set
-    const affected = subject === null ? versions : listSubjectVersions(this.set, subject)
-    if (mode === 'IMPORT' && this.#modeOf(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' && affected.length > 0)
+    const { versions } = this.schemas
+    const affected = subject === null ? versions : listSubjectVersions(this.schemas, subject)
+    if (mode === 'IMPORT' && this.#getMode(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' && affected.length > 0)
       throw simRegistryError(42205, 'Cannot import since found existing subjects')
     this.#write({ keytype: 'MODE', subject, magic: 0 }, { mode })
   }
@@ -101,11 +91,9 @@ class SimRegistryWrite {
     this.#write({ keytype: 'CONFIG', subject, magic: 0 }, { compatibilityLevel: level })
   }
 
-  #mustExist(references: readonly SchemaReference[]): void {
-    for (const { subject, version } of references) {
-      if (listSubjectVersions(this.set, subject).every((each) => each.version !== version))
-        throw simRegistryError(42201, `No schema reference found for ${subject} ${version}`)
-    }
+  #assertReferencesExist(references: readonly SchemaReference[]): void {
+    const missing = references.find(({ subject, version }) => findVersion(this.schemas, subject, version) === undefined)
+    if (missing !== undefined) throw simRegistryError(42201, `No schema reference found for ${missing.subject} ${missing.version}`)
   }
 
   #put({ subject, version, id, type, schema, references, deleted }: SchemaVersion): void {
@@ -114,45 +102,47 @@ class SimRegistryWrite {
   }
 
   importVersion(version: SchemaVersion): void {
-    if (this.#modeOf(version.subject) !== 'IMPORT') throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
-    this.#mustExist(version.references)
+    if (this.#getMode(version.subject) !== 'IMPORT') throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
+    this.#assertReferencesExist(version.references)
     this.#put({ ...version, deleted: false })
   }
 
   register(subject: string, text: SchemaText): number {
-    if (this.#modeOf(subject) !== 'READWRITE') throw simRegistryError(42205, `Subject ${subject} is in ${this.#modeOf(subject)} mode`)
-    this.#mustExist(text.references)
-    const all = listSubjectVersions(this.set, subject)
+    if (this.#getMode(subject) !== 'READWRITE') throw simRegistryError(42205, `Subject ${subject} is in ${this.#getMode(subject)} mode`)
+    this.#assertReferencesExist(text.references)
+    const all = listSubjectVersions(this.schemas, subject)
     const same = excludeDeleted(all).find(({ schema }) => schema === text.schema)
     if (same !== undefined) return same.id
     const latest = excludeDeleted(all).at(-1)
-    if (latest !== undefined && !isCompatible(this.set, subject, text))
+    if (latest !== undefined && !isCompatible(this.schemas, subject, text))
       throw simRegistryError(409, 'Schema being registered is incompatible with an earlier schema')
-    const known = this.set.versions.find(({ schema }) => schema === text.schema)
+    const known = this.schemas.versions.find(({ schema }) => schema === text.schema)
     const id = known?.id ?? refreshRegistryCache(this.#cluster, this.#leader).highestId + 1
     this.#put({ ...text, subject, version: (all.at(-1)?.version ?? 0) + 1, id, deleted: false })
     return id
   }
 
-  #mustBeFree(subject: string, version: number): void {
-    const refers = excludeDeleted(this.set.versions).find(({ references }) => references.some((each) => each.subject === subject && each.version === version))
+  #assertUnreferenced(subject: string, version: number): void {
+    const refers = excludeDeleted(this.schemas.versions).find(({ references }) =>
+      references.some((each) => each.subject === subject && each.version === version),
+    )
     if (refers !== undefined) throw simRegistryError(42206, `One or more references exist to the schema ${subject} ${version}`)
   }
 
   deleteVersion(subject: string, version: number): void {
-    this.#mustBeFree(subject, version)
-    const found = listSubjectVersions(this.set, subject).find((each) => each.version === version)
+    this.#assertUnreferenced(subject, version)
+    const found = findVersion(this.schemas, subject, version)
     if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
     this.#put({ ...found, deleted: true })
   }
 
   /** Deletes the subject permanently. */
   remove(subject: string): void {
-    const { configs } = this.set
+    const { configs } = this.schemas
     if (configs[subject] !== undefined) this.#write({ keytype: 'CONFIG', subject, magic: 0 }, null)
-    const all = listSubjectVersions(this.set, subject)
+    const all = listSubjectVersions(this.schemas, subject)
     if (all.length === 0) return
-    for (const { version } of all) this.#mustBeFree(subject, version)
+    for (const { version } of all) this.#assertUnreferenced(subject, version)
     this.#write({ keytype: 'DELETE_SUBJECT', subject, magic: 0 }, { subject, version: all.at(-1)?.version ?? 0 })
     for (const { version } of all) this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, null)
   }
@@ -162,20 +152,22 @@ class SimRegistryWrite {
 const connectToRegistry = async (cluster: SimCluster, url: string, signal: AbortSignal): Promise<SimNode> => {
   const node = listSimRegistries(cluster).find((candidate) => getSimRegistryUrl(candidate) === url)
   if (node?.state === 'paused') {
-    await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+    await waitForClientTimeout(cluster, signal)
     throw new KdrError(`${url} did not answer in time`, { code: 'registry-silent' })
   }
   if (node !== undefined && isNodeUp(node)) return node
   throw new KdrError(`${url} cannot be reached: connect ECONNREFUSED`, { code: 'registry-unreachable' })
 }
 
-export const createSimRegistryReader = (cluster: SimCluster, call: SimPortCall): SchemaRegistryReader => {
+export const createSimRegistryReader = ({ cluster, call }: SimPortContext): SchemaRegistryReader => {
   const read = <T>(name: string, url: string, signal: AbortSignal, answer: (schemas: SchemaSet) => T): Promise<T> =>
     call(`registry.${name}`, signal, async () => answer(refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal)).toSchemaSet()))
   return {
-    subjects: (url, { deleted }, signal) => read('subjects', url, signal, (schemas) => listSubjects(schemas, deleted)),
-    list: (url, { deleted }, signal) => read('list', url, signal, (schemas) => listAllVersions(schemas, deleted)),
-    versions: (url, subject, { deleted }, signal) => read('versions', url, signal, (schemas) => listVersionNumbers(schemas, subject, deleted)),
+    subjects: (url, { deleted }, signal) =>
+      read('subjects', url, signal, (schemas) => [...new Set(listVisible(schemas, deleted).map(({ subject }) => subject))]),
+    list: (url, { deleted }, signal) => read('list', url, signal, (schemas) => listVisible(schemas, deleted).map(omitDeletedFlag)),
+    versions: (url, subject, { deleted }, signal) =>
+      read('versions', url, signal, (schemas) => listVisible(schemas, deleted).flatMap((each) => (each.subject === subject ? [each.version] : []))),
     schema: (url, subject, version, signal) => read('schema', url, signal, (schemas) => getVersion(schemas, subject, version)),
     byId: (url, id, signal) =>
       read('byId', url, signal, ({ versions }) => {
@@ -189,16 +181,17 @@ export const createSimRegistryReader = (cluster: SimCluster, call: SimPortCall):
   }
 }
 
-const assertCanarySubject = (subject: string): void => {
+const requireCanarySubject = (subject: string): string => {
   if (!subject.startsWith(CANARY_SUBJECT_PREFIX)) throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
+  return subject
 }
 
-export const createSimRegistryWriter = (cluster: SimCluster, life: ProcessLife, call: SimPortCall): SchemaRegistryWriter & SchemaRegistryProbe => {
+export const createSimRegistryWriter = ({ cluster, call, record }: SimPortContext): SchemaRegistryWriter & SchemaRegistryProbe => {
   const write = <T>(name: string, url: string, signal: AbortSignal, what: string, change: (leader: SimRegistryWrite) => T): Promise<T> =>
     call(`registry.${name}`, signal, async () => {
       await connectToRegistry(cluster, url, signal)
       const result = change(new SimRegistryWrite(cluster))
-      cluster.recordEffect('kdr', life.number, 'registry', what)
+      record('registry', what)
       return result
     })
   return {
@@ -208,17 +201,10 @@ export const createSimRegistryWriter = (cluster: SimCluster, life: ProcessLife, 
       write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) => leader.importVersion(version)),
     deleteVersion: (url, subject, version, signal) =>
       write('deleteVersion', url, signal, `delete ${subject} ${version}`, (leader) => leader.deleteVersion(subject, version)),
-    register: async (url, subject, schema, signal) => {
-      assertCanarySubject(subject)
-      return write('register', url, signal, `register ${subject}`, (leader) => leader.register(subject, schema))
-    },
-    configure: async (url, subject, level, signal) => {
-      assertCanarySubject(subject)
-      return write('configure', url, signal, `config ${subject}`, (leader) => leader.setConfig(subject, level))
-    },
-    remove: async (url, subject, signal) => {
-      assertCanarySubject(subject)
-      return write('remove', url, signal, `remove ${subject}`, (leader) => leader.remove(subject))
-    },
+    register: async (url, subject, schema, signal) =>
+      write('register', url, signal, `register ${requireCanarySubject(subject)}`, (leader) => leader.register(subject, schema)),
+    configure: async (url, subject, level, signal) =>
+      write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) => leader.setConfig(subject, level)),
+    remove: async (url, subject, signal) => write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),
   }
 }

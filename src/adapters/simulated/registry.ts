@@ -6,9 +6,9 @@ import { SchemasTopicState } from '../../model/schema-records.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
 import type { Millis } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
-import { appendToLeader, createSimTopic, getAppendStatus } from './controller.ts'
+import { appendToLeader, autoCreateTopic, getAppendStatus } from './controller.ts'
 import { formatRegistryTimeoutLog } from './log-lines.ts'
-import { isNodeUp, type SimNode, type SimPartition, type SimRegistryGroup } from './state.ts'
+import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
 
 /** kafkastore.init.timeout.ms: for joining the group and reading `_schemas` to its end. */
 const INIT_TIMEOUT_MS: Millis = 60_000
@@ -18,22 +18,13 @@ const GROUP_SESSION_TIMEOUT_MS: Millis = 10_000
 const REJOIN_DELAY_MS: Millis = 3000
 const POLL_INTERVAL_MS: Millis = 500
 
-export const createRegistryGroup = (sameUrl: boolean): SimRegistryGroup => ({
-  memories: new Map(),
-  joined: new Set(),
-  rebalancing: false,
-  leader: null,
-  sameUrl,
-})
+export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodesWithRole('schema-registry')
 
-export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodes.filter(({ role }) => role === 'schema-registry')
+const listJoined = (cluster: SimCluster): readonly SimNode[] => listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
+
+const encodeJson = (value: object): Buffer => Buffer.from(JSON.stringify(value))
 
 export const getSimRegistryUrl = (node: SimNode): string => `http://${node.address}`
-
-const getAdvertisedUrl = (cluster: SimCluster, node: SimNode): string => {
-  const [first] = listSimRegistries(cluster)
-  return getSimRegistryUrl(cluster.registries.sameUrl && first !== undefined ? first : node)
-}
 
 const hasServingLeader = (cluster: SimCluster, partition: SimPartition | undefined): partition is SimPartition =>
   partition !== undefined && partition.leader >= 0 && cluster.isUp(partition.leader)
@@ -50,26 +41,24 @@ const findGroupPartition = (cluster: SimCluster, group: string = REGISTRY_DEFAUL
 /** The group elects it while its coordinator answers. With duplicate URLs, it elects none (SchemaRegistryCoordinator). */
 export const electRegistryLeader = (cluster: SimCluster): SimNode | null => {
   const { registries } = cluster
-  const joined = listSimRegistries(cluster).filter(({ name }) => registries.joined.has(name))
+  const joined = listJoined(cluster)
   const current = joined.find(({ name }) => name === registries.leader)
   if (current !== undefined) return current
-  const elected = findGroupPartition(cluster) === null || (registries.sameUrl && joined.length > 1) ? undefined : joined[0]
+  const elected = findGroupPartition(cluster) === null || (cluster.options.sameUrl && joined.length > 1) ? undefined : joined[0]
   registries.leader = elected?.name ?? null
   return elected ?? null
 }
 
 /** Reads new records of the topic. From a recreated topic, a running registry reads nothing. */
 export const refreshRegistryCache = (cluster: SimCluster, node: SimNode): SchemasTopicState => {
-  const memory = cluster.registries.memories.get(node.name)
-  if (memory === undefined) return new SchemasTopicState()
+  const cache = cluster.registries.caches.get(node.name)
+  if (cache === undefined) return new SchemasTopicState()
   const partition = findSchemasPartition(cluster)
-  if (!hasServingLeader(cluster, partition) || partition.topic.id !== memory.topic) return memory.fold
+  if (!hasServingLeader(cluster, partition) || partition.topic.id !== cache.topic) return cache.state
   const { records } = cluster.getLog(partition.leader, partition)
-  for (; memory.next < records.length; memory.next += 1) {
-    const record = records[memory.next]
-    if (record !== undefined) memory.fold.apply(record)
-  }
-  return memory.fold
+  for (const record of records.slice(cache.next)) cache.state.apply(record)
+  cache.next = Math.max(cache.next, records.length)
+  return cache.state
 }
 
 interface RegistryProcessHooks {
@@ -85,7 +74,7 @@ export const bootRegistry = (cluster: SimCluster, node: SimNode, process: Regist
   if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.hasActiveController && cluster.registrations.size > 0) createSimOffsetsTopic(cluster)
   const partition = findSchemasPartition(cluster)
   if (hasServingLeader(cluster, partition) && findGroupPartition(cluster) !== null) {
-    cluster.registries.memories.set(node.name, { fold: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
+    cluster.registries.caches.set(node.name, { state: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
     refreshRegistryCache(cluster, node)
     cluster.registries.joined.add(node.name)
     process.serve()
@@ -93,26 +82,20 @@ export const bootRegistry = (cluster: SimCluster, node: SimNode, process: Regist
   else process.later(POLL_INTERVAL_MS, () => bootRegistry(cluster, node, process, waited + POLL_INTERVAL_MS))
 }
 
-const listFirstBrokers = (cluster: SimCluster): readonly number[] => [...cluster.registrations.keys()].sort((a, b) => a - b).slice(0, 3)
-
 /** Brokers create the topic when the first client asks for a coordinator (AutoTopicCreationManager). */
-const createSimOffsetsTopic = (cluster: SimCluster): void => {
-  const replicas = listFirstBrokers(cluster)
-  createSimTopic(cluster, { name: OFFSETS_TOPIC, assignments: Array.from({ length: 5 }, () => replicas), configs: { 'cleanup.policy': 'compact' } })
-  cluster.recordEffect('world', 0, 'create-topic', OFFSETS_TOPIC)
-}
+const createSimOffsetsTopic = (cluster: SimCluster): void =>
+  autoCreateTopic(cluster, { name: OFFSETS_TOPIC, assignments: Array(5).fill(cluster.registeredIds.slice(0, 3)), configs: { 'cleanup.policy': 'compact' } })
 
 export const createSimSchemasTopic = (cluster: SimCluster): void => {
-  const replicas = listFirstBrokers(cluster)
+  const replicas = cluster.registeredIds.slice(0, 3)
   const minIsr = String(Math.min(2, replicas.length))
-  createSimTopic(cluster, { name: REGISTRY_DEFAULTS.topic, assignments: [replicas], configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr } })
-  cluster.recordEffect('world', 0, 'create-topic', REGISTRY_DEFAULTS.topic)
+  autoCreateTopic(cluster, { name: REGISTRY_DEFAULTS.topic, assignments: [replicas], configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr } })
 }
 
 /** Its memory is lost. The group notices at once when the registry left in order, else after the session's timeout. */
 export const onRegistryExit = (cluster: SimCluster, node: SimNode, graceful: boolean): void => {
-  const { memories, joined } = cluster.registries
-  memories.delete(node.name)
+  const { caches, joined } = cluster.registries
+  caches.delete(node.name)
   if (graceful) joined.delete(node.name)
   else
     cluster.time.after(GROUP_SESSION_TIMEOUT_MS, () => {
@@ -130,12 +113,11 @@ export const simRegistryError = (code: number, text: string): KdrError => new Kd
 export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: object, value: object | null): void => {
   const partition = findSchemasPartition(cluster)
   if (!hasServingLeader(cluster, partition)) throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
-  const bytes = (json: object) => Buffer.from(JSON.stringify(json))
   try {
-    const made = appendToLeader(cluster, partition, [{ key: bytes(key), value: value === null ? null : bytes(value) }])
+    const made = appendToLeader(cluster, partition, [{ key: encodeJson(key), value: value === null ? null : encodeJson(value) }])
     const verdict = getAppendStatus(cluster, made)
     if (verdict !== 'acknowledged') throw verdict
-    cluster.history.acknowledge(partition, made.records)
+    cluster.acknowledge(partition, made.records)
   } catch {
     throw simRegistryError(50001, 'Error in the backend data store: Kafka did not confirm the record')
   }
@@ -151,22 +133,21 @@ export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescr
 }
 
 const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
-  const joined = listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
+  const joined = listJoined(cluster)
   const identity = (node: SimNode) => {
-    const { hostname, port } = new URL(getAdvertisedUrl(cluster, node))
+    const { hostname, port } = new URL(getSimRegistryUrl(cluster.options.sameUrl ? (listSimRegistries(cluster)[0] ?? node) : node))
     return { version: 1, host: hostname, port: Number(port), master_eligibility: true, scheme: 'http' }
   }
   const leader = electRegistryLeader(cluster)
   const assignment = {
     version: 1,
-    error: cluster.registries.sameUrl && joined.length > 1 ? 1 : 0,
+    error: cluster.options.sameUrl && joined.length > 1 ? 1 : 0,
     master: leader === null ? null : `${leader.name}-1`,
     master_identity: leader === null ? null : identity(leader),
   }
-  const bytes = (value: object) => Buffer.from(JSON.stringify(value))
   return {
     state: joined.length === 0 ? 'Empty' : cluster.registries.rebalancing ? 'PreparingRebalance' : 'Stable',
     protocolType: 'sr',
-    members: joined.map((node) => ({ id: `${node.name}-1`, metadata: bytes(identity(node)), assignment: bytes(assignment) })),
+    members: joined.map((node) => ({ id: `${node.name}-1`, metadata: encodeJson(identity(node)), assignment: encodeJson(assignment) })),
   }
 }

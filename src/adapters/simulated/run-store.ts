@@ -1,62 +1,31 @@
 // Run folders, the operator's files and the run lock, in memory. They outlive every kdr process: after a kill, a
 // journal has exactly what was durable, an incomplete last line included.
 import { createHash } from 'node:crypto'
-import { KdrError } from '../../errors.ts'
+import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, JournalFile, LockHolder, RunFolder, RunLock, RunStore } from '../../ports/run-store.ts'
 import type { InputFileReader } from '../../ports/world.ts'
 import type { Instant } from '../../units.ts'
-import { ProcessKilledError, type ProcessLife } from './clock.ts'
+import type { ProcessLife } from './clock.ts'
 import { SIM_SNAPSHOT_FILE } from './zookeeper.ts'
 
-interface SimStoredRun {
+export interface SimStoredRun {
   readonly lines: string[]
-  /** The beginning of a line that a crash interrupted. */
-  torn: string | null
+  /** A crash has interrupted a line after these. */
+  torn: boolean
   readonly evidence: Map<string, string>
 }
 
-/** After how many journal lines this life is killed; `torn`: half-way through that line. */
-interface JournalCrashPoint {
-  readonly line: number
-  readonly torn: boolean
-}
-
-export class SimRunDisk {
-  readonly runs = new Map<string, SimStoredRun>()
-}
-
-export class JournalCrashPlan {
-  #crash: JournalCrashPoint | null = null
-  #appended = 0
-
-  set(crash: JournalCrashPoint): void {
-    this.#crash = crash
-  }
-
-  /** Counts the next line, and returns whether and how it ends this life. */
-  next(): 'none' | 'after' | 'torn' {
-    this.#appended += 1
-    if (this.#crash === null || this.#crash.line !== this.#appended) return 'none'
-    return this.#crash.torn ? 'torn' : 'after'
-  }
-}
-
-const openJournal = (run: SimStoredRun, life: ProcessLife, plan: JournalCrashPlan): JournalFile => {
+const openJournal = (run: SimStoredRun, life: ProcessLife): JournalFile => {
   life.throwIfKilled()
-  run.torn = null
+  run.torn = false
   let closed = false
   return {
     append: (line) => {
       life.throwIfKilled()
       if (closed) throw new KdrError('the journal is closed', { code: 'journal-closed' })
-      const end = plan.next()
-      if (end === 'torn') run.torn = line.slice(0, Math.ceil(line.length / 2))
-      else run.lines.push(line)
-      if (end === 'none') return
-      life.kill()
-      throw new ProcessKilledError()
+      run.lines.push(line)
     },
     close: () => {
       closed = true
@@ -65,92 +34,75 @@ const openJournal = (run: SimStoredRun, life: ProcessLife, plan: JournalCrashPla
 }
 
 /** Evidence is never overwritten: a taken name becomes `name-2` and so on. */
-const findFreeName = (run: SimStoredRun, name: string): string => {
+const storeEvidence = (run: SimStoredRun, life: ProcessLife, name: string, content: string): string => {
+  life.throwIfKilled()
   const [, stem = name, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(name) ?? []
-  let candidate = name
-  for (let count = 2; run.evidence.has(candidate); count += 1) candidate = `${stem}-${count}${extension}`
-  return candidate
+  let free = name
+  for (let count = 2; run.evidence.has(free); count += 1) free = `${stem}-${count}${extension}`
+  run.evidence.set(free, content)
+  return `evidence/${free}`
 }
 
-const createRunFolder = (id: string, run: SimStoredRun, life: ProcessLife, plan: JournalCrashPlan): RunFolder => ({
+const createRunFolder = (id: string, run: SimStoredRun, life: ProcessLife): RunFolder => ({
   id,
   path: `/simulated/runs/${id}`,
   read: () => {
     life.throwIfKilled()
-    return { lines: [...run.lines], torn: run.torn !== null }
+    return { lines: [...run.lines], torn: run.torn }
   },
-  open: () => openJournal(run, life, plan),
-  evidence: (name, content) => {
-    life.throwIfKilled()
-    const free = findFreeName(run, name)
-    run.evidence.set(free, content)
-    return `evidence/${free}`
-  },
+  open: () => openJournal(run, life),
+  evidence: (name, content) => storeEvidence(run, life, name, content),
   keep: async (name, source) => {
     const chunks: Uint8Array[] = []
     for await (const chunk of source) chunks.push(chunk)
-    life.throwIfKilled()
-    const free = findFreeName(run, name)
-    run.evidence.set(free, Buffer.concat(chunks).toString('latin1'))
-    return `evidence/${free}`
+    return storeEvidence(run, life, name, Buffer.concat(chunks).toString('latin1'))
   },
 })
 
-export const createSimRunStore = (disk: SimRunDisk, life: ProcessLife, plan: JournalCrashPlan): RunStore => ({
+export const createSimRunStore = (runs: Map<string, SimStoredRun>, life: ProcessLife): RunStore => ({
   create: (id) => {
     life.throwIfKilled()
-    if (disk.runs.has(id)) throw new KdrError(`run ${id} already exists`, { code: 'run-exists' })
-    const run: SimStoredRun = { lines: [], torn: null, evidence: new Map() }
-    disk.runs.set(id, run)
-    return createRunFolder(id, run, life, plan)
+    if (runs.has(id)) throw new KdrError(`run ${id} already exists`, { code: 'run-exists' })
+    const run: SimStoredRun = { lines: [], torn: false, evidence: new Map() }
+    runs.set(id, run)
+    return createRunFolder(id, run, life)
   },
   find: (id) => {
     life.throwIfKilled()
-    const run = disk.runs.get(id)
-    if (run === undefined) throw new KdrError(`there is no run ${id}`, { code: 'run-not-found', exit: 'usage', hint: 'see kdr runs list' })
-    return createRunFolder(id, run, life, plan)
+    const run = runs.get(id)
+    if (run === undefined) throw usageError(`there is no run ${id}`, 'see kdr runs list', 'run-not-found')
+    return createRunFolder(id, run, life)
   },
   // Run ids begin with their time, so their order is the runs' order.
   list: () => {
     life.throwIfKilled()
-    return [...disk.runs.keys()].sort().reverse()
+    return [...runs.keys()].sort().reverse()
   },
 })
 
 /** The operator's files, which no crash changes. */
-export const createSimFileReader = (files: ReadonlyMap<string, string>, life: ProcessLife): InputFileReader => ({
-  read: async (path) => {
+export const createSimFileReader = (files: ReadonlyMap<string, string>, life: ProcessLife): InputFileReader => {
+  const read = async (path: string): Promise<string> => {
     life.throwIfKilled()
     const text = files.get(path)
     if (text === undefined) throw new KdrError(`cannot read ${path}`, { code: 'file-unreadable', exit: 'usage' })
     return text
-  },
-  digest: async (text) => createHash('sha256').update(text).digest('hex'),
-  readZooKeeperFiles: async (paths) => {
-    life.throwIfKilled()
-    const [path = ''] = paths
-    const text = files.get(path)
-    if (text === undefined) throw new KdrError(`cannot read ${path}`, { code: 'file-unreadable', exit: 'usage' })
-    const content = Buffer.from(text, 'latin1')
-    return { files: [{ name: SIM_SNAPSHOT_FILE, content }], sha256: createHash('sha256').update(content).digest('hex') }
-  },
-})
+  }
+  return {
+    read,
+    digest: async (text) => createHash('sha256').update(text).digest('hex'),
+    readZooKeeperFiles: async ([path = '']) => {
+      const content = Buffer.from(await read(path), 'latin1')
+      return { files: [{ name: SIM_SNAPSHOT_FILE, content }], sha256: createHash('sha256').update(content).digest('hex') }
+    },
+  }
+}
 
 // The run lock. A holder whose process was killed counts as gone.
 
-interface SimLockEntry {
-  readonly holder: LockHolder
-  readonly life: ProcessLife
-}
-
 export class SimLockTable {
-  readonly held = new Map<string, SimLockEntry>()
-  #fence = 0
-
-  nextFence(): number {
-    this.#fence += 1
-    return this.#fence
-  }
+  readonly held = new Map<string, { readonly holder: LockHolder; readonly life: ProcessLife }>()
+  lastFence = 0
 }
 
 const lockedError = (holder: LockHolder, alive: boolean): KdrError =>
@@ -167,9 +119,9 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
   acquire: async (target: TargetIdentity, run, takeOver): Promise<HeldLock> => {
     life.throwIfKilled()
     const current = table.held.get(target.identity)
-    if (current !== undefined && takeOver !== current.holder.run && (current.life.alive || current.holder.run !== run)) {
+    if (current !== undefined && takeOver !== current.holder.run && (current.life.alive || current.holder.run !== run))
       throw lockedError(current.holder, current.life.alive)
-    }
+    table.lastFence += 1
     const holder: LockHolder = {
       run,
       user: 'simulated',
@@ -177,7 +129,7 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
       pid: 1000 + life.number,
       processStart: `life-${life.number}`,
       since: now(),
-      fence: table.nextFence(),
+      fence: table.lastFence,
     }
     table.held.set(target.identity, { holder, life })
     const holds = () => table.held.get(target.identity)?.holder.fence === holder.fence
@@ -185,11 +137,8 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
       holder,
       check: () => {
         life.throwIfKilled()
-        if (!holds())
-          throw new KdrError(`the lock was taken over by run ${table.held.get(target.identity)?.holder.run ?? 'unknown'}`, {
-            code: 'lock-lost',
-            exit: 'locked',
-          })
+        const owner = table.held.get(target.identity)?.holder.run ?? 'unknown'
+        if (!holds()) throw new KdrError(`the lock was taken over by run ${owner}`, { code: 'lock-lost', exit: 'locked' })
       },
       release: async () => {
         life.throwIfKilled()

@@ -1,9 +1,50 @@
-// The data of the simulated cluster: nodes with their disks, topics with their replica logs, and the history of what
-// really happened.
+// The data of the simulated cluster: its options, nodes with their disks, topics with their replica logs, and the
+// changes that really happened.
 import { type NodeExitStatus, parsePodOrdinal } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { SchemasTopicState } from '../../model/schema-records.ts'
 import type { Instant, Millis } from '../../units.ts'
+
+export interface SimTopicOptions {
+  readonly name: string
+  readonly partitions: number
+  readonly replicationFactor?: number
+  readonly configs?: Readonly<Record<string, string>>
+  /** Replaces the default, in which the brokers lead in turn; may name brokers that no longer exist. */
+  readonly assignments?: readonly (readonly number[])[]
+}
+
+export interface SimClusterOptions {
+  readonly seed: number
+  readonly mode: 'zookeeper' | 'kraft'
+  /** The cluster's name, for `--confirm`. */
+  readonly cluster: string
+  readonly ids: readonly number[]
+  /** For KRaft: how many brokers, from the first on, are also controllers, in place of separate ones. */
+  readonly combined: number
+  /** Racks of the brokers, in their order, repeated as needed. */
+  readonly racks: readonly string[]
+  /** ZooKeeper servers without a vote, in addition to the three. */
+  readonly observers: number
+  /** 4lw.commands.whitelist. A real server answers only `srvr` by default. */
+  readonly fourLetterWords: readonly string[]
+  /** The path of the cluster's znodes: `/kafka`, or '' for the root. */
+  readonly chroot: string
+  /** For each broker. */
+  readonly logDirs: 1 | 2
+  /** From Kafka 3.7 on, min ISR is at most the number of replicas. */
+  readonly capsMinIsr: boolean
+  readonly topics: readonly SimTopicOptions[]
+  /** `always`: every process that ends is restarted, with growing pauses, like pods. */
+  readonly revives: 'never' | 'always'
+  /** The number of schema registries. They exist before any topic has a record. */
+  readonly registries: number
+  /** All registries advertise the URL of the first one. */
+  readonly sameUrl: boolean
+  /** Brokers are pods kafka-0 …, ZooKeeper servers zookeeper-0 …, of StatefulSets that create them in order. */
+  readonly set: boolean
+  readonly applications: readonly SimApplicationOptions[]
+}
 
 /** A record batch as a producer sent it; all its records refer to it. */
 export interface SimBatch {
@@ -51,9 +92,6 @@ export interface SimTopic {
   readonly czxid: bigint
 }
 
-/** A problem that makes a node exit at every start, until it is repaired. */
-export type StartupFault = 'strange-folder' | 'disk-full' | 'bad-configuration' | 'torn-log'
-
 export interface SimNode {
   readonly name: string
   readonly role: 'broker' | 'controller' | 'zookeeper' | 'schema-registry'
@@ -83,7 +121,8 @@ export interface SimNode {
   disk: 'intact' | 'blank'
   /** A controller's empty disk was formatted: it has a cluster id, but no log yet. */
   formatted: boolean
-  startupFault: StartupFault | null
+  /** A problem that makes it exit with these log lines at every start, until it is repaired. */
+  startupFault: { readonly kind: string; readonly lines: readonly string[] } | null
   /** It advertises an address where no program listens. */
   misadvertised: boolean
   /** The second log directory: `broken` now, `offline` since the process noticed it (KIP-112: until its next start). */
@@ -110,8 +149,6 @@ export interface SimStatefulSet {
   ordered: boolean
   /** Creates no pods while a fault is being injected. */
   held: boolean
-  /** Creates the pods that should exist and may start now, and stops the others. */
-  reconcile: () => void
 }
 
 /** Whether the node has no pod: none was created since the last was deleted. */
@@ -139,11 +176,14 @@ export const isActiveInQuorum = (node: SimNode): boolean => node.state === 'runn
 /** Whether the node runs and answers now. */
 export const isNodeUp = (node: SimNode): boolean => node.state === 'running' && node.serving
 
+export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly topic: string } & Partial<Pick<SimApplication, 'replicas' | 'neverReady'>>
+
 export interface SimApplication {
   readonly name: string
   readonly role: KafkaApplication['role']
+  /** The topic that it writes to. */
   readonly topic: string | null
-  ails: boolean
+  neverReady: boolean
   replicas: number
   held: number | null
   /** Rises with every write. */
@@ -155,21 +195,19 @@ export interface SimApplication {
 
 /** The memory of one instance; lost when it ends. */
 interface RegistryCache {
-  readonly fold: SchemasTopicState
+  readonly state: SchemasTopicState
   /** The topic id that it reads. It does not notice when the topic is replaced. */
   readonly topic: string | null
   next: number
 }
 
 export interface SimRegistryGroup {
-  readonly memories: Map<string, RegistryCache>
+  readonly caches: Map<string, RegistryCache>
   /** Members by the coordinator's list: an instance that died a moment ago is still on it. */
   readonly joined: Set<string>
   /** The coordinator waits until all members have joined again. */
   rebalancing: boolean
   leader: string | null
-  /** All advertise the URL of the first one. */
-  readonly sameUrl: boolean
 }
 
 /** log.flush.start.offset.checkpoint.interval.ms: how often brokers store the log start offset (UnifiedLog). */
@@ -184,11 +222,11 @@ export class ReplicaLog {
   /** Earlier records were deleted. They are kept for the invariants, but no client can read them. */
   #start = 0
   /** The stored log start offset, and until when it is valid (log-start-offset-checkpoint). */
-  #written = { start: 0, until: Number.POSITIVE_INFINITY }
+  #checkpoint = { start: 0, until: Number.POSITIVE_INFINITY }
   /** The last batches of each idempotent producer, oldest first, as a leader keeps them (ProducerStateEntry). */
   readonly producers = new Map<bigint, readonly SimBatch[]>()
 
-  /** What was done to its folder while its broker was stopped. `getSimHighWatermark` is in a checkpoint outside that folder. */
+  /** What was done to its folder while its broker was stopped. The high watermark is in a checkpoint outside that folder. */
   damage: { readonly kind: FolderDamage; readonly highWatermark: number } | null = null
 
   get start(): number {
@@ -202,38 +240,30 @@ export class ReplicaLog {
   /** Moves the log start offset: clients can no longer read earlier records. */
   startAt(start: number, now: number): void {
     if (start === this.#start) return
-    if (now >= this.#written.until) this.#written = { start: this.#start, until: Number.POSITIVE_INFINITY }
+    if (now >= this.#checkpoint.until) this.#checkpoint = { start: this.#start, until: Number.POSITIVE_INFINITY }
     this.#start = start
-    this.#written = { start: this.#written.start, until: Math.min(this.#written.until, now + CHECKPOINT_INTERVAL_MS) }
+    this.#checkpoint = { start: this.#checkpoint.start, until: Math.min(this.#checkpoint.until, now + CHECKPOINT_INTERVAL_MS) }
   }
 
   /** Its broker was killed: the log start offset is the stored one again. */
   revertToCheckpoint(now: number): void {
-    if (now < this.#written.until) this.#start = this.#written.start
-    this.#written = { start: this.#start, until: Number.POSITIVE_INFINITY }
-  }
-
-  /** Its machine went down before the last records were on the disk. */
-  dropLastRecords(count: number): void {
-    this.records.length = Math.max(this.#start, this.records.length - count)
-    this.producers.clear()
+    if (now < this.#checkpoint.until) this.#start = this.#checkpoint.start
+    this.#checkpoint = { start: this.#start, until: Number.POSITIVE_INFINITY }
   }
 
   has(record: SimRecord): boolean {
     return this.records[record.offset] === record
   }
 
-  /** Truncates to the point up to which both logs agree (KIP-101), then copies. Returns how many records were cut off. */
-  follow(leader: ReplicaLog, now: number): number {
+  /** Truncates to the point up to which both logs agree (KIP-101), then copies. */
+  follow(leader: ReplicaLog, now: number): void {
     let agreed = Math.min(this.end, leader.end)
     while (agreed > 0 && this.records[agreed - 1] !== leader.records[agreed - 1]) agreed -= 1
-    const cut = this.end - agreed
     this.records.length = agreed
     for (let at = agreed; at < leader.end; at += 1) this.records.push(leader.records[at] as SimRecord)
     this.startAt(leader.start, now)
     this.producers.clear()
     for (const [id, batches] of leader.producers) this.producers.set(id, batches)
-    return cut
   }
 
   /** The requested epoch or the next lower one, and its end (OffsetForLeaderEpoch). An epoch before the first one ends where that begins. */
@@ -244,15 +274,11 @@ export class ReplicaLog {
   }
 }
 
-// What really happened in the cluster, for tests of invariants. No port shows it.
-
-/** `kdr`: through a write port, `fault`: through the Faults port, `world`: by itself. */
-export type SimEffectCause = 'kdr' | 'fault' | 'world'
-
 /** A change of the world. `at` is virtual time in ms; `life` is the life of kdr that made it, or 0. */
 export interface SimEffect {
   readonly at: Millis
-  readonly by: SimEffectCause
+  /** `kdr`: through a write port, `fault`: through the Faults port, `world`: by itself. */
+  readonly by: 'kdr' | 'fault' | 'world'
   readonly life: number
   readonly what:
     | 'stop'
@@ -284,63 +310,24 @@ export interface SimEffect {
   readonly target: string
 }
 
-interface SimElection {
-  readonly at: Millis
-  readonly topic: string
-  readonly partition: number
-  readonly leader: number
-  readonly epoch: number
-  readonly unclean: boolean
-  /** Acknowledged records that the new leader does not have: more than 0 is data loss. */
-  readonly missing: number
-}
+/** Tests replace these to disturb and to watch the cluster. With the defaults, nothing goes wrong but the injected fault. */
+export const createSimHooks = () => ({
+  hangs: (_call: string): boolean => false,
+  startDelay: (): Millis => 0,
+  catchUpDelay: (): Millis => 0,
+  /** When the broker that starts now exits again; null: never. */
+  exitAfter: (_broker: number): Millis | null => null,
+  pingIsLost: (): boolean => false,
+  showsFiles: true,
+  /** Settings in every broker's own file. */
+  files: {} as Readonly<Record<string, string>>,
+  hasFailedDir: (_broker: number): boolean => false,
+  hidesDisk: (_broker: number): boolean => false,
+  hiddenTopics: [] as readonly string[],
+  /** How many leader epochs the stored state of this partition is behind, after it was lost and restored. */
+  getStaleEpochs: (_topic: string, _partition: number): number => 0,
+  onElection: (_partition: SimPartition, _unclean: boolean): void => {},
+  beforeNodeAction: (_action: 'stop' | 'start' | 'deploy', _node: SimNode): void => {},
+})
 
-/** An acknowledged record: `copies` counts the disks that still hold it, `readable` says whether the current leader does. */
-export interface AcknowledgedRecord {
-  readonly topic: string
-  readonly partition: number
-  readonly offset: number
-  readonly value: Buffer | null
-  readonly copies: number
-  /** null while the partition has no leader. */
-  readonly readable: boolean | null
-}
-
-export interface SimInspector {
-  readonly effects: readonly SimEffect[]
-  readonly elections: readonly SimElection[]
-  /** Harm that kdr has done to a working cluster. */
-  readonly harms: readonly string[]
-  /** Only for topics that still exist. */
-  acknowledged(): readonly AcknowledgedRecord[]
-  /** Acknowledged records that no disk holds, or that the current leader lacks. */
-  lost(): readonly AcknowledgedRecord[]
-  members(): readonly Readonly<SimNode>[]
-  partitions(): readonly Readonly<SimPartition>[]
-  /** A quorum node with an empty disk was elected: everything that the cluster knew is lost. */
-  emptied(): boolean
-  /** Broker ids that are registered and not fenced. */
-  registered(): readonly number[]
-  /** Whether the broker is registered, and its log directory for this partition works. */
-  hosts(broker: number, partition: Readonly<SimPartition>): boolean
-  log(broker: number, topic: string, partition: number): ReplicaLog
-  /** The memory of each schema registry, sorted by name: every version as `subject version id`. */
-  registries(): readonly (readonly string[])[]
-}
-
-export class SimHistory {
-  readonly effects: SimEffect[] = []
-  readonly elections: SimElection[] = []
-  readonly harms: string[] = []
-  readonly acknowledged = new Map<SimPartition, SimRecord[]>()
-
-  acknowledge(partition: SimPartition, records: readonly SimRecord[]): void {
-    const list = this.acknowledged.get(partition) ?? []
-    list.push(...records)
-    this.acknowledged.set(partition, list)
-  }
-
-  countMissing(partition: SimPartition, log: ReplicaLog): number {
-    return (this.acknowledged.get(partition) ?? []).filter((record) => !log.has(record)).length
-  }
-}
+export type SimHooks = ReturnType<typeof createSimHooks>

@@ -5,10 +5,11 @@ import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
-import { sleepVirtual } from './clock.ts'
+import { applyChroot } from '../zookeeper/open-zookeeper.ts'
+import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'
 import type { SimCluster } from './cluster.ts'
-import { SIM_CLIENT_TIMEOUT_MS } from './kafka-client.ts'
-import type { SimPortCall } from './misbehaviour.ts'
+import { answerEach, waitForClientTimeout } from './kafka-client.ts'
+import type { SimPortContext } from './port-calls.ts'
 import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
 
 type SimZnode = { readonly data: string; readonly czxid: bigint; readonly version?: number } | { readonly children: readonly string[] }
@@ -77,7 +78,7 @@ const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode
   if (partition === undefined) return null
   if (leaf === undefined) return { children: ['state'] }
   if (leaf !== 'state') return null
-  const old = cluster.ensemble.epoch > 1 ? cluster.misbehaviour.getStaleEpochs(topic.name, partition.index) : 0
+  const old = cluster.ensemble.epoch > 1 ? cluster.hooks.getStaleEpochs(topic.name, partition.index) : 0
   const leaderEpoch = Math.max(0, partition.epoch - old)
   const state = { controller_epoch: cluster.controllerEpoch, leader: partition.leader, version: 1, leader_epoch: leaderEpoch, isr: partition.isr }
   return { data: JSON.stringify(state), czxid: topic.czxid, version: partition.version }
@@ -147,11 +148,11 @@ const answerFourLetterWord = async (cluster: SimCluster, word: string, server: s
   const by = `${word} from ${server}`
   const node = cluster.ensemble.nodes.find((candidate) => candidate.address === server)
   if (node?.state === 'paused') {
-    await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal).catch(() => undefined)
+    await waitForClientTimeout(cluster, signal).catch(() => undefined)
     return unknown('no answer in time', by)
   }
   if (node === undefined || !isNodeUp(node)) return unknown(`connect ECONNREFUSED ${server}`, by)
-  if (!cluster.fourLetterWords.includes(word)) return known(`${word} is not executed because it is not in the whitelist.\n`, by)
+  if (!cluster.options.fourLetterWords.includes(word)) return known(`${word} is not executed because it is not in the whitelist.\n`, by)
   if (word === 'ruok') return known('imok', by)
   if (!cluster.ensemble.serves(node)) return known(NOT_SERVING_RESPONSE, by)
   return known(word === 'srvr' ? formatSrvr(cluster, node) : formatMntr(cluster, node), by)
@@ -160,7 +161,7 @@ const answerFourLetterWord = async (cluster: SimCluster, word: string, server: s
 /** A client finds a session only where a majority serves. */
 const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise<void> => {
   if (cluster.ensemble.serving) return
-  await sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+  await waitForClientTimeout(cluster, signal)
   if (!cluster.ensemble.serving) throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: 'see kdr diagnose' })
 }
 
@@ -177,7 +178,7 @@ const buildEnsembleConfig = ({ ensemble }: SimCluster): SimZnode => {
 
 /** By its full path: znodes that are not Kafka's are outside its chroot. */
 const findZnode = (cluster: SimCluster, path: string): SimZnode | null => {
-  const { chroot } = cluster
+  const { chroot } = cluster.options
   if (path === '/zookeeper') return { children: ['config', 'quota'] }
   if (path === '/zookeeper/config') return buildEnsembleConfig(cluster)
   if (path === chroot || path.startsWith(`${chroot}/`)) return findKafkaZnode(cluster, path.slice(chroot.length) || '/')
@@ -185,45 +186,23 @@ const findZnode = (cluster: SimCluster, path: string): SimZnode | null => {
   return null
 }
 
-const createZnodeReader = (cluster: SimCluster, call: SimPortCall, getChroot: () => string): ZNodeReader => {
-  const read = async (path: string, signal: AbortSignal): Promise<SimZnode | null> => {
-    await waitForSession(cluster, signal)
-    return findZnode(cluster, path === '/' ? getChroot() || '/' : `${getChroot()}${path}`)
+export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): ZooKeeperReader => {
+  const read = <T>(name: string, path: string, signal: AbortSignal, convert: (node: SimZnode) => T): Promise<T | null> =>
+    call(`coordination.${name}`, signal, async () => {
+      await waitForSession(cluster, signal)
+      const node = findZnode(cluster, path)
+      return node === null ? null : convert(node)
+    })
+  const listChildren = (path: string, node: SimZnode): readonly string[] =>
+    'children' in node ? node.children : compact([path.startsWith(`${cluster.options.chroot}/brokers/topics/`) && 'partitions'])
+  const all: ZNodeReader = {
+    get: (path, signal) => read('get', path, signal, toZNode),
+    children: (path, signal) => read('children', path, signal, (node) => listChildren(path, node)),
   }
   return {
-    get: (path, signal) =>
-      call('coordination.get', signal, async () => {
-        const node = await read(path, signal)
-        return node === null ? null : toZNode(node)
-      }),
-    children: (path, signal) =>
-      call('coordination.children', signal, async () => {
-        const node = await read(path, signal)
-        return node === null ? null : 'children' in node ? node.children : path.startsWith('/brokers/topics/') ? ['partitions'] : []
-      }),
-  }
-}
-
-export const createSimZooKeeperReader = (cluster: SimCluster, call: SimPortCall): ZooKeeperReader => {
-  let chroot: string | null = null
-  return {
+    ...applyChroot(all, null),
     fourLetterWord: (word, servers, signal) =>
-      call(`coordination.${word}`, signal, async () => {
-        const answers = await Promise.all(
-          servers.map(async (server): Promise<readonly [string, Known<string>]> => [server, await answerFourLetterWord(cluster, word, server, signal)]),
-        )
-        return new Map(answers)
-      }),
-    ...createZnodeReader(cluster, call, () => chroot ?? ''),
-    ensemble: {
-      ...createZnodeReader(cluster, call, () => ''),
-      get chroot() {
-        return chroot
-      },
-      setChroot: (found) => {
-        chroot = found
-      },
-    },
+      call(`coordination.${word}`, signal, () => answerEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal))),
     close: async () => undefined,
   }
 }
@@ -234,28 +213,20 @@ export const createSimZooKeeperReader = (cluster: SimCluster, call: SimPortCall)
 /** The simulation has only one last transaction. */
 export const SIM_SNAPSHOT_FILE = `snapshot.${SIM_LAST_ZXID.slice(2)}`
 
-const encodeInt32 = (value: number): Buffer => {
-  const buffer = Buffer.alloc(4)
-  buffer.writeInt32BE(value)
-  return buffer
-}
-const encodeBuffer = (content: Buffer): Buffer => Buffer.concat([encodeInt32(content.length), content])
-const encodeString = (value: string): Buffer => encodeBuffer(Buffer.from(value, 'utf8'))
-
 /** A header, no sessions, no ACLs, each znode with an empty stat, the path that ends them, and a checksum. */
 const encodeSnapshot = (nodes: readonly (readonly [path: string, data: Buffer])[]): Buffer => {
   const tree = Buffer.concat([
     Buffer.from('ZKSN'),
-    encodeInt32(2),
+    encodeJuteInt(2),
     Buffer.alloc(8),
-    encodeInt32(0),
-    encodeInt32(0),
-    ...nodes.flatMap(([path, data]) => [encodeString(path), encodeBuffer(data), Buffer.alloc(68)]),
-    encodeString('/'),
+    encodeJuteInt(0),
+    encodeJuteInt(0),
+    ...nodes.flatMap(([path, data]) => [encodeJuteBytes(path), encodeJuteBytes(data), Buffer.alloc(68)]),
+    encodeJuteBytes('/'),
   ])
   const sum = Buffer.alloc(8)
   sum.writeBigInt64BE(BigInt(adler32(tree)))
-  return Buffer.concat([tree, sum, encodeString('/')])
+  return Buffer.concat([tree, sum, encodeJuteBytes('/')])
 }
 
 const listSnapshotPaths = (cluster: SimCluster): readonly string[] => [
@@ -273,13 +244,13 @@ export const buildSimSnapshot = (cluster: SimCluster): Buffer =>
     ['', Buffer.alloc(0)],
     ...listSnapshotPaths(cluster).flatMap((path): [string, Buffer][] => {
       const node = findKafkaZnode(cluster, path)
-      return node === null || 'children' in node ? [] : [[`${cluster.chroot}${path}`, Buffer.from(node.data)]]
+      return node === null || 'children' in node ? [] : [[`${cluster.options.chroot}${path}`, Buffer.from(node.data)]]
     }),
   ])
 
 /** Restores the state of the copy. Topics that the copy does not have no longer exist. */
 export const restoreSimSnapshot = (cluster: SimCluster, files: readonly ZooKeeperFile[]): void => {
-  const data = selectChroot(replayZooKeeperFiles(files).data, cluster.chroot)
+  const data = selectChroot(replayZooKeeperFiles(files).data, cluster.options.chroot)
   for (const [name, topic] of cluster.topics) {
     if (!data.has(`/brokers/topics/${name}`)) cluster.topics.delete(name)
     for (const partition of topic.partitions) {

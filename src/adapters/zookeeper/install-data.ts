@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto'
 import { chown, mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
@@ -14,6 +15,10 @@ interface ZkDataDirs {
   readonly log: string
 }
 
+const STAGING_DIR = 'version-2.kdr-new'
+
+const isTransactionLog = ({ name }: ZooKeeperFile): boolean => name.startsWith('log.')
+
 const writeAndSync = async (path: string, content: Buffer | null): Promise<void> => {
   const handle = await open(path, content === null ? 'r' : 'wx', 0o640)
   try {
@@ -24,11 +29,7 @@ const writeAndSync = async (path: string, content: Buffer | null): Promise<void>
   }
 }
 
-const pathExists = (path: string): Promise<boolean> =>
-  stat(path).then(
-    () => true,
-    () => false,
-  )
+const statOrNull = (path: string) => stat(path).catch(() => null)
 
 const findFreeKeptName = async (folder: string): Promise<string> => {
   const taken = await readdir(folder)
@@ -46,14 +47,14 @@ export interface ZkFileOwner {
  */
 const findDataOwner = async ({ data, log }: ZkDataDirs): Promise<ZkFileOwner> => {
   for (const path of [join(data, 'version-2'), join(log, 'version-2'), join(data, 'myid')]) {
-    const found = await stat(path).catch(() => null)
+    const found = await statOrNull(path)
     if (found !== null) return found
   }
   return stat(data)
 }
 
 const installInFolder = async (folder: string, files: readonly ZooKeeperFile[], { uid, gid }: ZkFileOwner): Promise<string | null> => {
-  const [target, fresh] = [join(folder, 'version-2'), join(folder, 'version-2.kdr-new')]
+  const [target, fresh] = [join(folder, 'version-2'), join(folder, STAGING_DIR)]
   await rm(fresh, { recursive: true, force: true })
   await mkdir(fresh, { mode: 0o750 })
   for (const { name, content } of files) {
@@ -62,7 +63,7 @@ const installInFolder = async (folder: string, files: readonly ZooKeeperFile[], 
   }
   await chown(fresh, uid, gid)
   await writeAndSync(fresh, null)
-  const kept = (await pathExists(target)) ? await findFreeKeptName(folder) : null
+  const kept = (await statOrNull(target)) === null ? null : await findFreeKeptName(folder)
   if (kept !== null) await rename(target, join(folder, kept))
   await rename(fresh, target)
   await writeAndSync(folder, null)
@@ -78,14 +79,10 @@ export const installZkData = async (dirs: ZkDataDirs, files: readonly ZooKeeperF
   for (const folder of [data, log]) await mkdir(folder, { recursive: true })
   const owner = runsAs ?? (await findDataOwner(dirs))
   if (data === log) return installInFolder(data, files, owner)
-  const isLog = ({ name }: ZooKeeperFile) => name.startsWith('log.')
-  const before = await installInFolder(log, files.filter(isLog), owner)
-  const after = await installInFolder(
-    data,
-    files.filter((file) => !isLog(file)),
-    owner,
-  )
-  return [before, after].filter((path) => path !== null).join(', ') || null
+  const snapshots = files.filter((file) => !isTransactionLog(file))
+  const keptLogs = await installInFolder(log, files.filter(isTransactionLog), owner)
+  const keptSnapshots = await installInFolder(data, snapshots, owner)
+  return compact([keptLogs, keptSnapshots]).join(', ') || null
 }
 
 // The same by a shell.
@@ -96,7 +93,6 @@ const writeFailedError = (text: string): KdrError =>
     hint: 'put the copy there yourself (folder version-2, beside myid), then run the same command again',
   })
 
-const STAGING_DIR = 'version-2.kdr-new'
 const PREPARE_SCRIPT = `umask 027; for d in "$@"; do mkdir -p "$d" && rm -rf "$d/${STAGING_DIR}" && mkdir "$d/${STAGING_DIR}" || exit 1; done`
 /** `head` stops after this many bytes: closing the input would end the connection before the answer. */
 const WRITE_SCRIPT = 'umask 027; head -c "$2" | dd of="$1" bs=65536 conv=fsync 2> /dev/null && sha256sum < "$1"'
@@ -126,15 +122,10 @@ const writeVerified = async (run: DiskShell, path: string, content: Buffer): Pro
 const CHOWN_SCRIPT = `for d in "$@"; do o=; for f in "$d/version-2" "$d/myid" "$d"; do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done; chown -R "$o" "$d/${STAGING_DIR}" || exit 1; done`
 
 /** Returns the paths of the older files; null: there were none. Throws `data-unreachable`. */
-export const installZkDataByShell = async (
-  run: DiskShell,
-  { log, data }: ZkDataDirs,
-  files: readonly ZooKeeperFile[],
-  asRoot = false,
-): Promise<string | null> => {
-  const folders = [...new Set([log, data])]
+export const installZkDataByShell = async (run: DiskShell, dirs: ZkDataDirs, files: readonly ZooKeeperFile[], asRoot = false): Promise<string | null> => {
+  const folders = [...new Set([dirs.log, dirs.data])]
   await runScriptOrThrow(run, PREPARE_SCRIPT, folders)
-  for (const { name, content } of files) await writeVerified(run, `${name.startsWith('log.') ? log : data}/${STAGING_DIR}/${name}`, content)
+  for (const file of files) await writeVerified(run, `${isTransactionLog(file) ? dirs.log : dirs.data}/${STAGING_DIR}/${file.name}`, file.content)
   if (asRoot) await runScriptOrThrow(run, CHOWN_SCRIPT, folders)
   const kept = await runScriptOrThrow(run, COMMIT_SCRIPT, folders)
   return kept === '' ? null : kept.split('\n').join(', ')

@@ -39,11 +39,8 @@ interface DigestResponse {
 }
 
 /** The answer to a server's challenge. Throws Error if the text is no challenge. */
-const answerDigestChallenge = (
-  challenge: string,
-  { username, password }: ZooKeeperCredentials,
-  cnonce = randomBytes(18).toString('base64'),
-): DigestResponse => {
+const answerDigestChallenge = (challenge: string, { username, password }: ZooKeeperCredentials): DigestResponse => {
+  const cnonce = randomBytes(18).toString('base64')
   const fields = parseDigestFields(challenge)
   const nonce = fields.get('nonce')
   if (nonce === undefined) throw new Error('its challenge is not that of DIGEST-MD5')
@@ -83,26 +80,19 @@ const loginRefusedError = (server: string, why: string): KdrError =>
     hint: 'check zookeeper.sasl and zookeeper.digest of the configuration: user, password and mechanism (DIGEST-MD5; Kerberos is not supported)',
   })
 
-const sendLoginRequest = <T>(server: string, pipeline: ZkPipeline, build: (xid: number) => Buffer, parse: (reader: JuteReader) => T): Promise<T> =>
+const sendLoginRequest = (server: string, pipeline: ZkPipeline, build: (xid: number) => Buffer, parse = (_: JuteReader) => ''): Promise<string> =>
   new Promise((resolve, reject) => {
-    pipeline.send(
-      build,
-      (error, reader) => {
-        if (error === 0) resolve(parse(reader))
-        else reject(loginRefusedError(server, error === ZK_AUTH_FAILED ? 'wrong user or password' : (ZK_ERROR_NAMES[error] ?? `error ${error}`)))
-      },
-      reject,
-    )
+    const settle = (error: number, reader: JuteReader) => {
+      if (error === 0) resolve(parse(reader))
+      else reject(loginRefusedError(server, error === ZK_AUTH_FAILED ? 'wrong user or password' : (ZK_ERROR_NAMES[error] ?? `error ${error}`)))
+    }
+    pipeline.send(build, settle, reject)
   })
 
+const readToken = (reader: JuteReader): string => reader.buffer().toString('utf8')
+
 const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: ZooKeeperCredentials): Promise<void> => {
-  const exchange = (token: string) =>
-    sendLoginRequest(
-      server,
-      pipeline,
-      (xid) => encodeZkSaslRequest(xid, token),
-      (reader) => reader.buffer().toString('utf8'),
-    )
+  const exchange = (token: string) => sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readToken)
   const challenge = await exchange('')
   const { response, verifyServer } = await Promise.resolve()
     .then(() => answerDigestChallenge(challenge, credentials))
@@ -113,12 +103,5 @@ const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: Zo
 /** Call it before any read. Throws `zookeeper-login`, or the error that ended the connection. */
 export const logInToZooKeeper = async (server: string, pipeline: ZkPipeline, { sasl, digest }: ZooKeeperLogin): Promise<void> => {
   if (sasl !== null) await logInBySasl(server, pipeline, sasl)
-  if (digest !== null) {
-    await sendLoginRequest(
-      server,
-      pipeline,
-      (xid) => encodeAddAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`),
-      () => undefined,
-    )
-  }
+  if (digest !== null) await sendLoginRequest(server, pipeline, (xid) => encodeAddAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`))
 }

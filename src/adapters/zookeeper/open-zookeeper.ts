@@ -4,7 +4,8 @@
 import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { connect } from 'node:tls'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { omitUndefined } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
@@ -80,9 +81,7 @@ const wrapDialInTls =
       host: name,
       // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
       ...(isIP(name) === 0 ? { servername: name } : {}),
-      ...(ca === null ? {} : { ca }),
-      ...(cert === null ? {} : { cert }),
-      ...(key === null ? {} : { key }),
+      ...omitUndefined({ ca: ca ?? undefined, cert: cert ?? undefined, key: key ?? undefined }),
       rejectUnauthorized: true,
     })
     secure.on('error', simplifyTlsError)
@@ -120,9 +119,9 @@ const openFirstSession = (servers: readonly string[], { dial, timeout, login = A
     const cancel = new AbortController()
     const problems: string[] = []
     let next = 0
-    let timer: NodeJS.Timeout | null = null
+    let timer: NodeJS.Timeout | undefined
     const attempt = () => {
-      if (timer !== null) clearTimeout(timer)
+      clearTimeout(timer)
       const server = servers[next]
       if (server === undefined || cancel.signal.aborted) return
       next += 1
@@ -133,24 +132,20 @@ const openFirstSession = (servers: readonly string[], { dial, timeout, login = A
           // Two sessions may open at the same moment: close the second.
           if (cancel.signal.aborted) return session.close()
           cancel.abort()
-          if (timer !== null) clearTimeout(timer)
+          clearTimeout(timer)
           resolve({ server, session })
         },
         (error) => {
           if (cancel.signal.aborted) return
           // The other servers would refuse the login, too.
-          if (error instanceof KdrError && error.code === ZK_LOGIN_ERROR_CODE) {
+          if (hasCode(error, ZK_LOGIN_ERROR_CODE)) {
             cancel.abort()
             return reject(error)
           }
           problems.push(errorMessage(error))
           if (problems.length < servers.length) return attempt()
-          reject(
-            new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, {
-              code: 'zookeeper-unreachable',
-              hint: 'Check the ZooKeeper quorum first: kdr diagnose',
-            }),
-          )
+          const hint = 'Check the ZooKeeper quorum first: kdr diagnose'
+          reject(new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, { code: 'zookeeper-unreachable', hint }))
         },
       )
     }
@@ -158,34 +153,30 @@ const openFirstSession = (servers: readonly string[], { dial, timeout, login = A
     attempt()
   })
 
-const isConnectionLoss = (error: unknown): boolean => error instanceof KdrError && error.code === 'zookeeper-unreachable'
-
 /** One session for all reads, opened when needed and closed when idle. */
 const createSharedSession = (settings: ZooKeeperSettings) => {
   let opening: Promise<ZkServerSession> | null = null
   let current: ZkServerSession | null = null
   let order = settings.servers
-  let idle: NodeJS.Timeout | null = null
+  let idle: NodeJS.Timeout | undefined
   const onAbort = createAbortDispatcher()
-  const open = (): Promise<ZkServerSession> => {
-    opening ??= openFirstSession(order, settings)
-      .then((attempt) => {
-        current = attempt
-        return attempt
-      })
-      .finally(() => {
-        opening = null
-      })
-    return opening
+  const open = async (): Promise<ZkServerSession> => {
+    try {
+      current = await openFirstSession(order, settings)
+      return current
+    } finally {
+      opening = null
+    }
   }
   /** Rejects at once after an abort; the opening continues for other callers. */
   const opened = (signal: AbortSignal): Promise<ZkServerSession> =>
     new Promise((resolve, reject) => {
       const unsubscribe = onAbort(signal, reject)
-      open().then(resolve, reject).finally(unsubscribe)
+      opening ??= open()
+      opening.then(resolve, reject).finally(unsubscribe)
     })
   const resetIdleTimer = () => {
-    if (idle !== null) clearTimeout(idle)
+    clearTimeout(idle)
     idle = setTimeout(() => (current?.session.busy ? resetIdleTimer() : void current?.session.close()), IDLE_TIMEOUT_MS)
     idle.unref()
   }
@@ -201,14 +192,14 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
       if (failed !== undefined) order = [...order.filter((server) => server !== failed), failed]
     },
     close: async () => {
-      if (idle !== null) clearTimeout(idle)
+      clearTimeout(idle)
       await current?.session.close()
     },
   }
 }
 
 /** Kafka's own paths, below the chroot once kdr knows it. */
-const applyChroot = (all: ZNodeReader, configuredChroot: string | null): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
+export const applyChroot = (all: ZNodeReader, configuredChroot: string | null): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
   let chroot = configuredChroot
   const full = (path: string): string => (path === '/' && chroot !== null && chroot !== '' ? chroot : `${chroot ?? ''}${path}`)
   return {
@@ -239,7 +230,7 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader => {
     try {
       return await request(session)
     } catch (error) {
-      if (!isConnectionLoss(error) || signal.aborted) throw error
+      if (!hasCode(error, 'zookeeper-unreachable') || signal.aborted) throw error
       shared.demoteServer()
       return request(await shared.get(signal))
     }

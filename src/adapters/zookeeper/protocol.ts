@@ -3,7 +3,8 @@
 // them (-1 is null).
 import type { Duplex } from 'node:stream'
 import { KdrError } from '../../errors.ts'
-import { formatDuration, type Millis } from '../../units.ts'
+import type { ZNode } from '../../ports/services.ts'
+import { formatDuration, MIB, type Millis } from '../../units.ts'
 
 /** ZooDefs.OpCode. */
 const OP_CODES = { getData: 4, sync: 9, getChildren2: 12, auth: 100, sasl: 102, closeSession: -11 } as const
@@ -29,41 +30,38 @@ export const ZK_AUTH_FAILED = -115
 export const ZK_LOGIN_REQUIRED = -124
 
 /** A server never sends more than its jute.maxbuffer, 1 MiB by default. A longer frame does not come from ZooKeeper. */
-const MAX_FRAME_BYTES = 64 << 20
+const MAX_FRAME_BYTES = 64 * MIB
 
-const encodeInt32 = (value: number): Buffer => {
+export const encodeJuteInt = (value: number): Buffer => {
   const buffer = Buffer.alloc(4)
   buffer.writeInt32BE(value)
   return buffer
 }
 
-const encodeString = (value: string): Buffer => {
-  const bytes = Buffer.from(value, 'utf8')
-  return Buffer.concat([encodeInt32(bytes.length), bytes])
-}
+/** A string, a buffer or a whole frame. */
+export const encodeJuteBytes = (value: string | Buffer): Buffer => Buffer.concat([encodeJuteInt(Buffer.byteLength(value)), Buffer.from(value)])
 
-const encodeFrame = (...parts: readonly Buffer[]): Buffer => {
-  const body = Buffer.concat(parts)
-  return Buffer.concat([encodeInt32(body.length), body])
-}
+const encodeFrame = (...parts: readonly Buffer[]): Buffer => encodeJuteBytes(Buffer.concat(parts))
+
+const FALSE = Buffer.from([0])
 
 /** ConnectRequest: protocol 0, a new session without a password, not read-only, so that a server without a quorum refuses. */
 export const encodeConnectRequest = (timeout: number): Buffer =>
-  encodeFrame(encodeInt32(0), Buffer.alloc(8), encodeInt32(timeout), Buffer.alloc(8), encodeInt32(16), Buffer.alloc(16), Buffer.from([0]))
+  encodeFrame(encodeJuteInt(0), Buffer.alloc(8), encodeJuteInt(timeout), Buffer.alloc(8), encodeJuteBytes(Buffer.alloc(16)), FALSE)
 
-/** RequestHeader and path, without a watch. */
-export const encodeGetDataRequest = (xid: number, path: string): Buffer =>
-  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.getData), encodeString(path), Buffer.from([0]))
-export const encodeGetChildrenRequest = (xid: number, path: string): Buffer =>
-  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.getChildren2), encodeString(path), Buffer.from([0]))
-export const encodeSyncRequest = (xid: number): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.sync), encodeString('/'))
-export const encodeCloseRequest = (xid: number): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.closeSession))
+const encodeRequest = (xid: number, operation: keyof typeof OP_CODES, ...body: readonly Buffer[]): Buffer =>
+  encodeFrame(encodeJuteInt(xid), encodeJuteInt(OP_CODES[operation]), ...body)
 
+/** Without a watch. */
+export const encodeGetDataRequest = (xid: number, path: string): Buffer => encodeRequest(xid, 'getData', encodeJuteBytes(path), FALSE)
+export const encodeGetChildrenRequest = (xid: number, path: string): Buffer => encodeRequest(xid, 'getChildren2', encodeJuteBytes(path), FALSE)
+export const encodeSyncRequest = (xid: number): Buffer => encodeRequest(xid, 'sync', encodeJuteBytes('/'))
+export const encodeCloseRequest = (xid: number): Buffer => encodeRequest(xid, 'closeSession')
 /** AuthPacket of type 0. */
 export const encodeAddAuthRequest = (xid: number, scheme: string, auth: string): Buffer =>
-  encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.auth), encodeInt32(0), encodeString(scheme), encodeString(auth))
+  encodeRequest(xid, 'auth', encodeJuteInt(0), encodeJuteBytes(scheme), encodeJuteBytes(auth))
 /** GetSASLRequest. The server knows the mechanism. */
-export const encodeZkSaslRequest = (xid: number, token: string): Buffer => encodeFrame(encodeInt32(xid), encodeInt32(OP_CODES.sasl), encodeString(token))
+export const encodeZkSaslRequest = (xid: number, token: string): Buffer => encodeRequest(xid, 'sasl', encodeJuteBytes(token))
 
 /** Reads one frame's body from its beginning. Throws RangeError past its end. */
 export class JuteReader {
@@ -115,7 +113,7 @@ export const readReplyHeader = (reader: JuteReader): { readonly xid: number; rea
 })
 
 /** GetDataResponse: the data, then Stat, which begins with czxid, mzxid, ctime, mtime, version. */
-export const readGetDataResponse = (reader: JuteReader): { readonly data: Buffer; readonly czxid: bigint; readonly version: number } => {
+export const readGetDataResponse = (reader: JuteReader): ZNode => {
   const data = reader.buffer()
   const czxid = reader.int64()
   for (let skipped = 0; skipped < 3; skipped += 1) reader.int64()
@@ -179,18 +177,18 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
   const pending = createRequestQueue()
   let xid = 0
   let ended: KdrError | null = null
-  let timer: NodeJS.Timeout | null = null
+  let timer: NodeJS.Timeout | undefined
   let corked = false
   const end = (error: KdrError) => {
     ended ??= error
-    if (timer !== null) clearTimeout(timer)
+    clearTimeout(timer)
     socket.destroy()
     for (let next = pending.shift(); next !== undefined; next = pending.shift()) next.fail(ended)
   }
   // One timer for all requests: it fires when no answer at all has arrived for that long.
   const rearm = () => {
-    if (timer !== null) clearTimeout(timer)
-    timer = pending.size === 0 ? null : setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
+    clearTimeout(timer)
+    if (pending.size > 0) timer = setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
   }
   /** Sends all requests of one turn of the event loop together. */
   const write = (bytes: Buffer) => {

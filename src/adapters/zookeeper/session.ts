@@ -1,6 +1,7 @@
 // One ZooKeeper session over one connection, for reading only.
 import type { Duplex } from 'node:stream'
 import { errorMessage, KdrError } from '../../errors.ts'
+import type { ZNode } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { logInToZooKeeper, type ZooKeeperLogin } from './login.ts'
 import {
@@ -50,17 +51,11 @@ export const createAbortDispatcher = () => {
   }
 }
 
-interface ZkNodeData {
-  readonly data: Buffer
-  readonly czxid: bigint
-  readonly version: number
-}
-
 export interface ZkSession {
   readonly alive: boolean
   /** Whether requests are waiting for answers. */
   readonly busy: boolean
-  get(path: string, signal: AbortSignal): Promise<ZkNodeData | null>
+  get(path: string, signal: AbortSignal): Promise<ZNode | null>
   children(path: string, signal: AbortSignal): Promise<readonly string[] | null>
   close(): Promise<void>
 }
@@ -99,7 +94,7 @@ const createSyncer = (server: string, { send, end }: ZkPipeline) => {
 const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
   const onAbort = createAbortDispatcher()
   const sync = createSyncer(server, pipeline)
-  return <T>(path: string, build: (xid: number) => Buffer, parse: (reader: JuteReader) => T, signal: AbortSignal): Promise<T | null> =>
+  return <T>(path: string, encode: (xid: number, path: string) => Buffer, parse: (reader: JuteReader) => T, signal: AbortSignal): Promise<T | null> =>
     new Promise((resolve, reject) => {
       const ended = pipeline.ended()
       if (signal.aborted) return reject(signal.reason)
@@ -116,10 +111,11 @@ const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
           reject(zkUnreachableError(server, errorMessage(error), error))
         }
       }
-      pipeline.send(build, settle, (error) => {
+      const fail = (error: unknown) => {
         unsubscribe()
         reject(error)
-      })
+      }
+      pipeline.send((xid) => encode(xid, path), settle, fail)
     })
 }
 
@@ -145,14 +141,8 @@ const createSession = (socket: Duplex, server: string, pipeline: ZkPipeline): Zk
     get busy() {
       return pipeline.size() > 0
     },
-    get: (path, signal) => read(path, (xid) => encodeGetDataRequest(xid, path), readGetDataResponse, signal),
-    children: (path, signal) =>
-      read(
-        path,
-        (xid) => encodeGetChildrenRequest(xid, path),
-        (reader) => reader.strings(),
-        signal,
-      ),
+    get: (path, signal) => read(path, encodeGetDataRequest, readGetDataResponse, signal),
+    children: (path, signal) => read(path, encodeGetChildrenRequest, (reader) => reader.strings(), signal),
     close: () => closeSession(socket, server, pipeline),
   }
 }

@@ -88,8 +88,8 @@ export const openSimulatedWorld = async (options: {
   readonly registries?: number
   readonly applications?: readonly { readonly name: string; readonly topic: string }[]
 }) => {
-  const [{ createSimulation }, { createSurveyTaker }] = await Promise.all([import('../../adapters/simulated/open.ts'), import('../../survey/observe.ts')])
-  const simulation = createSimulation(options)
+  const [simulator, { createSurveyTaker }] = await Promise.all([import('../../adapters/simulated/open.ts'), import('../../survey/observe.ts')])
+  const simulation = simulator.startProcessLife(simulator.createSimWorld(options))
   const { ports, write, faults, store, lock, endpoints, zookeeperServers: zookeeper } = simulation
   const settings = {
     name: options.cluster,

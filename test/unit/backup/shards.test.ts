@@ -1,6 +1,5 @@
 // Several kdr make one backup: it is the backup that one kdr would have made, and nothing half done can pass for one.
 import { beforeEach, describe, expect, it } from 'vitest'
-import type { Simulation } from '../../../src/adapters/simulated/open.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
 import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
@@ -14,6 +13,7 @@ import { startRun } from '../../../src/engine/runner.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { openSimulation } from '../../simulated/harness.ts'
 import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster, signal } from '../../simulated/restore-setup.ts'
+import type { Simulation } from '../../simulated/simulation.ts'
 
 const OPTIONS: CreateBackupOptions = {
   type: 'full',

@@ -1,10 +1,10 @@
 // The journal: what it says is what was durable, edits are evident, and targets keep their bigints.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../src/adapters/simulated/open.ts'
 import { Journal, readJournal } from '../../../src/engine/journal.ts'
 import { decodeJournalValue, encodeJournalValue, isSameTarget } from '../../../src/engine/journal-values.ts'
 import { createRedactor, REDACTED } from '../../../src/engine/redact.ts'
+import { createSimulation } from '../../simulated/simulation.ts'
 
 const written = (count: number) => {
   const { store, clock } = createSimulation({ seed: 1, mode: 'kraft' })

@@ -1,6 +1,5 @@
 // How long the engine waits: as long as what it waits for gets nearer, and no longer than that.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../src/adapters/simulated/open.ts'
 import { startRun } from '../../../src/engine/runner.ts'
 import type { StepProgress } from '../../../src/engine/step.ts'
 import { waitUntilDone } from '../../../src/engine/wait.ts'
@@ -8,6 +7,7 @@ import type { Survey } from '../../../src/model/survey.ts'
 import type { WriteWorld } from '../../../src/ports/world.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import { createSimulation } from '../../simulated/simulation.ts'
 
 /** Waits with a deadline of 10 minutes; `at` tells the progress of each minute. Returns how it ended, and after how many minutes. */
 const waited = async (at: (minute: number) => StepProgress) => {

@@ -1,6 +1,5 @@
 // DescribeQuorum over time: right after an election no voter has fetched yet, and a disconnected voter never does.
 import { describe, expect, it } from 'vitest'
-import { createSimulation, type Simulation } from '../../../src/adapters/simulated/open.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { known, unknown } from '../../../src/model/known.ts'
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../../src/model/quorum.ts'
@@ -9,6 +8,7 @@ import type { QuorumState } from '../../../src/ports/kafka.ts'
 import { readKraft } from '../../../src/survey/kraft.ts'
 import type { SurveyContext } from '../../../src/survey/requests.ts'
 import { makeHealthySurvey } from '../../helpers/survey.ts'
+import { createSimulation, type Simulation } from '../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 

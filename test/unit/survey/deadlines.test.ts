@@ -1,12 +1,12 @@
 // The deadline of a survey grows with the cluster and while brokers answer pings, unless the operator chose it. Time is virtual.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../src/adapters/simulated/open.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import type { ReadPorts } from '../../../src/ports/world.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { createTimeBudget, type SurveySettings } from '../../../src/survey/requests.ts'
 import { type Millis, seconds } from '../../../src/units.ts'
 import { withKafkaDelays } from '../../helpers/slow-ports.ts'
+import { createSimulation } from '../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 /** 4,000 partitions add 2 s to the deadline of 1 s. */

@@ -1,6 +1,5 @@
 // Surveys of the simulated cluster, healthy and broken, through every port; and of ports that fail or hang.
 import { describe, expect, it } from 'vitest'
-import { createSimulation, type Simulation } from '../../../src/adapters/simulated/open.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
 import { getLastKnownIsr } from '../../../src/model/partitions.ts'
@@ -8,6 +7,7 @@ import { findBrokerById, findNodeByName, STANDARD_ASPECTS, type Survey } from '.
 import type { ReadPorts } from '../../../src/ports/world.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
+import { createSimulation, type Simulation } from '../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const DEADLINE = 6000

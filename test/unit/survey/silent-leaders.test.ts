@@ -1,11 +1,11 @@
 // kdr asks for the offsets of a large cluster in parts. A silent broker must not cost its time-out in each part.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../src/adapters/simulated/open.ts'
 import { planPartitionReads } from '../../../src/backup/create/end-offsets.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import type { KafkaReader, TopicPartition } from '../../../src/ports/kafka.ts'
 import type { TopicMetadata } from '../../../src/ports/kafka-backup.ts'
 import { readClusterContents } from '../../../src/survey/contents.ts'
+import { createSimulation } from '../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const SILENT = unknown<bigint>('broker 2 did not answer in time', 'ListOffsets from broker 2')

@@ -1,9 +1,9 @@
 // Raw batches in the simulated cluster while brokers are down, with the answers of a real cluster.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { patchForProduce } from '../../../../src/model/batches/rewrite.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const AT = { topic: 'orders', partition: 0 }

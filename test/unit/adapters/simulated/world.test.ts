@@ -2,7 +2,7 @@
 // every lost record.
 import { describe, expect, it } from 'vitest'
 import { ProcessKilledError } from '../../../../src/adapters/simulated/clock.ts'
-import { createSimulation, type Simulation } from '../../../../src/adapters/simulated/open.ts'
+import { createSimulation, type Simulation } from '../../../simulated/simulation.ts'
 
 const still = new AbortController().signal
 const value = (text: string) => [{ key: null, value: Buffer.from(text) }]

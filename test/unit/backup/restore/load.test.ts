@@ -1,6 +1,5 @@
 // How partitions share requests, on a simulated cluster that checks sequence numbers as brokers do.
 import { describe, expect, it } from 'vitest'
-import { createSimulation, type Simulation } from '../../../../src/adapters/simulated/open.ts'
 import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
 import { estimateFeedMemory, estimateFillerMemory, openFillerFeed, openPartitionFeed } from '../../../../src/backup/restore/batch-feed.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../../../src/backup/restore/load.ts'
@@ -11,6 +10,7 @@ import { KdrError } from '../../../../src/errors.ts'
 import { encodeBatches } from '../../../../src/model/batches/records.ts'
 import type { KafkaRestoreWriter, RawProduceBatch } from '../../../../src/ports/kafka-backup.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
+import { createSimulation, type Simulation } from '../../../simulated/simulation.ts'
 
 const signal = new AbortController().signal
 const TOPIC = 'orders'

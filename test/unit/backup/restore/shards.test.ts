@@ -1,6 +1,5 @@
 // Who may write a shard of a restore: the last kdr that took it, as long as it sees that this is so.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { acquireRestoreShard, LoadWriteLease, type ShardedLoadPorts, stopShardedLoads } from '../../../../src/backup/restore/shard-lease.ts'
 import {
   type LoadMarkerStore,
@@ -15,6 +14,7 @@ import { KdrError } from '../../../../src/errors.ts'
 import type { ProcessLiveness } from '../../../../src/ports/workers.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 const { signal } = new AbortController()
 const ID = 'restores/cluster.run-1'

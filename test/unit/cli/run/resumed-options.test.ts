@@ -1,6 +1,5 @@
 // A resumed run has the options that it began with, although its journal has no secrets.
 import { expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { buildResumedOptions, buildScenarioOptions } from '../../../../src/cli/run/scenario.ts'
 import { type ClusterSettings, DEFAULT_REGISTRY_SETTINGS, DEFAULT_STABILITY_WAIT_MS } from '../../../../src/config/load.ts'
 import { Journal } from '../../../../src/engine/journal.ts'
@@ -9,6 +8,7 @@ import { createRedactor } from '../../../../src/engine/redact.ts'
 import { loadRunState } from '../../../../src/engine/runner.ts'
 import type { RebuildOptions } from '../../../../src/scenarios/scenario.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../../simulated/restore-setup.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 const REBUILD = {
   deployment: ['/srv/kafka/compose.yaml'],

@@ -1,8 +1,8 @@
 // On a busy machine, a survey may end late. kdr still uses it: only the missing parts are unknown.
 import { expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { surveyAllAspects, type World } from '../../../../src/cli/wiring/world.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 it('kdr uses a late survey', async () => {
   const { ports, clock, endpoints } = createSimulation({ seed: 1, mode: 'kraft' })

@@ -1,8 +1,8 @@
 // A restore may commit the offsets of tens of thousands of groups.
 import { expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import type { Decision } from '../../../../src/engine/step.ts'
 import { commitGroupOffsets, type GroupRestorePlan } from '../../../../src/steps/restore/consumer-groups.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 it('the preview reads each missing group only a few times', () => {
   const names = Array.from({ length: 500 }, (_, at) => `group-${at}`)

@@ -1,6 +1,5 @@
 // A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of those records.
 import { expect, it } from 'vitest'
-import { createSimulation } from '../../../../src/adapters/simulated/open.ts'
 import { isWriteStep } from '../../../../src/engine/step.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../../src/judgement/findings.ts'
@@ -9,6 +8,7 @@ import type { WriteWorld } from '../../../../src/ports/world.ts'
 import { sendCanaryRecords } from '../../../../src/steps/checks/canary.ts'
 import { type Millis, seconds } from '../../../../src/units.ts'
 import { makeHealthySurvey } from '../../../helpers/survey.ts'
+import { createSimulation } from '../../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const TARGET = {

@@ -1,12 +1,12 @@
 // The test event is found in whichever partition it lands, however many there are, and a partition that cannot be read is named.
 import { expect, it } from 'vitest'
-import type { Simulation } from '../../../../src/adapters/simulated/open.ts'
 import { isWriteStep } from '../../../../src/engine/step.ts'
 import type { KafkaReader } from '../../../../src/ports/kafka.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
 import { sendTestEvent } from '../../../../src/steps/checks/applications.ts'
 import { seconds } from '../../../../src/units.ts'
 import { openSimulation } from '../../../simulated/harness.ts'
+import type { Simulation } from '../../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const EVENT = { url: 'http://shop/events', topic: 'wide' }

@@ -1,7 +1,6 @@
 // A prune that fails or is interrupted reports the deletions made, those left and the next command: in the error, in the journal
 // and after a second Ctrl-C.
 import { describe, expect, it } from 'vitest'
-import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
 import { readStoreInventory } from '../../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../../src/backup/prune/plan.ts'
 import { listBackupRemovals, type RemovalJournal, removeBackups } from '../../../../../src/backup/prune/remove.ts'
@@ -13,6 +12,7 @@ import { KdrError } from '../../../../../src/errors.ts'
 import type { BackupStore } from '../../../../../src/ports/backup-store.ts'
 import { createMemoryStore } from '../../../../helpers/memory-store.ts'
 import { NO_ABORT, writeSampleArchive } from '../../../../helpers/sample-archive.ts'
+import { createSimulation } from '../../../../simulated/simulation.ts'
 
 const A = 'full_backup_20250101_000000'
 const B = 'full_backup_20250102_000000'

@@ -1,11 +1,11 @@
 // Doctor's findings on Kafka permissions, with the commands that grant the missing ones.
 import { expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../../../../src/adapters/simulated/cluster.ts'
-import { createSimulation } from '../../../../../src/adapters/simulated/open.ts'
 import { checkRecoveryAcls } from '../../../../../src/cli/commands/doctor/permissions.ts'
 import type { World } from '../../../../../src/cli/wiring/world.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
+import { createSimulation } from '../../../../simulated/simulation.ts'
 
 const never = new AbortController().signal
 const PLAIN = { mechanism: 'plain', username: 'kdr', password: 'x' }

@@ -1,7 +1,8 @@
 // What may go wrong in addition to the injected disaster. Everything is off by default, and either scripted (`times`)
 // or random by the seed (`probability`), so that the engine meets the problems of real clusters.
-import type { Millis } from '../../units.ts'
-import { type ProcessLife, type SeededRandom, sleepVirtual, type VirtualTime } from './clock.ts'
+import type { SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import type { SimHooks } from '../../src/adapters/simulated/state.ts'
+import type { Millis } from '../../src/units.ts'
 
 interface FaultChance {
   /** 0 to 1; default: 1. */
@@ -42,23 +43,6 @@ export interface MisbehaviourOptions {
   readonly recordBehind?: { readonly topic: string; readonly partition: number; readonly by: number }
 }
 
-export interface Misbehaviour {
-  hangs(call: string): boolean
-  startDelay(): Millis
-  catchUpDelay(): Millis
-  /** When the broker that starts now exits again; null: never. */
-  exitAfter(broker: number): Millis | null
-  pingIsLost(): boolean
-  readonly elects: boolean
-  readonly showsFiles: boolean
-  readonly files: Readonly<Record<string, string>>
-  hasFailedDir(broker: number): boolean
-  hidesDisk(broker: number): boolean
-  readonly hiddenTopics: readonly string[]
-  /** How many leader epochs the stored state of this partition is behind, after it was lost and restored. */
-  getStaleEpochs(topic: string, partition: number): number
-}
-
 /** Returns a function that says whether the fault happens this time, at most `times` times. */
 const createTrigger = (chance: FaultChance | undefined, random: SeededRandom): (() => boolean) => {
   if (chance === undefined) return () => false
@@ -70,7 +54,7 @@ const createTrigger = (chance: FaultChance | undefined, random: SeededRandom): (
   }
 }
 
-export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRandom): Misbehaviour => {
+export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRandom): Partial<SimHooks> => {
   const hangs = (faults.hang ?? []).map((hang) => ({ call: hang.call, drawn: createTrigger(hang, random) }))
   const slowStart = createTrigger(faults.slowStart, random)
   const slowCatchUp = createTrigger(faults.slowCatchUp, random)
@@ -86,7 +70,6 @@ export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRa
       return exits() ? exit.after : null
     },
     pingIsLost: () => silent(),
-    elects: faults.noElection !== true,
     showsFiles: faults.unseenFiles !== true,
     files: faults.files ?? {},
     hasFailedDir: (broker) => faults.failedDir?.broker === broker,
@@ -96,34 +79,5 @@ export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRa
       const { recordBehind: old } = faults
       return old?.topic === topic && old.partition === partition ? old.by : 0
     },
-  }
-}
-
-// Every port call takes a few virtual milliseconds, hangs where the script says so, and fails in a killed process.
-
-/** Runs one call by its name; `signal` ends it early. `length`: its duration, in virtual ms. */
-export type SimPortCall = <T>(name: string, signal: AbortSignal, body: () => T | Promise<T>, length?: Millis) => Promise<T>
-
-const hangUntilAborted = (signal: AbortSignal): Promise<never> =>
-  new Promise((_, reject) => {
-    if (signal.aborted) return reject(signal.reason)
-    signal.addEventListener('abort', () => reject(signal.reason), { once: true })
-  })
-
-export const createPortCall = (time: VirtualTime, random: SeededRandom, life: ProcessLife, misbehaviour: Misbehaviour): SimPortCall => {
-  return async (name, signal, body, length) => {
-    life.throwIfKilled()
-    signal.throwIfAborted()
-    const ended = time.begin()
-    try {
-      if (misbehaviour.hangs(name)) await hangUntilAborted(signal)
-      await sleepVirtual(time, length ?? random.between(2, 6), signal)
-      life.throwIfKilled()
-      const answer = await body()
-      life.throwIfKilled()
-      return answer
-    } finally {
-      ended()
-    }
   }
 }

@@ -1,0 +1,47 @@
+// Every port call takes a few virtual milliseconds, hangs where a test says so, and fails in a killed process.
+import type { Millis } from '../../units.ts'
+import { type ProcessLife, type SeededRandom, sleepVirtual } from './clock.ts'
+import type { SimCluster } from './cluster.ts'
+import { connectToAnyBroker, waitForSimController } from './kafka-client.ts'
+import type { SimEffect, SimNode } from './state.ts'
+
+const hangUntilAborted = (signal: AbortSignal): Promise<never> =>
+  new Promise((_, reject) => {
+    if (signal.aborted) return reject(signal.reason)
+    signal.addEventListener('abort', () => reject(signal.reason), { once: true })
+  })
+
+/** What the ports of one kdr process are built from. */
+export type SimPortContext = ReturnType<typeof createPortContext>
+
+export const createPortContext = (cluster: SimCluster, random: SeededRandom, life: ProcessLife) => {
+  /** Runs one call by its name; `signal` ends it early. `duration` is in virtual time. */
+  const call = async <T>(name: string, signal: AbortSignal, body: () => T | Promise<T>, duration?: Millis): Promise<T> => {
+    life.throwIfKilled()
+    signal.throwIfAborted()
+    const ended = cluster.time.begin()
+    try {
+      if (cluster.hooks.hangs(name)) await hangUntilAborted(signal)
+      await sleepVirtual(cluster.time, duration ?? random.between(2, 6), signal)
+      life.throwIfKilled()
+      const answer = await body()
+      life.throwIfKilled()
+      return answer
+    } finally {
+      ended()
+    }
+  }
+  return {
+    cluster,
+    life,
+    call,
+    /** A call that any broker answers. */
+    callBroker: <T>(name: string, signal: AbortSignal, body: (broker: SimNode) => T | Promise<T>): Promise<T> =>
+      call(name, signal, async () => body(await connectToAnyBroker(cluster, signal))),
+    /** A call that needs the controller. `what` begins the message of its error. */
+    callController: <T>(name: string, what: string, signal: AbortSignal, body: () => T, duration?: Millis): Promise<T> =>
+      call(name, signal, () => waitForSimController(cluster, what, signal).then(body), duration),
+    /** Records a change that this process has made. */
+    record: (what: SimEffect['what'], target: string): void => cluster.recordEffect('kdr', life.number, what, target),
+  }
+}

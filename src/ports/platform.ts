@@ -120,10 +120,6 @@ export interface ExecResult {
 /** Objects with replicas and a template, on platforms that have them. Every call throws `workload-changed` if the object no longer has this `version`. */
 export interface WorkloadWriter {
   scale(workload: { readonly kind: string; readonly name: string; readonly version: string }, replicas: number, signal: AbortSignal): Promise<void>
-  /** A rolling restart of a Deployment, like `kubectl rollout restart`. Resolves when the platform has accepted it. */
-  rollout(workload: { readonly kind: string; readonly name: string; readonly version: string }, signal: AbortSignal): Promise<void>
-  /** Server-side apply with kdr's own field manager, never forced. Throws `field-conflict` with the owner of the field. */
-  apply(manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void>
   /**
    * Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before that it passes the manifest to
    * `saveManifest`.
@@ -134,8 +130,6 @@ export interface WorkloadWriter {
     saveManifest: (manifest: string) => void,
     signal: AbortSignal,
   ): Promise<void>
-  /** Gives a Released volume back to its old volume claim: clears claimRef and binds the claim to it. Throws `volume-not-released`. */
-  rebind(volume: string, claim: string, signal: AbortSignal): Promise<void>
 }
 
 export interface PlatformWriter {

@@ -46,21 +46,8 @@ beforeAll(async () => {
   await space.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ port: 7 }] }))
   await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'kafka', WAITS, { replicas: 2, storageClass: 'retain' }))
   await space.apply(makeBusyboxStatefulSet(NAMESPACE, 'sick', CRASHES, { storageClass: 'standard' }))
-  await space.apply({ apiVersion: 'apps/v1', kind: 'Deployment', ...deployment })
   await Promise.all(['kafka-0', 'kafka-1'].map((name) => space.ready(name)))
 })
-
-const deployment = {
-  metadata: { name: 'registry', namespace: NAMESPACE },
-  spec: {
-    replicas: 1,
-    selector: { matchLabels: { app: 'registry' } },
-    template: {
-      metadata: { labels: { app: 'registry' } },
-      spec: { containers: [{ name: 'tools', image: 'kdr.local/tools:1', command: ['sh', '-c', WAITS] }] },
-    },
-  },
-}
 
 afterAll(async () => {
   await platform.close()
@@ -179,40 +166,6 @@ describe('workloads', () => {
     })
   })
 
-  it('restarts a Deployment by its template, and only the version looked at', async () => {
-    const read = () => space.client.apps.readNamespacedDeployment({ name: 'registry', namespace: NAMESPACE })
-    const ready = () =>
-      waitForValue(
-        'the Deployment is whole',
-        async () => (await read()).status?.updatedReplicas === 1 && (await read()).status?.unavailableReplicas === undefined,
-      )
-    await ready()
-    const before = await read()
-    const stale = { kind: 'Deployment', name: 'registry', version: getSpecVersion(before.metadata) }
-    await workloads.rollout(stale, newDeadline())
-    const after = await read()
-    expect(after.metadata?.generation).toBe((before.metadata?.generation ?? 0) + 1)
-    expect(after.spec?.template.metadata?.labels).toEqual({ app: 'registry' })
-    await expect(workloads.rollout(stale, newDeadline())).rejects.toMatchObject({ code: 'workload-changed' })
-    await expect(workloads.rollout({ ...stale, kind: 'StatefulSet' }, newDeadline())).rejects.toMatchObject({ code: 'not-on-this-platform' })
-  })
-
-  it('applies under its own name, and never takes a field from another', async () => {
-    const config = (value: string) => ({ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'shared', namespace: NAMESPACE }, data: { key: value } })
-    await space.apply(config('theirs'))
-    await expect(workloads.apply(config('ours'), newDeadline())).rejects.toMatchObject({
-      code: 'field-conflict',
-      exit: 'refused',
-      message: expect.stringMatching(/\.data\.key \("test"/),
-    })
-    const { data } = await space.client.core.readNamespacedConfigMap({ name: 'shared', namespace: NAMESPACE })
-    expect(data).toEqual({ key: 'theirs' })
-    await workloads.apply({ ...config('x'), data: { other: 'ours' } }, newDeadline())
-    const { data: merged, metadata } = await space.client.core.readNamespacedConfigMap({ name: 'shared', namespace: NAMESPACE })
-    expect(merged).toEqual({ key: 'theirs', other: 'ours' })
-    expect(metadata?.managedFields?.map(({ manager, operation }) => `${manager} ${operation}`)).toContain('kdr Apply')
-  })
-
   it('changes what is immutable in a StatefulSet under pods that run on', async () => {
     await settled('kafka')
     const names = ['kafka-0', 'kafka-1', 'kafka-2']
@@ -248,26 +201,6 @@ describe('workloads', () => {
     ).rejects.toMatchObject({ code: 'invalid' })
     expect(kept).toEqual([])
     expect((await readSet('kafka')).metadata?.deletionTimestamp).toBeUndefined()
-  })
-
-  it('gives a Released volume back to its claim, with its data', async () => {
-    const claim = 'data-kafka-2'
-    const { core } = space.client
-    const volume = (await core.readNamespacedPersistentVolumeClaim({ name: claim, namespace: NAMESPACE })).spec?.volumeName ?? ''
-    await expect(workloads.rebind(volume, claim, newDeadline())).rejects.toMatchObject({ code: 'volume-not-released', exit: 'refused' })
-    await platform.exec({ name: 'kafka-2', uid: await uid('kafka-2') }, ['sh', '-c', 'echo kept > /data/records; sync'], newDeadline())
-    await workloads.scale({ kind: 'StatefulSet', name: 'kafka', version: await version('kafka') }, 2, newDeadline())
-    await waitForValue('kafka-2 is gone', async () => (await space.pod('kafka-2')) === null)
-    await core.deleteNamespacedPersistentVolumeClaim({ name: claim, namespace: NAMESPACE })
-    await waitForValue('the volume is Released', async () => (await core.readPersistentVolume({ name: volume })).status?.phase === 'Released')
-    await expect(workloads.rebind(volume, 'data-kafka-1', newDeadline())).rejects.toMatchObject({
-      code: 'volume-not-released',
-      message: expect.stringContaining(claim),
-    })
-    await workloads.rebind(volume, claim, newDeadline())
-    await platform.start({ name: 'kafka-2', uid: null }, newDeadline())
-    const { stdout } = await platform.exec({ name: 'kafka-2', uid: await uid('kafka-2') }, ['cat', '/data/records'], newDeadline())
-    expect(stdout).toBe('kept\n')
   })
 })
 

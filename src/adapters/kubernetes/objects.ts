@@ -111,7 +111,7 @@ export const createKubeObject = async (
 }
 
 export interface KubePatch {
-  readonly type: 'merge-patch+json' | 'strategic-merge-patch+json' | 'apply-patch+yaml'
+  readonly type: 'merge-patch+json' | 'strategic-merge-patch+json'
   readonly body: object
 }
 

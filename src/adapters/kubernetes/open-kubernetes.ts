@@ -4,7 +4,7 @@ import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
-import { growVolumeClaim, rebindReleasedVolume } from './disks/claims.ts'
+import { growVolumeClaim } from './disks/claims.ts'
 import { copyPodData, openPodDiskReader, readReplicasInPod } from './disks/contents.ts'
 import { clearLeftoversOnClaims, openDiskPodRunner, placeCopyOnClaims, readUnmountedDisks } from './disks/disk-pod.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
@@ -21,7 +21,7 @@ import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
 import { planKubeRebuild } from './rebuild/plan.ts'
-import { applyServerSide, recreateKubeStatefulSet, restartDeployment, scaleKubeWorkload } from './workload-writes.ts'
+import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
 // The read half: nothing here changes the cluster.
 
@@ -199,10 +199,7 @@ const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriter
     },
     workloads: {
       scale: (workload, replicas, signal) => scaleKubeWorkload(client, workload, replicas, signal),
-      rollout: (workload, signal) => restartDeployment(client, workload, signal),
-      apply: (manifest, signal) => applyServerSide(client, manifest, signal),
       recreate: (workload, change, keep, signal) => recreateKubeStatefulSet(client, workload, change, keep, signal),
-      rebind: (volume, claim, signal) => rebindReleasedVolume(client, volume, claim, signal),
     },
   }
 }

@@ -1,5 +1,5 @@
-// Changes StatefulSets and Deployments: replicas, rolling restarts, server-side apply, and recreation. Each write names
-// the version of the spec that kdr saw, and is refused if the spec has changed since. The resourceVersion would not do:
+// Changes StatefulSets and Deployments: their replicas, their first ordinal, and recreation. Each write names the
+// version of the spec that kdr saw, and is refused if the spec has changed since. The resourceVersion would not do:
 // it also rises with the status, which the controller writes whenever a pod becomes ready.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet } from '@kubernetes/client-node'
@@ -7,8 +7,8 @@ import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Millis } from '../../units.ts'
-import { getKubeStatusBody, isKubeError, KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
-import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, patchKubeObject, readKubeObject } from './objects.ts'
+import { isKubeError, KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
+import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, readKubeObject } from './objects.ts'
 import { isTransientKubeError, retryKubeRequest } from './retry.ts'
 
 export interface KubeWorkloadRef {
@@ -129,67 +129,6 @@ export const setOrdinalRange = async (
       )
     await patch(resourceVersion)
   })
-}
-
-/** Does what `kubectl rollout restart` does: an annotation changes the template. Throws `workload-changed`, `rollout-paused`. */
-export const restartDeployment = async (client: KubeClient, workload: KubeWorkloadRef, signal: AbortSignal): Promise<void> => {
-  const { apps, namespace } = client
-  const { kind, name } = workload
-  if (kind !== 'Deployment')
-    throw new KdrError(`${kind} ${name} is not a Deployment: kdr restarts its nodes one by one, each after its own checks`, { code: 'not-on-this-platform' })
-  const action = { verb: 'get', resource: 'deployments.apps', name }
-  const found = await client.call(signal, action, (options) => apps.readNamespacedDeployment({ name, namespace }, options))
-  if (found.spec?.paused === true)
-    throw new KdrError(`Deployment ${name} is paused: a restart would never begin`, {
-      code: 'rollout-paused',
-      hint: `kubectl rollout resume deployment/${shellQuote(name)}`,
-    })
-  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
-  await writeAtSpecVersion(client, workload, signal, (resourceVersion) => {
-    const body = { metadata: { resourceVersion }, spec: { template: { metadata: { annotations } } } }
-    return client.call(signal, { verb: 'patch', resource: 'deployments.apps', name }, (options) =>
-      apps.patchNamespacedDeployment(
-        { name, namespace, body, fieldManager: KDR_FIELD_MANAGER },
-        setHeaderOptions('Content-Type', PatchStrategy.StrategicMergePatch, options),
-      ),
-    )
-  })
-}
-
-interface KubeStatusCause {
-  readonly reason?: string
-  readonly message?: string
-  readonly field?: string
-}
-
-/** `conflict with "argocd-controller" using apps/v1` on `.spec.replicas`. */
-const listFieldConflicts = (error: KdrError): readonly string[] => {
-  const details = getKubeStatusBody(error)?.['details'] as { readonly causes?: readonly KubeStatusCause[] } | undefined
-  return (details?.causes ?? [])
-    .filter(({ reason }) => reason === 'FieldManagerConflict')
-    .map(({ field, message }) => `${field ?? 'a field'} (${(message ?? '').replace(/^conflict with /, '')})`)
-}
-
-/**
- * Server-side apply as field manager `kdr`, never forced: another manager keeps its fields. The manifest
- * has kind, name and namespace. Throws `field-conflict` with the fields and their owners.
- */
-export const applyServerSide = async (client: KubeClient, manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void> => {
-  const { apiVersion, kind, metadata } = manifest as { apiVersion?: string; kind?: string; metadata?: { name?: string; namespace?: string } }
-  if (!apiVersion || !kind || !metadata?.name) throw new KdrError('the manifest lacks its apiVersion, kind or name', { code: 'bad-manifest' })
-  const spec = { ...manifest, apiVersion, kind, metadata: { ...metadata, name: metadata.name, namespace: metadata.namespace ?? client.namespace } }
-  try {
-    await patchKubeObject(client, spec, { type: 'apply-patch+yaml', body: spec }, signal)
-  } catch (error) {
-    const conflicts = error instanceof KdrError && error.code === 'conflict' ? listFieldConflicts(error) : []
-    if (conflicts.length === 0) throw error
-    throw new KdrError(`${kind} ${metadata.name} was not applied, because other managers own these fields: ${conflicts.join('; ')}`, {
-      code: 'field-conflict',
-      exit: 'refused',
-      hint: `change these fields at their owner's source; ${errorMessage(error)}`,
-      cause: error,
-    })
-  }
 }
 
 // Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the deletion, kdr must recreate it, so only

@@ -313,8 +313,6 @@ export const throwSimUnsupported = (message: string): never => {
   throw new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 }
 
-const rejectUnsupported = async (): Promise<never> => throwSimUnsupported('the simulation has no such write')
-
 export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContext): WorkloadWriter => ({
   scale: (of, replicas, signal) =>
     call('workloads.scale', signal, () => {
@@ -329,7 +327,4 @@ export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContex
       record('recreate', set.name)
       updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),
-  rollout: rejectUnsupported,
-  apply: rejectUnsupported,
-  rebind: rejectUnsupported,
 })

@@ -1,20 +1,13 @@
 // Damaged answers of servers: the reader must return a value or throw its own error, whatever length an answer claims.
-import { readdirSync } from 'node:fs'
-import { it } from 'vitest'
-import type { WireMessage } from '../../../src/adapters/kafka/protocol/message.ts'
+import { expect, it } from 'vitest'
 import { WireError, WireReader } from '../../../src/adapters/kafka/protocol/wire.ts'
 import { createJuteFrameSplitter, JuteReader, readReplyHeader } from '../../../src/adapters/zookeeper/protocol.ts'
 import { fuzzParser } from '../../helpers/fuzz.ts'
+import { KAFKA_MESSAGES } from '../../helpers/kafka-messages.ts'
 
-const FOLDER = new URL('../../../src/adapters/kafka/messages/', import.meta.url)
+it('finds every version of every message', () => expect(KAFKA_MESSAGES).toHaveLength(51))
 
-const isMessage = (value: unknown): value is WireMessage<unknown, unknown> => typeof value === 'object' && value !== null && 'decode' in value
-
-const messages = (
-  await Promise.all(readdirSync(FOLDER).map(async (file) => Object.entries((await import(new URL(file, FOLDER).href)) as Record<string, unknown>)))
-).flatMap((all) => all.flatMap(([name, value]) => (isMessage(value) ? [[name, value] as const] : [])))
-
-it.each(messages)('a damaged answer of a broker: %s', async (_, message) => {
+it.each(KAFKA_MESSAGES)('a damaged answer of a broker: $name v$version', async ({ message }) => {
   const parse = (bytes: Buffer) => {
     const reader = new WireReader(bytes)
     if (message.flexible) reader.tags()

@@ -17,24 +17,14 @@ import {
   DescribeQuorumV2,
   type QuorumReplica,
   type QuorumResponse,
-  type QuorumResponseV2,
   RemoveRaftVoter,
 } from '../messages/quorum.ts'
 import { AlterPartitionReassignments, ElectLeaders, ListPartitionReassignments } from '../messages/topics.ts'
 import { getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
 
 /** With the directory ids of the voters' disks, where the controllers know them. */
-const requestQuorum = async (link: BrokerLink, signal: AbortSignal): Promise<QuorumResponse | QuorumResponseV2> =>
-  (await link.offers(DescribeQuorumV2, signal)) ? link.ask(DescribeQuorumV2, null, signal) : link.ask(DescribeQuorum, null, signal)
-
-type VoterDiskFields = Pick<QuorumVoter, 'directoryId' | 'listeners'>
-
-/** A replica's disk and listeners; empty where the answer is from an older version. */
-const getVoterDiskFields = (answer: object, replica: QuorumReplica): VoterDiskFields => {
-  const listeners = 'listeners' in answer && answer.listeners instanceof Map ? (answer as QuorumResponseV2).listeners.get(replica.id) : undefined
-  const { directoryId } = replica
-  return { ...(directoryId === undefined || directoryId === null ? {} : { directoryId }), ...omitUndefined({ listeners }) }
-}
+const requestQuorum = async (link: BrokerLink, signal: AbortSignal): Promise<QuorumResponse> =>
+  link.ask((await link.offers(DescribeQuorumV2, signal)) ? DescribeQuorumV2 : DescribeQuorum, null, signal)
 
 /** Throws Kafka's error by name: VOTER_NOT_FOUND where the disk no longer has a vote. */
 export const removeRaftVoter = async (
@@ -61,10 +51,7 @@ export const addRaftVoter = async (cluster: ClusterClient, voter: Parameters<Non
 const QUORUM_GRACE_MS = 100
 
 /** The largest time in the answer is the leader's clock at that moment, except for the length of one fetch. */
-export const toQuorumVoters = (
-  answer: Pick<QuorumResponse, 'leaderId' | 'voters'>,
-  replicas: readonly QuorumReplica[] = answer.voters,
-): readonly QuorumVoter[] => {
+export const toQuorumVoters = (answer: Pick<QuorumResponse, 'leaderId' | 'voters' | 'listeners'>, replicas = answer.voters): readonly QuorumVoter[] => {
   const now = Math.max(...answer.voters.flatMap(({ lastFetch, lastCaughtUp }) => [Number(lastFetch), Number(lastCaughtUp)]))
   const ago = ({ id }: QuorumReplica, at: bigint): Millis | null => {
     if (id === answer.leaderId) return 0
@@ -75,7 +62,7 @@ export const toQuorumVoters = (
     logEndOffset: voter.logEndOffset,
     lastFetchAgo: ago(voter, voter.lastFetch),
     lastCaughtUpAgo: ago(voter, voter.lastCaughtUp),
-    ...getVoterDiskFields(answer, voter),
+    ...omitUndefined({ directoryId: voter.directoryId ?? undefined, listeners: answer.listeners?.get(voter.id) }),
   }))
 }
 

@@ -1,5 +1,6 @@
 // The records of the controllers' metadata log, and the state that results from them.
 import { KdrError } from '../../../errors.ts'
+import { bool, i8, i16, i32, i32s, i64, skipped, str, strOrNull, structs, tagged, u16, untagged, uuid } from '../protocol/layout.ts'
 import { WireReader } from '../protocol/wire.ts'
 
 // Records of the controllers' log, as far as they concern partitions, their replicas and their settings.
@@ -35,93 +36,69 @@ interface MetadataRecordLayout {
   readonly read: (reader: WireReader, version: number) => MetadataRecord | null
 }
 
-const readTopicId = (reader: WireReader): string => reader.uuid() ?? ''
+const topicId = uuid.map((id) => id ?? '')
+const ELR_TAGS = tagged({ elr: [1, i32s], lastKnownElr: [2, i32s] })
 
 const readPartitionRecord = (reader: WireReader, version: number): MetadataRecord => {
-  const index = reader.i32()
-  const topic = readTopicId(reader)
-  const [replicas, isr] = [reader.i32s(), reader.i32s()]
-  reader.i32s() // being removed
-  reader.i32s() // being added
-  const [leader, leaderEpoch] = [reader.i32(), reader.i32()]
-  reader.i32() // partition epoch
-  if (version >= 1) reader.array((each) => each.uuid()) // directories
-  let elr: readonly number[] = []
-  let lastKnownElr: readonly number[] = []
-  reader.tagged((tag, field) => {
-    if (tag === 1) elr = field.i32s()
-    if (tag === 2) lastKnownElr = field.i32s()
-  })
-  return { kind: 'partition', topic, index, state: { replicas, isr, leader, leaderEpoch, elr, lastKnownElr } }
+  const { index, topic, ...state } = PARTITION_FIELDS.read(reader)
+  if (version >= 1) reader.array(uuid.read) // directories
+  return { kind: 'partition', topic, index, state: { ...state, elr: [], lastKnownElr: [], ...ELR_TAGS.read(reader) } }
 }
 
-const PARTITION_CHANGE_TAGS: Readonly<Record<number, (field: WireReader) => ImagePartitionChange>> = {
-  0: (field) => ({ isr: field.i32s() }),
-  1: (field) => ({ leader: field.i32() }),
-  2: (field) => ({ replicas: field.i32s() }),
-  6: (field) => ({ elr: field.i32s() }),
-  7: (field) => ({ lastKnownElr: field.i32s() }),
-}
+const PARTITION_FIELDS = untagged({
+  index: i32,
+  topic: topicId,
+  replicas: i32s,
+  isr: i32s,
+  removing: skipped(i32s),
+  adding: skipped(i32s),
+  leader: i32,
+  leaderEpoch: i32,
+  partitionEpoch: skipped(i32),
+})
 
-const readPartitionChange = (reader: WireReader): MetadataRecord => {
-  const index = reader.i32()
-  const topic = readTopicId(reader)
-  let change: ImagePartitionChange = {}
-  reader.tagged((tag, field) => {
-    change = { ...change, ...PARTITION_CHANGE_TAGS[tag]?.(field) }
-  })
-  return { kind: 'partition-changed', topic, index, change }
-}
+const PARTITION_CHANGE = untagged({
+  index: i32,
+  topic: topicId,
+  change: tagged({ isr: [0, i32s], leader: [1, i32], replicas: [2, i32s], elr: [6, i32s], lastKnownElr: [7, i32s] }),
+})
+
+const REGISTRATION_FIELDS = untagged({
+  incarnation: uuid,
+  epoch: i64,
+  endpoints: structs({ name: str, host: str, port: u16, protocol: i16 }),
+  features: structs({ name: str, minVersion: i16, maxVersion: i16 }),
+  rack: strOrNull,
+  fenced: bool,
+})
 
 const readRegistration = (reader: WireReader, version: number): MetadataRecord => {
-  const broker = reader.i32()
+  const id = reader.i32()
   if (version >= 2) reader.bool() // a ZooKeeper-mode broker that is being migrated
-  reader.uuid() // incarnation
-  reader.i64() // epoch
-  reader.array((each) => {
-    each.string()
-    each.string()
-    each.i16() // port
-    each.i16() // protocol
-    each.tags()
-  })
-  reader.array((each) => {
-    each.string()
-    each.i16()
-    each.i16()
-    each.tags()
-  })
-  reader.nullableString() // rack
-  return { kind: 'broker', id: broker, fenced: reader.bool() }
+  return { kind: 'broker', id, fenced: REGISTRATION_FIELDS.read(reader).fenced }
 }
 
 const FENCED = 1
 const UNFENCED = -1
 
-const readRegistrationChange = (reader: WireReader): MetadataRecord | null => {
-  const broker = reader.i32()
-  reader.i64() // epoch
-  let fenced = 0
-  reader.tagged((tag, field) => {
-    if (tag === 0) fenced = field.i8()
-  })
-  return fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id: broker, fenced: fenced === FENCED } : null
-}
+const REGISTRATION_CHANGE = untagged({ id: i32, epoch: i64, tags: tagged({ fenced: [0, i8] }) }).map(({ id, tags: { fenced } }): MetadataRecord | null =>
+  fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id, fenced: fenced === FENCED } : null,
+)
 
 const RECORD_LAYOUTS: Readonly<Record<number, MetadataRecordLayout>> = {
   0: { newest: 4, read: readRegistration },
   1: { newest: 0, read: (reader) => ({ kind: 'broker-gone', id: reader.i32() }) },
-  2: { newest: 0, read: (reader) => ({ kind: 'topic', name: reader.string(), id: readTopicId(reader) }) },
+  2: { newest: 0, read: (reader) => ({ kind: 'topic', name: reader.string(), id: topicId.read(reader) }) },
   3: { newest: 2, read: readPartitionRecord },
   4: {
     newest: 0,
     read: (reader) => ({ kind: 'config', type: reader.i8(), resource: reader.string(), key: reader.string(), value: reader.nullableString() }),
   },
-  5: { newest: 2, read: readPartitionChange },
+  5: { newest: 2, read: (reader) => ({ kind: 'partition-changed', ...PARTITION_CHANGE.read(reader) }) },
   7: { newest: 0, read: (reader) => ({ kind: 'broker', id: reader.i32(), fenced: true }) },
   8: { newest: 0, read: (reader) => ({ kind: 'broker', id: reader.i32(), fenced: false }) },
-  9: { newest: 0, read: (reader) => ({ kind: 'topic-removed', id: readTopicId(reader) }) },
-  17: { newest: 3, read: readRegistrationChange },
+  9: { newest: 0, read: (reader) => ({ kind: 'topic-removed', id: topicId.read(reader) }) },
+  17: { newest: 3, read: REGISTRATION_CHANGE.read },
   23: { newest: 0, read: () => ({ kind: 'begin' }) },
   24: { newest: 0, read: () => ({ kind: 'end' }) },
   25: { newest: 0, read: () => ({ kind: 'abort' }) },

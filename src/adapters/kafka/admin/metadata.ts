@@ -16,12 +16,12 @@ import {
   type MetadataPartition,
   type MetadataResponse,
   type MetadataTopic,
-  type PartitionCursor,
 } from '../messages/metadata.ts'
 import { DescribeQuorum } from '../messages/quorum.ts'
 import { DescribeTopicAcls, type TopicAclPattern } from '../messages/security.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
 import { formatKafkaError, getKafkaErrorName, LEADER_NOT_AVAILABLE, SECURITY_DISABLED } from '../protocol/error-codes.ts'
+import type { ResponseOf } from '../protocol/message.ts'
 
 // Metadata silently leaves out topics that the principal may not describe. This proves that nothing was
 // left out, or says why that cannot be proved.
@@ -207,10 +207,9 @@ const readElr = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, 
   try {
     if (!(await cluster.link(by, 'look').offers(DescribeTopicPartitions, signal))) return null
     const topics = answer.topics.filter((topic) => topic.partitions.some(mayHaveElr)).map((topic) => topic.name)
-    let cursor: PartitionCursor | null = null
+    let cursor: ResponseOf<typeof DescribeTopicPartitions>['next'] = null
     while (topics.length > 0) {
-      const page: { readonly topics: readonly { name: string; partitions: readonly ElrPartition[] }[]; readonly next: PartitionCursor | null } =
-        await cluster.ask(by, 'look', DescribeTopicPartitions, { topics, cursor }, signal)
+      const page: ResponseOf<typeof DescribeTopicPartitions> = await cluster.ask(by, 'look', DescribeTopicPartitions, { topics, cursor }, signal)
       for (const topic of page.topics) for (const row of topic.partitions) rows.set(toElrKey(topic.name, row.partition), row)
       if (page.next === null) break
       cursor = page.next

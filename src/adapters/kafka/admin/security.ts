@@ -47,7 +47,7 @@ const toKnownOperations = ({ error, operations }: AuthorizedOperationsRow, by: s
 const readAuthorizedOperations = async (
   cluster: ClusterClient,
   endpoint: string,
-  message: WireMessage<readonly string[], readonly AuthorizedOperationsRow[]>,
+  message: WireMessage<readonly string[] | null, readonly AuthorizedOperationsRow[]>,
   names: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly (readonly [string, Known<AclOperations>])[]> => {

@@ -79,7 +79,7 @@ const createTopicBatch = async (
   const outcomes = new Map<string, TopicChangeResult>()
   let left = topics
   const tryCreate = async (): Promise<boolean> => {
-    const request = { topics: left, timeout: CONTROLLER_TIMEOUT_MS }
+    const request = { topics: left, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: false }
     const { answer } = await controller.request(CreateTopics, request, signal)
     const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
     for (const { name } of left) outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
@@ -136,7 +136,7 @@ export const validateNewTopics = async (cluster: ClusterClient, topics: readonly
   const refused = new Map<string, string>()
   const controller = openControllerChannel(cluster)
   for (const request of splitNewTopics(topics)) {
-    const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, only: 'validate' as const }
+    const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
     const { answer } = await requestFromController(controller, CreateTopics, question, (rows) => rows.some(({ error }) => error === NOT_CONTROLLER), signal)
     for (const { name, error, message } of answer) if (!NON_REFUSAL_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
   }

@@ -1,34 +1,23 @@
 // Configuration: DescribeConfigs v4 returns effective values. IncrementalAlterConfigs v1 changes only
 // the given keys; the old AlterConfigs replaces all of them, and could drop `compact` from a topic.
-import type { WireMessage } from '../protocol/message.ts'
+import { arrayOf, bool, fixed, i8, listRequest, readWith, skipped, str, strOrNull, struct, structs, throttled, untagged } from '../protocol/layout.ts'
+import { defineMessage, type ResponseOf, STATUS_FIELDS } from '../protocol/message.ts'
 import type { WireReader } from '../protocol/wire.ts'
 
 const RESOURCE_TYPE_CODES = { topic: 2, broker: 4 } as const
 export type ConfigResourceType = keyof typeof RESOURCE_TYPE_CODES
-
-interface ConfigResourceResult {
-  readonly error: number
-  readonly message: string | null
-  readonly name: string
-}
-
-export interface EffectiveConfigsResult extends ConfigResourceResult {
-  readonly values: ReadonlyMap<string, string | null>
-}
-
-interface ConfigOverridesResult extends ConfigResourceResult {
-  readonly own: ReadonlyMap<string, string | null>
-}
 
 const DYNAMIC_TOPIC_CONFIG = 1
 const DYNAMIC_BROKER_CONFIG = 2
 const DYNAMIC_DEFAULT_BROKER_CONFIG = 3
 
 /** Sources of the settings that were changed on the resource itself at run time. An empty name stands for all brokers. */
-const getOverrideSource = (type: number, name: string): number =>
-  type === RESOURCE_TYPE_CODES.topic ? DYNAMIC_TOPIC_CONFIG : name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
+const getOverrideSource = (type: number, name: string): number => {
+  if (type === RESOURCE_TYPE_CODES.topic) return DYNAMIC_TOPIC_CONFIG
+  return name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
+}
 
-/** Reads only the settings of the given sources. */
+/** Reads only the settings of the given sources. Written by hand, so that it creates no strings for the others. */
 const readConfigEntries = (reader: WireReader, includesSource: (source: number) => boolean): ReadonlyMap<string, string | null> => {
   const found = new Map<string, string | null>()
   reader.array((each) => {
@@ -49,12 +38,6 @@ const readConfigEntries = (reader: WireReader, includesSource: (source: number) 
   return found
 }
 
-const readResourceResult = (reader: WireReader): { readonly answered: ConfigResourceResult; readonly type: number } => {
-  const refusal = { error: reader.i16(), message: reader.nullableString() }
-  const type = reader.i8()
-  return { answered: { ...refusal, name: reader.string() }, type }
-}
-
 interface DescribeConfigsRequest {
   readonly type: ConfigResourceType
   readonly names: readonly string[]
@@ -62,51 +45,36 @@ interface DescribeConfigsRequest {
   readonly keys: readonly string[] | null
 }
 
-const DESCRIBE_CONFIGS_BASE: Pick<WireMessage<DescribeConfigsRequest, never>, 'name' | 'key' | 'version' | 'flexible' | 'encode'> = {
-  name: 'DescribeConfigs',
-  key: 32,
-  version: 4,
-  flexible: true,
-  encode: (writer, { type, names, keys }) => {
-    writer.array(names, (each, name) =>
-      each
-        .i8(RESOURCE_TYPE_CODES[type])
-        .string(name)
-        .array(keys, (list, key) => list.string(key))
-        .tags(),
-    )
-    writer.bool(false).bool(false).tags()
-  },
+const RESOURCE_FIELDS = { type: i8.from((type: ConfigResourceType) => RESOURCE_TYPE_CODES[type]), name: str }
+const RESOURCE_RESULT = untagged({ ...STATUS_FIELDS, ...RESOURCE_FIELDS })
+
+const defineDescribeConfigs = <T>(readSettings: (reader: WireReader, type: number, name: string) => T) => {
+  const readResource = (reader: WireReader) => {
+    const { type, ...result } = RESOURCE_RESULT.read(reader)
+    const settings = readSettings(reader, type, result.name)
+    reader.tags()
+    return { ...result, ...settings }
+  }
+  return defineMessage({
+    name: 'DescribeConfigs',
+    key: 32,
+    version: 4,
+    request: struct({ resources: structs({ ...RESOURCE_FIELDS, keys: arrayOf(str) }), synonyms: fixed(bool, false), documentation: fixed(bool, false) }).from(
+      ({ type, names, keys }: DescribeConfigsRequest) => ({ resources: names.map((name) => ({ type, name, keys })) }),
+    ),
+    response: throttled(arrayOf(readWith(readResource))),
+  })
 }
 
 /** Effective values of `keys` for each resource. */
-export const DescribeConfigs: WireMessage<DescribeConfigsRequest, readonly EffectiveConfigsResult[]> = {
-  ...DESCRIBE_CONFIGS_BASE,
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each) => {
-      const { answered } = readResourceResult(each)
-      const answer = { ...answered, values: readConfigEntries(each, () => true) }
-      each.tags()
-      return answer
-    })
-  },
-}
+export const DescribeConfigs = defineDescribeConfigs((reader) => ({ values: readConfigEntries(reader, () => true) }))
+export type EffectiveConfigsResult = ResponseOf<typeof DescribeConfigs>[number]
 
 /** Only values that were set on the topic or the broker itself at run time. Brokers answer with every key. */
-export const DescribeConfigOverrides: WireMessage<DescribeConfigsRequest, readonly ConfigOverridesResult[]> = {
-  ...DESCRIBE_CONFIGS_BASE,
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each) => {
-      const { answered, type } = readResourceResult(each)
-      const overrideSource = getOverrideSource(type, answered.name)
-      const answer = { ...answered, own: readConfigEntries(each, (source) => source === overrideSource) }
-      each.tags()
-      return answer
-    })
-  },
-}
+export const DescribeConfigOverrides = defineDescribeConfigs((reader, type, name) => {
+  const overrideSource = getOverrideSource(type, name)
+  return { own: readConfigEntries(reader, (source) => source === overrideSource) }
+})
 
 const OPERATION_SET = 0
 const OPERATION_DELETE = 1
@@ -118,39 +86,15 @@ export interface ResourceConfigChange {
   readonly changes: Readonly<Record<string, string | null>>
 }
 
+const CONFIG_CHANGES = structs({ key: str, operation: i8, value: strOrNull }).from((changes: ResourceConfigChange['changes']) =>
+  Object.entries(changes).map(([key, value]) => ({ key, operation: value === null ? OPERATION_DELETE : OPERATION_SET, value })),
+)
+
 /** Each resource is changed completely or not at all, whatever happens to the others. */
-export const IncrementalAlterConfigs: WireMessage<
-  readonly ResourceConfigChange[],
-  readonly { readonly name: string; readonly error: number; readonly message: string | null }[]
-> = {
+export const IncrementalAlterConfigs = defineMessage({
   name: 'IncrementalAlterConfigs',
   key: 44,
   version: 1,
-  flexible: true,
-  encode: (writer, resources) => {
-    writer.array(resources, (each, { type, name, changes }) =>
-      each
-        .i8(RESOURCE_TYPE_CODES[type])
-        .string(name)
-        .array(Object.entries(changes), (list, [key, value]) =>
-          list
-            .string(key)
-            .i8(value === null ? OPERATION_DELETE : OPERATION_SET)
-            .string(value)
-            .tags(),
-        )
-        .tags(),
-    )
-    writer.bool(false).tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each) => {
-      const refusal = { error: each.i16(), message: each.nullableString() }
-      each.i8()
-      const answer = { name: each.string(), ...refusal }
-      each.tags()
-      return answer
-    })
-  },
-}
+  request: listRequest(structs({ ...RESOURCE_FIELDS, changes: CONFIG_CHANGES }), { validateOnly: fixed(bool, false) }),
+  response: throttled(structs({ ...STATUS_FIELDS, type: skipped(i8), name: str })),
+})

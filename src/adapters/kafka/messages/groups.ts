@@ -1,156 +1,91 @@
 // Messages about consumer groups: ListGroups v4 and DescribeGroups v5 for the groups of one coordinator,
 // FindCoordinator v4, OffsetFetch v8 (several groups at once) and OffsetCommit v8.
-import type { GroupDescription } from '../../../model/contents.ts'
-import type { GroupInfo } from '../../../model/survey.ts'
+import { pick } from '../../../collections.ts'
 import type { GroupOffset } from '../../../ports/kafka-backup.ts'
-import { readPartitionRows, readResponseStatus, type WireMessage, writePartitionRows } from '../protocol/message.ts'
-import type { WireReader } from '../protocol/wire.ts'
+import {
+  arrayOf,
+  blob,
+  bool,
+  type Decoded,
+  fixed,
+  i8,
+  i16,
+  i32,
+  i64,
+  listRequest,
+  partitionRows,
+  skipped,
+  str,
+  strOrNull,
+  struct,
+  structs,
+  throttled,
+  untagged,
+} from '../protocol/layout.ts'
+import { defineMessage, STATUS_FIELDS } from '../protocol/message.ts'
 
-export interface ListedGroup extends GroupInfo {
-  /** `consumer` for members with a consumer, empty for groups that only commit offsets, `share` (KIP-932), `sr`, `connect`. */
-  readonly protocolType: string
-}
+/** `protocolType`: `consumer` for members with a consumer, empty for groups that only commit offsets, `share` (KIP-932), `sr`, `connect`. */
+const LISTED_GROUP = struct({ id: str, protocolType: str, state: str })
+export type ListedGroup = Decoded<typeof LISTED_GROUP>
 
-export const ListGroups: WireMessage<null, { readonly error: number; readonly groups: readonly ListedGroup[] }> = {
+export const ListGroups = defineMessage({
   name: 'ListGroups',
   key: 16,
   version: 4,
-  flexible: true,
-  encode: (writer) => {
-    writer.array([], () => {}).tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const error = reader.i16()
-    const groups = reader.array((each) => {
-      const id = each.string()
-      const protocolType = each.string()
-      const state = each.string()
-      each.tags()
-      return { id, state, protocolType }
-    })
-    return { error, groups }
-  },
-}
+  request: struct({ states: fixed(arrayOf(str), []) }),
+  response: throttled(untagged({ error: i16, groups: arrayOf(LISTED_GROUP) })),
+})
 
-interface DescribedGroup extends GroupDescription {
-  readonly group: string
-  readonly error: number
-  readonly operations: number
-}
-
-const readDescribedGroup = (reader: WireReader): DescribedGroup => {
-  const error = reader.i16()
-  const group = reader.string()
-  const state = reader.string()
-  const protocolType = reader.string()
-  reader.string() // protocol
-  const members = reader.array((one) => {
-    const id = one.string()
-    one.nullableString() // group instance id
-    one.string() // client id
-    one.string() // host
-    const member = { id, metadata: one.bytes(), assignment: one.bytes() }
-    one.tags()
-    return member
-  })
-  const operations = reader.i32()
-  reader.tags()
-  return { error, group, state, protocolType, members, operations }
-}
+const DESCRIBED_GROUPS = throttled(
+  structs({
+    error: i16,
+    name: str,
+    state: str,
+    protocolType: str,
+    protocol: skipped(str),
+    members: structs({ id: str, instanceId: skipped(str), clientId: skipped(str), host: skipped(str), metadata: blob, assignment: blob }),
+    operations: i32,
+  }),
+)
+const DESCRIBE_GROUPS_API = { name: 'DescribeGroups', key: 15, version: 5 }
+const MISSING_GROUP = { error: -1, state: 'Dead', protocolType: '', members: [] }
 
 /** NOT_COORDINATOR (16) from a broker that does not lead the group's partition. A group without members is Dead or Empty. */
-export const DescribeGroups: WireMessage<string, { readonly error: number } & GroupDescription> = {
-  name: 'DescribeGroups',
-  key: 15,
-  version: 5,
-  flexible: true,
-  encode: (writer, group) => {
-    writer
-      .array([group], (each, name) => each.string(name))
-      .bool(false)
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const [first] = reader.array(readDescribedGroup)
-    if (first === undefined) return { error: -1, state: 'Dead', protocolType: '', members: [] }
-    const { error, state, protocolType, members } = first
-    return { error, state, protocolType, members }
-  },
-}
+export const DescribeGroups = defineMessage({
+  ...DESCRIBE_GROUPS_API,
+  request: listRequest(arrayOf(str), { withPermissions: fixed(bool, false) }).from((group: string) => [group]),
+  response: DESCRIBED_GROUPS.map(([first]) => (first === undefined ? MISSING_GROUP : pick(first, ['error', 'state', 'protocolType', 'members']))),
+})
 
 /** The principal's permissions for each group (KIP-430), one bit for each operation. Only the coordinator knows them. */
-export const DescribeGroupsWithPermissions: WireMessage<
-  readonly string[],
-  readonly { readonly name: string; readonly error: number; readonly operations: number }[]
-> = {
-  name: 'DescribeGroups',
-  key: 15,
-  version: 5,
-  flexible: true,
-  encode: (writer, groups) => {
-    writer
-      .array(groups, (each, name) => each.string(name))
-      .bool(true)
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array(readDescribedGroup).map(({ group, error, operations }) => ({ name: group, error, operations }))
-  },
-}
+export const DescribeGroupsWithPermissions = defineMessage({
+  ...DESCRIBE_GROUPS_API,
+  request: listRequest(arrayOf(str), { withPermissions: fixed(bool, true) }),
+  response: DESCRIBED_GROUPS.map((groups) => groups.map(({ name, error, operations }) => ({ name, error, operations }))),
+})
 
-interface FindCoordinatorResponse {
-  readonly error: number
-  readonly message: string | null
-  readonly host: string
-  readonly port: number
-}
-
-const KEY_TYPE_GROUP = 0
+const KEY_TYPE_GROUP = fixed(i8, 0)
+const COORDINATOR_FIELDS = { brokerId: skipped(i32), host: str, port: i32 }
+const MISSING_COORDINATOR = { error: -1, message: 'the answer has no coordinator', host: '', port: -1 }
 
 /** For 2.8: one key, one answer. */
-const FindCoordinatorV3: WireMessage<string, FindCoordinatorResponse> = {
+const FindCoordinatorV3 = defineMessage({
   name: 'FindCoordinator',
   key: 10,
   version: 3,
-  flexible: true,
-  encode: (writer, group) => {
-    writer.string(group).i8(KEY_TYPE_GROUP).tags()
-  },
-  decode: (reader) => {
-    const { error, message } = readResponseStatus(reader)
-    reader.i32() // broker id
-    return { error, message, host: reader.string(), port: reader.i32() }
-  },
-}
+  request: struct({ group: str, keyType: KEY_TYPE_GROUP }).from((group: string) => ({ group })),
+  response: throttled(untagged({ ...STATUS_FIELDS, ...COORDINATOR_FIELDS })),
+})
 
 /** Creates `__consumer_offsets` where it is missing. */
-export const FindCoordinator: WireMessage<string, FindCoordinatorResponse> = {
-  older: FindCoordinatorV3,
+export const FindCoordinator = defineMessage({
   name: 'FindCoordinator',
   key: 10,
   version: 4,
-  flexible: true,
-  encode: (writer, group) => {
-    writer
-      .i8(KEY_TYPE_GROUP)
-      .array([group], (each, key) => each.string(key))
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const found = reader.array((each) => {
-      each.string() // key
-      each.i32() // broker id
-      const coordinator = { host: each.string(), port: each.i32(), error: each.i16(), message: each.nullableString() }
-      each.tags()
-      return coordinator
-    })
-    return found[0] ?? { error: -1, message: 'the answer has no coordinator', host: '', port: -1 }
-  },
-}
+  older: FindCoordinatorV3,
+  request: struct({ keyType: KEY_TYPE_GROUP, groups: arrayOf(str) }).from((group: string) => ({ groups: [group] })),
+  response: throttled(structs({ key: skipped(str), ...COORDINATOR_FIELDS, ...STATUS_FIELDS })).map(([first]) => first ?? MISSING_COORDINATOR),
+})
 
 export interface OffsetFetchGroup {
   readonly group: string
@@ -159,92 +94,51 @@ export interface OffsetFetchGroup {
   readonly offsets: readonly GroupOffset[]
 }
 
-/** `failed`: the first error of a partition. */
-const readCommittedOffsets = (reader: WireReader): { readonly offsets: readonly GroupOffset[]; readonly failed: number } => {
-  let failed = 0
-  const offsets = readPartitionRows(reader, (row, topic) => {
-    const at = { topic, partition: row.i32(), offset: row.i64(), leaderEpoch: row.i32(), metadata: row.nullableString() }
-    const error = row.i16()
-    failed ||= error
-    return at
-  })
-  return { offsets, failed }
-}
+const ALL_TOPICS_OF_GROUP = { group: str, topics: fixed(arrayOf(str), null) }
+const REQUIRE_STABLE = fixed(bool, false)
+const COMMITTED_FIELDS = { rows: partitionRows({ partition: i32, offset: i64, leaderEpoch: i32, metadata: strOrNull, error: i16 }), error: i16 }
+
+const toOffsetFetchGroup = (group: string, rows: Decoded<typeof COMMITTED_FIELDS.rows>, error: number): OffsetFetchGroup => ({
+  group,
+  error: error || (rows.find((row) => row.error !== 0)?.error ?? 0),
+  offsets: rows.map(({ error: _, ...offset }) => offset),
+})
 
 /** For 2.8: one group at a time, and the answer does not name it. */
-const OffsetFetchV7: WireMessage<readonly string[], readonly OffsetFetchGroup[]> = {
+const OffsetFetchV7 = defineMessage<readonly string[], readonly OffsetFetchGroup[]>({
   name: 'OffsetFetch',
   key: 9,
   version: 7,
-  flexible: true,
-  encode: (writer, [group = '']) => {
-    writer
-      .string(group)
-      .array(null, () => {})
-      .bool(false)
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const { offsets, failed } = readCommittedOffsets(reader)
-    return [{ group: '', error: reader.i16() || failed, offsets }]
-  },
+  request: struct({ ...ALL_TOPICS_OF_GROUP, requireStable: REQUIRE_STABLE }).from(([group = '']: readonly string[]) => ({ group })),
+  response: throttled(untagged(COMMITTED_FIELDS)).map(({ rows, error }) => [toOffsetFetchGroup('', rows, error)]),
   splitting: {
     split: (groups) => groups.map((group) => [group]),
     join: (groups, answers) => answers.flatMap((answer, at) => answer.map((each) => ({ ...each, group: groups[at] ?? '' }))),
   },
-}
+})
 
 /** All committed offsets of each group, without pending transactional commits and without topics hidden from the principal. */
-export const OffsetFetch: WireMessage<readonly string[], readonly OffsetFetchGroup[]> = {
-  older: OffsetFetchV7,
+export const OffsetFetch = defineMessage<readonly string[], readonly OffsetFetchGroup[]>({
   name: 'OffsetFetch',
   key: 9,
   version: 8,
-  flexible: true,
-  encode: (writer, groups) => {
-    writer
-      .array(groups, (each, group) =>
-        each
-          .string(group)
-          .array(null, () => {})
-          .tags(),
-      )
-      .bool(false)
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each): OffsetFetchGroup => {
-      const group = each.string()
-      const { offsets, failed } = readCommittedOffsets(each)
-      const answer = { group, error: each.i16() || failed, offsets }
-      each.tags()
-      return answer
-    })
-  },
-}
-
-const NO_GENERATION = -1
-/** -1, because an epoch of another cluster's log would mean nothing here. */
-const NO_EPOCH = -1
+  older: OffsetFetchV7,
+  request: listRequest(arrayOf(struct(ALL_TOPICS_OF_GROUP).from((group: string) => ({ group }))), { requireStable: REQUIRE_STABLE }),
+  response: throttled(arrayOf(struct({ group: str, ...COMMITTED_FIELDS }).map(({ group, rows, error }) => toOffsetFetchGroup(group, rows, error)))),
+})
 
 /** Commits without being a member (a simple consumer), which Kafka accepts only for a group without members. */
-export const OffsetCommit: WireMessage<
-  { readonly group: string; readonly offsets: readonly GroupOffset[] },
-  readonly { readonly topic: string; readonly partition: number; readonly error: number }[]
-> = {
+export const OffsetCommit = defineMessage({
   name: 'OffsetCommit',
   key: 8,
   version: 8,
-  flexible: true,
-  encode: (writer, { group, offsets }) => {
-    writer.string(group).i32(NO_GENERATION).string('').string(null)
-    writePartitionRows(writer, offsets, (list, row) => list.i32(row.partition).i64(row.offset).i32(NO_EPOCH).string(row.metadata).tags())
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return readPartitionRows(reader, (row, topic) => ({ topic, partition: row.i32(), error: row.i16() }))
-  },
-}
+  request: struct({
+    group: str,
+    generation: fixed(i32, -1),
+    memberId: fixed(str, ''),
+    instanceId: fixed(strOrNull, null),
+    // No leader epoch, because that of another cluster's log would mean nothing here.
+    offsets: partitionRows({ partition: i32, offset: i64, leaderEpoch: fixed(i32, -1), metadata: strOrNull }),
+  }),
+  response: throttled(partitionRows({ partition: i32, error: i16 })),
+})

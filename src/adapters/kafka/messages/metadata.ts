@@ -1,14 +1,31 @@
 // Metadata v12 and DescribeTopicPartitions v0. A partition without a leader is data here (error 5, leader -1), not a
 // failure: kafkajs would retry for seconds and then throw (kafkajs#1460).
-import type { WireMessage } from '../protocol/message.ts'
-import type { WireReader, WireWriter } from '../protocol/wire.ts'
+import {
+  arrayOf,
+  bool,
+  type Decoded,
+  fixed,
+  i16,
+  i32,
+  i32s,
+  listRequest,
+  optionalStruct,
+  readWith,
+  skipped,
+  str,
+  strOrNull,
+  struct,
+  structs,
+  throttled,
+  untagged,
+  uuid,
+  type WireLayout,
+} from '../protocol/layout.ts'
+import { defineMessage, type ResponseOf, withOlderVersion } from '../protocol/message.ts'
+import type { WireReader } from '../protocol/wire.ts'
 
-export interface MetadataBroker {
-  readonly id: number
-  readonly host: string
-  readonly port: number
-  readonly rack: string | null
-}
+export const BROKER_LAYOUT = struct({ id: i32, host: str, port: i32, rack: strOrNull })
+export type MetadataBroker = Decoded<typeof BROKER_LAYOUT>
 
 export interface MetadataPartition {
   readonly error: number
@@ -42,19 +59,6 @@ export const findLeaderRow = (heads: Int32Array, partition: number): number => {
   if (heads[partition * LEADER_ROW_LENGTH] === partition) return partition * LEADER_ROW_LENGTH
   for (let at = 0; at < heads.length; at += LEADER_ROW_LENGTH) if (heads[at] === partition) return at
   return -1
-}
-
-export interface MetadataResponse {
-  readonly brokers: readonly MetadataBroker[]
-  readonly clusterId: string | null
-  readonly controllerId: number
-  readonly topics: readonly MetadataTopic[]
-}
-
-const readBroker = (reader: WireReader): MetadataBroker => {
-  const broker = { id: reader.i32(), host: reader.string(), port: reader.i32(), rack: reader.nullableString() }
-  reader.tags()
-  return broker
 }
 
 const isSameList = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id, at) => id === b[at])
@@ -119,144 +123,62 @@ class LazyMetadataTopic implements MetadataTopic {
   }
 }
 
-/** Reads one topic, and maps it together with the principal's permissions for it. */
-const readMetadataTopic = <T>(reader: WireReader, read: (topic: MetadataTopic, operations: number) => T): T => {
-  const topic = new LazyMetadataTopic(reader)
-  const result = read(topic, reader.i32())
-  reader.tags()
-  return result
+/** `toTopic` maps each topic together with the principal's permissions for it. */
+const metadataResponse = <T>(toTopic: (topic: MetadataTopic, operations: number) => T) => {
+  const topic = struct({ lazy: readWith((reader) => new LazyMetadataTopic(reader)), operations: i32 }).map(({ lazy, operations }) => toTopic(lazy, operations))
+  return throttled(untagged({ brokers: arrayOf(BROKER_LAYOUT), clusterId: strOrNull, controllerId: i32, topics: arrayOf(topic) }))
 }
 
-const writeMetadataRequest = (writer: WireWriter, topics: readonly string[] | null, withPermissions: boolean): void => {
-  writer.array(topics, (each, name) => each.uuid(null).string(name).tags())
-  writer.bool(false).bool(withPermissions).tags()
-}
+const TOPICS_BY_NAME = arrayOf(struct({ id: fixed(uuid, null), name: str }).from((name: string) => ({ name })))
 
-const MetadataV12: WireMessage<readonly string[] | null, MetadataResponse> = {
-  name: 'Metadata',
-  key: 3,
-  version: 12,
-  flexible: true,
-  encode: (writer, topics) => writeMetadataRequest(writer, topics, false),
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const brokers = reader.array(readBroker)
-    return {
-      brokers,
-      clusterId: reader.nullableString(),
-      controllerId: reader.i32(),
-      topics: reader.array((each) => readMetadataTopic(each, (topic) => topic)),
-    }
-  },
+const defineMetadata = <A>(withPermissions: boolean, response: WireLayout<never, A>) => {
+  const request = listRequest(TOPICS_BY_NAME, { autoCreate: fixed(bool, false), withPermissions: fixed(bool, withPermissions) })
+  // Version 11, up to Kafka 3.0, cannot name topics by id, which kdr does not do.
+  return withOlderVersion(defineMessage({ name: 'Metadata', key: 3, version: 12, request, response }), 11)
 }
-
-/** Up to 3.0 a request cannot name topics by id, which kdr does not do. The layout is the same. */
-const METADATA_VERSION_BEFORE_3_1 = 11
 
 /** null asks for all topics. A named topic that does not exist has error 3. Never creates a topic. */
-export const Metadata: typeof MetadataV12 = { ...MetadataV12, older: { ...MetadataV12, version: METADATA_VERSION_BEFORE_3_1 } }
-
-const TopicPermissionsV12: WireMessage<readonly string[], readonly { readonly name: string; readonly error: number; readonly operations: number }[]> = {
-  name: 'Metadata',
-  key: 3,
-  version: 12,
-  flexible: true,
-  encode: (writer, topics) => writeMetadataRequest(writer, topics, true),
-  decode: (reader) => {
-    reader.i32() // throttle time
-    reader.array(readBroker)
-    reader.nullableString() // cluster id
-    reader.i32() // controller
-    return reader.array((each) => readMetadataTopic(each, ({ name, error }, operations) => ({ name, error, operations })))
-  },
-}
+export const Metadata = defineMetadata(
+  false,
+  metadataResponse((topic) => topic),
+)
+export type MetadataResponse = ResponseOf<typeof Metadata>
 
 /** The principal's permissions for each topic (KIP-430), one bit for each operation, also for topics that do not exist. */
-export const MetadataWithPermissions: typeof TopicPermissionsV12 = {
-  ...TopicPermissionsV12,
-  older: { ...TopicPermissionsV12, version: METADATA_VERSION_BEFORE_3_1 },
-}
+export const MetadataWithPermissions = defineMetadata(
+  true,
+  metadataResponse(({ name, error }, operations) => ({ name, error, operations })).map(({ topics }) => topics),
+)
 
 // DescribeTopicPartitions v0 (KIP-966): the only message with eligible leader replicas.
 
 /** The start of the next page. */
-export interface PartitionCursor {
-  readonly topic: string
-  readonly partition: number
-}
+const CURSOR = optionalStruct(struct({ topic: str, partition: i32 }))
 
-export interface ElrPartition {
-  readonly error: number
-  readonly partition: number
-  readonly leader: number
-  readonly leaderEpoch: number
-  readonly replicas: readonly number[]
-  readonly isr: readonly number[]
-  /** Empty where the cluster does not store any. */
-  readonly elr: readonly number[]
-  readonly lastKnownElr: readonly number[]
-}
+/** `elr` is empty where the cluster does not store any. */
+const ELR_PARTITION = struct({
+  error: i16,
+  partition: i32,
+  leader: i32,
+  leaderEpoch: i32,
+  replicas: i32s,
+  isr: i32s,
+  elr: i32s,
+  lastKnownElr: i32s,
+  offline: skipped(i32s),
+})
+export type ElrPartition = Decoded<typeof ELR_PARTITION>
 
-interface ElrTopic {
-  readonly error: number
-  readonly name: string
-  readonly partitions: readonly ElrPartition[]
-}
+const ELR_TOPICS = structs({ error: i16, name: str, id: skipped(uuid), internal: skipped(bool), partitions: arrayOf(ELR_PARTITION), operations: skipped(i32) })
 
 /** Kafka's own page limit (max.request.partition.size.limit). */
 const MAX_PARTITIONS_PER_PAGE = 2000
 
-const readElrPartition = (reader: WireReader): ElrPartition => {
-  const row = {
-    error: reader.i16(),
-    partition: reader.i32(),
-    leader: reader.i32(),
-    leaderEpoch: reader.i32(),
-    replicas: reader.i32s(),
-    isr: reader.i32s(),
-    elr: reader.i32s(),
-    lastKnownElr: reader.i32s(),
-  }
-  reader.i32s() // offline replicas
-  reader.tags()
-  return row
-}
-
-const readElrTopic = (reader: WireReader): ElrTopic => {
-  const error = reader.i16()
-  const name = reader.string()
-  reader.uuid()
-  reader.bool() // internal
-  const topic = { error, name, partitions: reader.array(readElrPartition) }
-  reader.i32() // authorised operations
-  reader.tags()
-  return topic
-}
-
-const readCursor = (reader: WireReader): PartitionCursor | null => {
-  if (reader.i8() < 0) return null
-  const cursor = { topic: reader.string(), partition: reader.i32() }
-  reader.tags()
-  return cursor
-}
-
 /** Topics in any order. The broker sorts them; the cursor names a position in its order. */
-export const DescribeTopicPartitions: WireMessage<
-  { readonly topics: readonly string[]; readonly cursor: PartitionCursor | null },
-  { readonly topics: readonly ElrTopic[]; readonly next: PartitionCursor | null }
-> = {
+export const DescribeTopicPartitions = defineMessage({
   name: 'DescribeTopicPartitions',
   key: 75,
   version: 0,
-  flexible: true,
-  encode: (writer, { topics, cursor }) => {
-    writer.array(topics, (each, name) => each.string(name).tags()).i32(MAX_PARTITIONS_PER_PAGE)
-    if (cursor === null) writer.i8(-1)
-    else writer.i8(1).string(cursor.topic).i32(cursor.partition).tags()
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return { topics: reader.array(readElrTopic), next: readCursor(reader) }
-  },
-}
+  request: struct({ topics: arrayOf(struct({ name: str }).from((name: string) => ({ name }))), limit: fixed(i32, MAX_PARTITIONS_PER_PAGE), cursor: CURSOR }),
+  response: throttled(untagged({ topics: ELR_TOPICS, next: CURSOR })),
+})

@@ -1,9 +1,52 @@
 // Messages that exist only in KRaft: the state of the controller quorum, its voters, and its metadata log.
 // Any broker forwards DescribeQuorum and the voter changes to the leader of the quorum.
-import type { QuorumVoter } from '../../../model/quorum.ts'
-import { readPartitionRows, readResponseStatus, type WireMessage } from '../protocol/message.ts'
-import type { WireReader } from '../protocol/wire.ts'
-import { CONSUMER_REPLICA_ID } from './records.ts'
+import {
+  arrayOf,
+  blob,
+  type Decoded,
+  type Encoded,
+  fixed,
+  i8,
+  i16,
+  i32,
+  i32s,
+  i64,
+  listRequest,
+  readWith,
+  skipped,
+  str,
+  strOrNull,
+  struct,
+  structs,
+  tagged,
+  throttled,
+  u16,
+  untagged,
+  uuid,
+  type WireLayout,
+} from '../protocol/layout.ts'
+import { defineMessage, STATUS_FIELDS, type WireMessage } from '../protocol/message.ts'
+import { CONSUMER_REPLICA_ID, READ_UNCOMMITTED } from './records.ts'
+
+const METADATA_TOPIC = '__cluster_metadata'
+/** Uuid.METADATA_TOPIC_ID: controllers need this id and refuse the name (KafkaRaftClient.hasValidTopicPartition). */
+const METADATA_TOPIC_ID = 'AAAAAAAAAAAAAAAAAAAAAQ'
+const METADATA_PARTITION = fixed(i32, 0)
+
+/** In a request: a list of one topic with a list of one partition. */
+const onePartition = <In>(topic: WireLayout<undefined, unknown>, partition: WireLayout<In, unknown>) =>
+  structs({ topic, partitions: arrayOf(partition) }).from((value: In) => [{ partitions: [value] }])
+
+/** In a response: the first partition, if there is one. */
+const firstPartition = <Out>(topic: WireLayout<never, unknown>, partition: WireLayout<never, Out>) =>
+  structs({ topic: skipped(topic), partitions: arrayOf(partition) }).map((topics) => topics.flatMap(({ partitions }) => partitions)[0])
+
+/** After an error of the whole request, the rest is not read. Then, and without a partition, the result is `empty` with an error. */
+const partitionOrError = <Out>(head: WireLayout<never, { readonly error: number }>, partition: WireLayout<never, Out | undefined>, empty: Omit<Out, 'error'>) =>
+  readWith((reader) => {
+    const { error } = head.read(reader)
+    return (error === 0 ? partition.read(reader) : undefined) ?? { error: error || -1, ...empty }
+  })
 
 export interface QuorumReplica {
   readonly id: number
@@ -16,55 +59,39 @@ export interface QuorumReplica {
 }
 
 export interface QuorumResponse {
-  /** Replicas without a vote, such as brokers. */
-  readonly observers: readonly QuorumReplica[]
   readonly error: number
   readonly leaderId: number
   readonly leaderEpoch: number
   readonly highWatermark: bigint
   readonly voters: readonly QuorumReplica[]
+  /** Replicas without a vote, such as brokers. */
+  readonly observers: readonly QuorumReplica[]
+  /** By voter id, from version 2 on. */
+  readonly listeners?: ReadonlyMap<number, Decoded<typeof LISTENERS>>
 }
 
-const readQuorumReplica = (reader: WireReader): QuorumReplica => {
-  const replica = { id: reader.i32(), logEndOffset: reader.i64(), lastFetch: reader.i64(), lastCaughtUp: reader.i64() }
-  reader.tags()
-  return replica
-}
+const REPLICA_PROGRESS = { logEndOffset: i64, lastFetch: i64, lastCaughtUp: i64 }
+const NO_QUORUM = { leaderId: -1, leaderEpoch: -1, highWatermark: -1n, voters: [], observers: [] }
 
-const readQuorumPartition = (reader: WireReader): QuorumResponse => {
-  reader.i32() // partition
-  return {
-    error: reader.i16(),
-    leaderId: reader.i32(),
-    leaderEpoch: reader.i32(),
-    highWatermark: reader.i64(),
-    voters: reader.array(readQuorumReplica),
-    observers: reader.array(readQuorumReplica),
-  }
-}
+const quorumFields = (replicas: WireLayout<never, readonly QuorumReplica[]>) => ({
+  leaderId: i32,
+  leaderEpoch: i32,
+  highWatermark: i64,
+  voters: replicas,
+  observers: replicas,
+})
 
-export const DescribeQuorum: WireMessage<null, QuorumResponse> = {
+const QUORUM_V1 = struct({ partition: skipped(i32), error: i16, ...quorumFields(structs({ id: i32, ...REPLICA_PROGRESS })) })
+
+export const DescribeQuorum = defineMessage<null, QuorumResponse>({
   name: 'DescribeQuorum',
   key: 55,
   version: 1,
-  flexible: true,
-  encode: (writer) => {
-    writer.array(['__cluster_metadata'], (each, name) =>
-      each
-        .string(name)
-        .array([0], (list, partition) => list.i32(partition).tags())
-        .tags(),
-    )
-    writer.tags()
-  },
-  decode: (reader) => {
-    const none = { error: reader.i16(), leaderId: -1, leaderEpoch: -1, highWatermark: -1n, voters: [], observers: [] }
-    if (none.error !== 0) return none
-    return readPartitionRows(reader, readQuorumPartition)[0] ?? { ...none, error: -1 }
-  },
-}
+  request: listRequest(onePartition(fixed(str, METADATA_TOPIC), struct({ partition: METADATA_PARTITION }))),
+  response: partitionOrError(untagged({ error: i16 }), firstPartition(str, QUORUM_V1), NO_QUORUM),
+})
 
-const FEATURES_EPOCH_TAG = 1
+const FEATURES_EPOCH = tagged({ epoch: [1, i64] })
 
 /** ApiVersions, for one field: a KRaft broker gives the offset of its metadata as the epoch of its features (KRaftMetadataCache.features). */
 export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
@@ -73,252 +100,109 @@ export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
   version: 3,
   // The header of this answer never has tagged fields (KIP-511), so this message writes those of the request itself.
   flexible: false,
-  encode: (writer) => {
-    writer.tags()
-    for (const text of ['kdr', '1']) writer.uvarint(text.length + 1).raw(Buffer.from(text))
-    writer.tags()
-  },
+  encode: struct({ headerTags: tagged({}), software: fixed(str, 'kdr'), softwareVersion: fixed(str, '1') }).write,
   decode: (reader) => {
     if (reader.i16() !== 0) return null
-    for (let left = reader.uvarint() - 1; left > 0; left -= 1) {
-      reader.raw(6) // key, oldest and newest version
-      reader.tags()
-    }
-    reader.i32() // throttle time
-    let offset = -1n
-    reader.tagged((tag, field) => {
-      if (tag === FEATURES_EPOCH_TAG) offset = field.i64()
+    reader.skipItems((api) => {
+      api.skip(6) // key, oldest and newest version
+      api.tags()
     })
-    return offset < 0n ? null : offset
+    const { epoch = -1n } = throttled(FEATURES_EPOCH).read(reader)
+    return epoch < 0n ? null : epoch
   },
 }
 
 // Dynamic controller quorums (KIP-853, Kafka 3.9 and later): a vote belongs to a controller's disk, by its directory id.
 
-type RaftVoterListener = NonNullable<QuorumVoter['listeners']>[number]
+const VOTER_KEY = { id: i32, directoryId: uuid }
+const LISTENERS = structs({ name: str, host: str, port: u16 })
+const QUORUM_V2 = struct({ partition: skipped(i32), error: i16, message: skipped(str), ...quorumFields(structs({ ...VOTER_KEY, ...REPLICA_PROGRESS })) })
 
-export interface QuorumResponseV2 extends QuorumResponse {
-  readonly listeners: ReadonlyMap<number, readonly RaftVoterListener[]>
-}
-
-const readQuorumReplicaV2 = (reader: WireReader): QuorumReplica => {
-  const id = reader.i32()
-  const directoryId = reader.uuid()
-  const replica = { id, directoryId, logEndOffset: reader.i64(), lastFetch: reader.i64(), lastCaughtUp: reader.i64() }
-  reader.tags()
-  return replica
-}
-
-const readQuorumPartitionV2 = (reader: WireReader) => {
-  reader.i32() // partition
-  const error = reader.i16()
-  reader.nullableString()
-  const quorum = { error, leaderId: reader.i32(), leaderEpoch: reader.i32(), highWatermark: reader.i64() }
-  const replicas = { voters: reader.array(readQuorumReplicaV2), observers: reader.array(readQuorumReplicaV2) }
-  return { ...quorum, ...replicas }
-}
-
-const readVoterListeners = (reader: WireReader): readonly [number, readonly RaftVoterListener[]] => {
-  const id = reader.i32()
-  const listeners = reader.array((each) => {
-    const listener = { name: each.string(), host: each.string(), port: each.i16() & 0xffff }
-    each.tags()
-    return listener
-  })
-  reader.tags()
-  return [id, listeners]
-}
-
-export const DescribeQuorumV2: WireMessage<null, QuorumResponseV2> = {
-  name: DescribeQuorum.name,
-  key: DescribeQuorum.key,
+export const DescribeQuorumV2: typeof DescribeQuorum = {
+  ...DescribeQuorum,
   version: 2,
-  flexible: true,
-  encode: DescribeQuorum.encode,
-  decode: (reader) => {
-    const error = reader.i16()
-    reader.nullableString()
-    const [quorum] = readPartitionRows(reader, readQuorumPartitionV2)
-    const listeners = new Map(reader.array(readVoterListeners))
-    const none = { error: error === 0 ? -1 : error, leaderId: -1, leaderEpoch: -1, highWatermark: -1n, voters: [], observers: [] }
-    return { ...((error === 0 ? quorum : undefined) ?? none), listeners }
-  },
+  decode: untagged({ ...STATUS_FIELDS, quorum: firstPartition(str, QUORUM_V2), nodes: structs({ id: i32, listeners: LISTENERS }) }).map(
+    ({ error, quorum, nodes }) => ({
+      ...((error === 0 ? quorum : undefined) ?? { error: error || -1, ...NO_QUORUM }),
+      listeners: new Map(nodes.map(({ id, listeners }) => [id, listeners])),
+    }),
+  ).read,
 }
 
-interface VoterKey {
-  readonly id: number
-  readonly directoryId: string
-}
-
-type VoterChangeResponse = ReturnType<typeof readResponseStatus>
-
-export const RemoveRaftVoter: WireMessage<VoterKey, VoterChangeResponse> = {
+export const RemoveRaftVoter = defineMessage({
   name: 'RemoveRaftVoter',
   key: 81,
   version: 0,
-  flexible: true,
-  encode: (writer, { id, directoryId }) => writer.string(null).i32(id).uuid(directoryId).tags(),
-  decode: readResponseStatus,
-}
+  request: struct({ clusterId: fixed(strOrNull, null), ...VOTER_KEY }),
+  response: throttled(untagged(STATUS_FIELDS)),
+})
 
 /** `timeout`, in ms: how long the leader may wait until the new voter has caught up. */
-export const AddRaftVoter: WireMessage<VoterKey & { readonly timeout: number; readonly listeners: readonly RaftVoterListener[] }, VoterChangeResponse> = {
+export const AddRaftVoter = defineMessage({
   name: 'AddRaftVoter',
   key: 80,
   version: 0,
-  flexible: true,
-  encode: (writer, { id, directoryId, timeout, listeners }) =>
-    writer
-      .string(null)
-      .i32(timeout)
-      .i32(id)
-      .uuid(directoryId)
-      .array(listeners, (each, { name, host, port }) =>
-        each
-          .string(name)
-          .string(host)
-          .i16(port > 0x7fff ? port - 0x10000 : port)
-          .tags(),
-      )
-      .tags(),
-  decode: readResponseStatus,
-}
+  request: struct({ clusterId: fixed(strOrNull, null), timeout: i32, ...VOTER_KEY, listeners: LISTENERS }),
+  response: throttled(untagged(STATUS_FIELDS)),
+})
 
 // The log of the KRaft controllers, read from the controllers themselves (KIP-595 Fetch v13, KIP-630
 // FetchSnapshot v0). It contains the cluster's last known state, even while no broker runs.
 
-const METADATA_TOPIC = '__cluster_metadata'
-/** Uuid.METADATA_TOPIC_ID: controllers need this id and refuse the name (KafkaRaftClient.hasValidTopicPartition). */
-const METADATA_TOPIC_ID = 'AAAAAAAAAAAAAAAAAAAAAQ'
-const METADATA_PARTITION = 0
-
 /** The end of a snapshot, which is also its name. */
-export interface RaftSnapshotId {
-  readonly endOffset: bigint
-  readonly epoch: number
-}
+const SNAPSHOT_ID = struct({ endOffset: i64, epoch: i32 })
+export type RaftSnapshotId = Decoded<typeof SNAPSHOT_ID>
 
-interface FetchMetadataLogResponse {
-  readonly error: number
+const NO_BYTES: Buffer = Buffer.alloc(0)
+
+const LOG_POSITION = struct({ partition: METADATA_PARTITION, leaderEpoch: i32, offset: i64, lastEpoch: i32, logStart: fixed(i64, -1n), maxBytes: i32 })
+
+const LOG_PARTITION = untagged({
+  partition: skipped(i32),
+  error: i16,
   /** All records before this offset are committed; -1 while a new leader does not know it yet. */
-  readonly highWatermark: bigint
-  /** The requested position is not in this leader's log. */
-  readonly diverged: boolean
-  /** Set when the log begins after this snapshot: read it first. */
-  readonly snapshot: RaftSnapshotId | null
-  readonly batches: Buffer
-}
+  highWatermark: i64,
+  lastStable: skipped(i64),
+  logStart: skipped(i64),
+  aborted: skipped(structs({ producerId: i64, firstOffset: i64 })),
+  preferredReplica: skipped(i32),
+  batches: blob,
+  // `diverging`: the requested position is not in this leader's log. `snapshot`: the log begins after it, so read it first.
+  tags: tagged({ diverging: [0, untagged({})], snapshot: [2, SNAPSHOT_ID] }),
+}).map(({ tags, ...row }) => ({ ...row, diverged: tags.diverging !== undefined, snapshot: tags.snapshot ?? null }))
 
-const EMPTY_LOG_RESPONSE: FetchMetadataLogResponse = { error: 0, highWatermark: -1n, diverged: false, snapshot: null, batches: Buffer.alloc(0) }
+const EMPTY_LOG = { highWatermark: -1n, diverged: false, snapshot: null, batches: NO_BYTES }
 
-const readSnapshotId = (reader: WireReader): RaftSnapshotId => {
-  const id = { endOffset: reader.i64(), epoch: reader.i32() }
-  reader.tags()
-  return id
-}
-
-const readMetadataLogPartition = (row: WireReader): FetchMetadataLogResponse => {
-  row.i32() // partition
-  const error = row.i16()
-  const highWatermark = row.i64()
-  row.i64() // last stable
-  row.i64() // log start
-  row.array((one) => {
-    one.i64()
-    one.i64()
-    one.tags()
-  })
-  row.i32() // preferred read replica
-  const batches = row.bytes()
-  let diverged = false
-  let snapshot: RaftSnapshotId | null = null
-  row.tagged((tag, field) => {
-    if (tag === 0) diverged = true
-    if (tag === 2) snapshot = readSnapshotId(field)
-  })
-  return { error, highWatermark, diverged, snapshot, batches }
-}
-
-/** Fetches as an observer. `leaderEpoch` is the quorum's, `getLastRecordEpoch` that of the batch before `offset` (0 at the beginning). */
-export const FetchMetadataLog: WireMessage<
-  { readonly leaderEpoch: number; readonly offset: bigint; readonly lastEpoch: number; readonly maxBytes: number },
-  FetchMetadataLogResponse
-> = {
+/** Fetches as an observer. `leaderEpoch` is the quorum's, `lastEpoch` that of the batch before `offset` (0 at the beginning). */
+export const FetchMetadataLog = defineMessage({
   name: 'Fetch',
   key: 1,
   version: 13,
-  flexible: true,
-  encode: (writer, { leaderEpoch, offset, lastEpoch, maxBytes }) => {
-    writer.i32(CONSUMER_REPLICA_ID).i32(0).i32(0).i32(maxBytes).i8(0)
-    writer.i32(0).i32(-1) // no fetch session
-    writer.array([METADATA_TOPIC_ID], (each, id) =>
-      each
-        .uuid(id)
-        .array([METADATA_PARTITION], (list, index) => list.i32(index).i32(leaderEpoch).i64(offset).i32(lastEpoch).i64(-1n).i32(maxBytes).tags())
-        .tags(),
-    )
-    writer
-      .array([], () => {})
-      .string('')
-      .tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const error = reader.i16()
-    reader.i32() // session
-    if (error !== 0) return { ...EMPTY_LOG_RESPONSE, error }
-    const topics = reader.array((each) => {
-      each.uuid()
-      const rows = each.array(readMetadataLogPartition)
-      each.tags()
-      return rows
-    })
-    return topics.flat()[0] ?? { ...EMPTY_LOG_RESPONSE, error: -1 }
-  },
-}
+  request: struct({
+    replica: fixed(i32, CONSUMER_REPLICA_ID),
+    maxWait: fixed(i32, 0),
+    minBytes: fixed(i32, 0),
+    maxBytes: i32,
+    isolation: fixed(i8, READ_UNCOMMITTED),
+    sessionId: fixed(i32, 0),
+    sessionEpoch: fixed(i32, -1),
+    position: onePartition(fixed(uuid, METADATA_TOPIC_ID), LOG_POSITION),
+    forgottenTopics: fixed(i32s, []),
+    rack: fixed(str, ''),
+  }).from((position: Encoded<typeof LOG_POSITION>) => ({ maxBytes: position.maxBytes, position })),
+  response: partitionOrError(throttled(untagged({ error: i16, sessionId: skipped(i32) })), firstPartition(uuid, LOG_PARTITION), EMPTY_LOG),
+})
 
-interface FetchSnapshotResponse {
-  readonly error: number
-  readonly size: bigint
-  /** From the requested position on; may end in the middle of a batch. */
-  readonly bytes: Buffer
-}
+const SNAPSHOT_POSITION = struct({ partition: METADATA_PARTITION, leaderEpoch: i32, id: SNAPSHOT_ID, position: i64 })
+/** `bytes` are those from the requested position on; they may end in the middle of a batch. */
+const SNAPSHOT_PART = struct({ partition: skipped(i32), error: i16, id: skipped(SNAPSHOT_ID), size: i64, position: skipped(i64), bytes: blob })
 
-export const FetchSnapshot: WireMessage<
-  { readonly leaderEpoch: number; readonly id: RaftSnapshotId; readonly position: bigint; readonly maxBytes: number },
-  FetchSnapshotResponse
-> = {
+export const FetchSnapshot = defineMessage({
   name: 'FetchSnapshot',
   key: 59,
   version: 0,
-  flexible: true,
-  encode: (writer, { leaderEpoch, id, position, maxBytes }) => {
-    writer.i32(CONSUMER_REPLICA_ID).i32(maxBytes)
-    writer.array([METADATA_TOPIC], (each, name) =>
-      each
-        .string(name)
-        .array([METADATA_PARTITION], (list, index) => {
-          list.i32(index).i32(leaderEpoch)
-          list.i64(id.endOffset).i32(id.epoch).tags()
-          list.i64(position).tags()
-        })
-        .tags(),
-    )
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    const error = reader.i16()
-    const none: FetchSnapshotResponse = { error, size: 0n, bytes: Buffer.alloc(0) }
-    if (error !== 0) return none
-    const [answer] = readPartitionRows(reader, (row): FetchSnapshotResponse => {
-      row.i32() // partition
-      const code = row.i16()
-      readSnapshotId(row)
-      const size = row.i64()
-      row.i64() // position
-      return { error: code, size, bytes: row.bytes() }
-    })
-    return answer ?? { ...none, error: -1 }
-  },
-}
+  request: struct({ replica: fixed(i32, CONSUMER_REPLICA_ID), maxBytes: i32, part: onePartition(fixed(str, METADATA_TOPIC), SNAPSHOT_POSITION) }).from(
+    (part: Encoded<typeof SNAPSHOT_POSITION> & { readonly maxBytes: number }) => ({ maxBytes: part.maxBytes, part }),
+  ),
+  response: partitionOrError(throttled(untagged({ error: i16 })), firstPartition(str, SNAPSHOT_PART), { size: 0n, bytes: NO_BYTES }),
+})

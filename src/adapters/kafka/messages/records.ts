@@ -1,8 +1,25 @@
 // Messages about the log of a partition: its offsets and its records.
 import { KdrError } from '../../../errors.ts'
-import type { EpochEndResult, TopicPartition } from '../../../ports/kafka.ts'
+import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
-import { groupRowsByTopic, readPartitionRows, type WireMessage, writePartitionRows } from '../protocol/message.ts'
+import {
+  type Decoded,
+  type Encoded,
+  fixed,
+  groupRowsByTopic,
+  i8,
+  i16,
+  i32,
+  i64,
+  partitionRows,
+  skipped,
+  strOrNull,
+  struct,
+  structs,
+  throttled,
+  untagged,
+} from '../protocol/layout.ts'
+import { defineMessage, type ResponseOf, type WireMessage } from '../protocol/message.ts'
 import { type WireReader, WireWriter } from '../protocol/wire.ts'
 
 // Where logs start and end: ListOffsets v7 and OffsetForLeaderEpoch v4.
@@ -17,13 +34,9 @@ export const MAX_TIMESTAMP = -3n
 export const READ_UNCOMMITTED = 0
 export const READ_COMMITTED = 1
 
-export interface ListOffsetsRow extends TopicPartition {
-  readonly error: number
-  /** The found record's timestamp; -1 where none was requested or found. */
-  readonly timestamp: bigint
-  readonly offset: bigint
-  readonly leaderEpoch: number
-}
+/** `timestamp`: that of the found record; -1 where none was requested or found. */
+const OFFSET_ROWS = partitionRows({ partition: i32, error: i16, timestamp: i64, offset: i64, leaderEpoch: i32 })
+export type ListOffsetsRow = Decoded<typeof OFFSET_ROWS>[number]
 
 interface ListOffsetsRequest {
   readonly replica: number
@@ -33,31 +46,20 @@ interface ListOffsetsRequest {
   readonly partitions: readonly (TopicPartition & { readonly timestamp?: bigint })[]
 }
 
-const ListOffsetsV7: WireMessage<ListOffsetsRequest, readonly ListOffsetsRow[]> = {
+const ANY_LEADER_EPOCH = fixed(i32, -1)
+
+const listOffsetsRequest = (commonTimestamp: bigint) => {
+  const timestamp = i64.from((own: bigint | undefined) => own ?? commonTimestamp)
+  return struct({ replica: i32, isolation: i8, partitions: partitionRows({ partition: i32, currentLeaderEpoch: ANY_LEADER_EPOCH, timestamp }) })
+}
+
+const ListOffsetsV7 = defineMessage({
   name: 'ListOffsets',
   key: 2,
   version: 7,
-  flexible: true,
-  encode: (writer, { replica, isolation, timestamp, partitions }) => {
-    writer.i32(replica).i8(isolation)
-    writePartitionRows(writer, partitions, (list, row) =>
-      list
-        .i32(row.partition)
-        .i32(-1)
-        .i64(row.timestamp ?? timestamp)
-        .tags(),
-    )
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return readPartitionRows(reader, (row, topic): ListOffsetsRow => {
-      const partition = row.i32()
-      const error = row.i16()
-      return { topic, partition, error, timestamp: row.i64(), offset: row.i64(), leaderEpoch: row.i32() }
-    })
-  },
-}
+  request: { write: (writer, request: ListOffsetsRequest) => listOffsetsRequest(request.timestamp).write(writer, request) },
+  response: throttled(OFFSET_ROWS),
+})
 
 export const ListOffsets: typeof ListOffsetsV7 = {
   ...ListOffsetsV7,
@@ -76,31 +78,16 @@ export const ListOffsets: typeof ListOffsetsV7 = {
   },
 }
 
-interface EpochEndOffsetRow extends TopicPartition {
-  readonly error: number
-  readonly epoch: EpochEndResult['epoch']
-  readonly endOffset: bigint
-}
+const EPOCH_ROWS = partitionRows({ partition: i32, currentLeaderEpoch: ANY_LEADER_EPOCH, epoch: i32 })
 
 /** Only leaders answer. For an unknown epoch, the answer is the next lower one and its end (-1 where there is none). */
-export const OffsetForLeaderEpoch: WireMessage<readonly (TopicPartition & { readonly epoch: number })[], readonly EpochEndOffsetRow[]> = {
+export const OffsetForLeaderEpoch = defineMessage({
   name: 'OffsetForLeaderEpoch',
   key: 23,
   version: 4,
-  flexible: true,
-  encode: (writer, partitions) => {
-    writer.i32(CONSUMER_REPLICA_ID)
-    writePartitionRows(writer, partitions, (list, row) => list.i32(row.partition).i32(-1).i32(row.epoch).tags())
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return readPartitionRows(
-      reader,
-      (row, topic): EpochEndOffsetRow => ({ topic, error: row.i16(), partition: row.i32(), epoch: row.i32(), endOffset: row.i64() }),
-    )
-  },
-}
+  request: struct({ replica: fixed(i32, CONSUMER_REPLICA_ID), rows: EPOCH_ROWS }).from((rows: Encoded<typeof EPOCH_ROWS>) => ({ rows })),
+  response: throttled(partitionRows({ error: i16, partition: i32, epoch: i32, endOffset: i64 })),
+})
 
 // Fetch v11 and Produce v9. Fetch v11 is the last version with topic names that every supported broker
 // accepts. Produce v9 is the first whose errors have a message.
@@ -185,17 +172,6 @@ interface ProduceRequestRow extends TopicPartition {
   readonly batch: Buffer
 }
 
-interface ProduceResponseRow extends TopicPartition {
-  readonly error: number
-  readonly message: string | null
-  readonly baseOffset: bigint
-}
-
-export interface ProduceResponse {
-  readonly throttle: number
-  readonly rows: readonly ProduceResponseRow[]
-}
-
 const ACKS_ALL = -1
 
 /** The body of Produce as a list of buffers. Each batch is a buffer of its own, so that it needs no copy. */
@@ -205,7 +181,7 @@ export const encodeProduceBuffers = (rows: readonly ProduceRequestRow[], timeout
   let writer = new WireWriter(64)
   writer.string(null).i16(ACKS_ALL).i32(timeout)
   writer.uvarint(topics.length + 1)
-  for (const { topic, partitions } of topics) {
+  for (const [topic, partitions] of topics) {
     writer.string(topic).uvarint(partitions.length + 1)
     for (const { partition, batch } of partitions) {
       writer.i32(partition).uvarint(batch.length + 1)
@@ -218,33 +194,28 @@ export const encodeProduceBuffers = (rows: readonly ProduceRequestRow[], timeout
   return buffers
 }
 
-const readProducePartition = (row: WireReader, topic: string): ProduceResponseRow => {
-  const partition = row.i32()
-  const error = row.i16()
-  const baseOffset = row.i64()
-  row.i64() // log append time
-  row.i64() // log start
-  const perRecord = row.array((one) => {
-    one.i32()
-    const text = one.nullableString()
-    one.tags()
-    return text
-  })
-  const message = row.nullableString()
-  return { topic, partition, error, baseOffset, message: perRecord.find((text) => text !== null) ?? message }
-}
+const PRODUCE_ROWS = partitionRows({
+  partition: i32,
+  error: i16,
+  baseOffset: i64,
+  logAppendTime: skipped(i64),
+  logStart: skipped(i64),
+  // The message of a record says more than that of its batch.
+  message: untagged({ records: structs({ index: i32, message: strOrNull }), batch: strOrNull }).map(
+    ({ records, batch }) => records.find(({ message }) => message !== null)?.message ?? batch,
+  ),
+})
 
 /** With acks=all, one batch for each of several partitions. `timeout`, in ms: how long the leader waits for its followers. */
-export const Produce: WireMessage<{ readonly rows: readonly ProduceRequestRow[]; readonly timeout: number }, ProduceResponse> = {
+export const Produce = defineMessage({
   name: 'Produce',
   key: 0,
   version: 9,
-  flexible: true,
-  encode: (writer, { rows, timeout }) => {
-    for (const piece of encodeProduceBuffers(rows, timeout)) writer.raw(piece)
+  request: {
+    write: (writer, { rows, timeout }: { readonly rows: readonly ProduceRequestRow[]; readonly timeout: number }) => {
+      for (const piece of encodeProduceBuffers(rows, timeout)) writer.raw(piece)
+    },
   },
-  decode: (reader) => {
-    const rows = readPartitionRows(reader, readProducePartition)
-    return { rows, throttle: reader.i32() }
-  },
-}
+  response: untagged({ rows: PRODUCE_ROWS, throttle: i32 }),
+})
+export type ProduceResponse = ResponseOf<typeof Produce>

@@ -1,9 +1,27 @@
 // Messages about ACLs, client quotas and SCRAM users, and DescribeCluster v0 for the principal's own permissions.
 import { KdrError } from '../../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
-import type { ScramUser } from '../../../ports/kafka-backup.ts'
-import { readResponseStatus, type WireMessage } from '../protocol/message.ts'
-import type { WireReader } from '../protocol/wire.ts'
+import {
+  arrayOf,
+  blob,
+  bool,
+  type Encoded,
+  f64,
+  fixed,
+  i8,
+  i16,
+  i32,
+  listRequest,
+  skipped,
+  str,
+  strOrNull,
+  struct,
+  structs,
+  throttled,
+  untagged,
+} from '../protocol/layout.ts'
+import { defineMessage, STATUS_FIELDS, withOlderVersion } from '../protocol/message.ts'
+import { BROKER_LAYOUT } from './metadata.ts'
 
 export interface TopicAclPattern {
   readonly name: string
@@ -12,7 +30,6 @@ export interface TopicAclPattern {
 
 // DescribeAcls v3 for all ACLs and CreateAcls v3. Codes have the names that Kafka's own tools print.
 
-const ACL_FILTER_ANY = 1
 const ACL_RESOURCE_TYPES = ['UNKNOWN', 'ANY', 'TOPIC', 'GROUP', 'CLUSTER', 'TRANSACTIONAL_ID', 'DELEGATION_TOKEN', 'USER'] as const
 const ACL_PATTERN_TYPES = ['UNKNOWN', 'ANY', 'MATCH', 'LITERAL', 'PREFIXED'] as const
 const ACL_OPERATIONS = [
@@ -35,9 +52,6 @@ const ACL_OPERATIONS = [
 ] as const
 const ACL_PERMISSION_TYPES = ['UNKNOWN', 'ANY', 'DENY', 'ALLOW'] as const
 
-/** A code that only a later Kafka knows keeps its number: `CODE_17`. */
-const toAclName = (names: readonly string[], code: number): string => names[code] ?? `CODE_${code}`
-
 /** The operations in a bit field of KIP-430. */
 export const parseOperationBits = (bits: number): ReadonlySet<string> => new Set(ACL_OPERATIONS.filter((_, code) => (bits & (1 << code)) !== 0))
 
@@ -51,256 +65,119 @@ const toAclCode = (names: readonly string[], name: string): number => {
   return found
 }
 
-const DescribeAclsV3: WireMessage<null, { readonly error: number; readonly message: string | null; readonly bindings: readonly AclBinding[] }> = {
+/** A code that only a later Kafka knows keeps its number: `CODE_17`. */
+const namedCode = (names: readonly string[]) => i8.from((name: string) => toAclCode(names, name)).map((code) => names[code] ?? `CODE_${code}`)
+
+const ACL_RESOURCE = { resourceType: namedCode(ACL_RESOURCE_TYPES), resourceName: str, patternType: namedCode(ACL_PATTERN_TYPES) }
+const ACL_ENTRY = { principal: str, host: str, operation: namedCode(ACL_OPERATIONS), permission: namedCode(ACL_PERMISSION_TYPES) }
+const DESCRIBED_ACLS = throttled(untagged({ ...STATUS_FIELDS, resources: structs({ ...ACL_RESOURCE, entries: structs(ACL_ENTRY) }) }))
+
+const aclFilter = (resourceType: 'ANY' | 'TOPIC') =>
+  struct({
+    resourceType: fixed(ACL_RESOURCE.resourceType, resourceType),
+    resourceName: fixed(strOrNull, null),
+    patternType: fixed(ACL_RESOURCE.patternType, 'ANY'),
+    principal: fixed(strOrNull, null),
+    host: fixed(strOrNull, null),
+    operation: fixed(ACL_ENTRY.operation, 'ANY'),
+    permission: fixed(ACL_ENTRY.permission, 'ANY'),
+  })
+
+const DescribeAclsV3 = defineMessage({
   name: 'DescribeAcls',
   key: 29,
   version: 3,
-  flexible: true,
-  encode: (writer) => {
-    writer.i8(ACL_FILTER_ANY).string(null).i8(ACL_FILTER_ANY).string(null).string(null).i8(ACL_FILTER_ANY).i8(ACL_FILTER_ANY).tags()
-  },
-  decode: (reader) => {
-    const { error, message } = readResponseStatus(reader)
-    const resources = reader.array((each) => {
-      const resourceType = toAclName(ACL_RESOURCE_TYPES, each.i8())
-      const resourceName = each.string()
-      const patternType = toAclName(ACL_PATTERN_TYPES, each.i8())
-      const bindings = each.array((entry): AclBinding => {
-        const [principal, host] = [entry.string(), entry.string()]
-        const [operation, permission] = [toAclName(ACL_OPERATIONS, entry.i8()), toAclName(ACL_PERMISSION_TYPES, entry.i8())]
-        entry.tags()
-        return { resourceType, resourceName, patternType, principal, host, operation, permission }
-      })
-      each.tags()
-      return bindings
-    })
-    return { error, message, bindings: resources.flat() }
-  },
-}
+  request: aclFilter('ANY'),
+  response: DESCRIBED_ACLS.map(({ resources, ...status }) => ({
+    ...status,
+    bindings: resources.flatMap(({ entries, ...resource }) => entries.map((entry): AclBinding => ({ ...resource, ...entry }))),
+  })),
+})
 
-/** Before 3.3 no ACL concerns users (KIP-373); the layout is the same. */
-export const DescribeAllAcls: typeof DescribeAclsV3 = { ...DescribeAclsV3, older: { ...DescribeAclsV3, version: 2 } }
+/** Before 3.3 no ACL concerns users (KIP-373). */
+export const DescribeAllAcls = withOlderVersion(DescribeAclsV3, 2)
 
-const CreateAclsV3: WireMessage<readonly AclBinding[], readonly { readonly error: number; readonly message: string | null }[]> = {
+/** Patterns of all topic ACLs. SECURITY_DISABLED (54) without an authorizer; error 31 without DESCRIBE on the cluster. */
+export const DescribeTopicAcls = defineMessage({
+  name: 'DescribeAcls',
+  key: 29,
+  version: 2,
+  request: aclFilter('TOPIC'),
+  response: DESCRIBED_ACLS.map(({ resources, ...status }) => ({
+    ...status,
+    patterns: resources.map(({ resourceName, patternType }): TopicAclPattern => ({ name: resourceName, prefixed: patternType === 'PREFIXED' })),
+  })),
+})
+
+const CreateAclsV3 = defineMessage({
   name: 'CreateAcls',
   key: 30,
   version: 3,
-  flexible: true,
-  encode: (writer, bindings) => {
-    writer.array(bindings, (each, acl) =>
-      each
-        .i8(toAclCode(ACL_RESOURCE_TYPES, acl.resourceType))
-        .string(acl.resourceName)
-        .i8(toAclCode(ACL_PATTERN_TYPES, acl.patternType))
-        .string(acl.principal)
-        .string(acl.host)
-        .i8(toAclCode(ACL_OPERATIONS, acl.operation))
-        .i8(toAclCode(ACL_PERMISSION_TYPES, acl.permission))
-        .tags(),
-    )
-    writer.tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each) => {
-      const answer = { error: each.i16(), message: each.nullableString() }
-      each.tags()
-      return answer
-    })
-  },
-}
+  request: listRequest(structs({ ...ACL_RESOURCE, ...ACL_ENTRY })),
+  response: throttled(structs(STATUS_FIELDS)),
+})
 
 /** Answers are in the order of the request. */
-export const CreateAcls: typeof CreateAclsV3 = { ...CreateAclsV3, older: { ...CreateAclsV3, version: 2 } }
+export const CreateAcls = withOlderVersion(CreateAclsV3, 2)
 
 // Client quotas and SCRAM users: DescribeClientQuotas v1, AlterClientQuotas v1 (KIP-546),
 // DescribeUserScramCredentials v0, which returns no secrets, and AlterUserScramCredentials v0 (KIP-554).
 
-const readQuotaEntity = (reader: WireReader): ClientQuota['entity'][number] => {
-  const entity = { type: reader.string(), name: reader.nullableString() }
-  reader.tags()
-  return entity
-}
+const QUOTA_ENTITY = structs({ type: str, name: strOrNull })
+const QUOTA_VALUES = structs({ key: str, value: f64 }).map((values) => Object.fromEntries(values.map(({ key, value }) => [key, value])))
+const QUOTA_CHANGES = structs({ key: str, value: f64, remove: fixed(bool, false) }).from((values: ClientQuota['values']) =>
+  Object.entries(values).map(([key, value]) => ({ key, value })),
+)
 
 /** Every quota of every entity. */
-export const DescribeClientQuotas: WireMessage<null, { readonly error: number; readonly message: string | null; readonly quotas: readonly ClientQuota[] }> = {
+export const DescribeClientQuotas = defineMessage({
   name: 'DescribeClientQuotas',
   key: 48,
   version: 1,
-  flexible: true,
-  encode: (writer) => {
-    writer
-      .array([], () => {})
-      .bool(false)
-      .tags()
-  },
-  decode: (reader) => {
-    const { error, message } = readResponseStatus(reader)
-    const quotas = reader.array((each): ClientQuota => {
-      const entity = each.array(readQuotaEntity)
-      const values = each.array((value) => {
-        const pair = [value.string(), value.f64()] as const
-        value.tags()
-        return pair
-      })
-      each.tags()
-      return { entity, values: Object.fromEntries(values) }
-    })
-    return { error, message, quotas }
-  },
-}
+  request: struct({ filters: fixed(arrayOf(str), []), strict: fixed(bool, false) }),
+  response: throttled(untagged({ ...STATUS_FIELDS, quotas: structs({ entity: QUOTA_ENTITY, values: QUOTA_VALUES }) })),
+})
 
-export const AlterClientQuotas: WireMessage<
-  readonly ClientQuota[],
-  readonly { readonly error: number; readonly message: string | null; readonly entity: ClientQuota['entity'] }[]
-> = {
+export const AlterClientQuotas = defineMessage({
   name: 'AlterClientQuotas',
   key: 49,
   version: 1,
-  flexible: true,
-  encode: (writer, quotas) => {
-    writer.array(quotas, (each, { entity, values }) =>
-      each
-        .array(entity, (list, { type, name }) => list.string(type).string(name).tags())
-        .array(Object.entries(values), (list, [key, value]) => list.string(key).f64(value).bool(false).tags())
-        .tags(),
-    )
-    writer.bool(false).tags()
-  },
-  decode: (reader) => {
-    reader.i32() // throttle time
-    return reader.array((each) => {
-      const answer = { error: each.i16(), message: each.nullableString(), entity: each.array(readQuotaEntity) }
-      each.tags()
-      return answer
-    })
-  },
-}
+  request: listRequest(structs({ entity: QUOTA_ENTITY, values: QUOTA_CHANGES }), { validateOnly: fixed(bool, false) }),
+  response: throttled(structs({ ...STATUS_FIELDS, entity: QUOTA_ENTITY })),
+})
 
-const SCRAM_MECHANISMS = ['UNKNOWN', 'SCRAM-SHA-256', 'SCRAM-SHA-512']
+const SCRAM_FIELDS = { mechanism: namedCode(['UNKNOWN', 'SCRAM-SHA-256', 'SCRAM-SHA-512']), iterations: i32 }
+/** Kafka gets only the salted password (RFC 5802). */
+const SCRAM_CREDENTIALS = structs({ user: str, ...SCRAM_FIELDS, salt: blob, salted: blob })
 
 /** For all users; error 31 without DESCRIBE on the cluster. */
-export const DescribeUserScramCredentials: WireMessage<
-  null,
-  { readonly error: number; readonly message: string | null; readonly users: readonly (ScramUser & { readonly error: number })[] }
-> = {
+export const DescribeUserScramCredentials = defineMessage({
   name: 'DescribeUserScramCredentials',
   key: 50,
   version: 0,
-  flexible: true,
-  encode: (writer) => {
-    // An empty list instead of null, although both mean all users: for null, 4.3 never answers a principal that it refuses.
-    writer.array([], () => {}).tags()
-  },
-  decode: (reader) => {
-    const { error, message } = readResponseStatus(reader)
-    const users = reader.array((each) => {
-      const user = each.string()
-      const failed = each.i16()
-      each.nullableString() // error message
-      const mechanisms = each.array((one) => {
-        const code = one.i8()
-        const row = { mechanism: SCRAM_MECHANISMS[code] ?? `CODE_${code}`, iterations: one.i32() }
-        one.tags()
-        return row
-      })
-      each.tags()
-      return { user, error: failed, mechanisms }
-    })
-    return { error, message, users }
-  },
-}
+  // An empty list instead of null, although both mean all users: for null, 4.3 never answers a principal that it refuses.
+  request: struct({ users: fixed(arrayOf(str), []) }),
+  response: throttled(untagged({ ...STATUS_FIELDS, users: structs({ user: str, error: i16, message: skipped(str), mechanisms: structs(SCRAM_FIELDS) }) })),
+})
 
-/** Kafka gets only the salted password (RFC 5802). */
-interface SaltedScramCredential {
-  readonly user: string
-  readonly mechanism: string
-  readonly iterations: number
-  readonly salt: Buffer
-  readonly salted: Buffer
-}
-
-export const AlterUserScramCredentials: WireMessage<readonly SaltedScramCredential[], readonly { readonly error: number; readonly message: string | null }[]> =
-  {
-    name: 'AlterUserScramCredentials',
-    key: 51,
-    version: 0,
-    flexible: true,
-    encode: (writer, credentials) => {
-      writer
-        .array([], () => {}) // deletions
-        .array(credentials, (each, { user, mechanism, iterations, salt, salted }) =>
-          each.string(user).i8(SCRAM_MECHANISMS.indexOf(mechanism)).i32(iterations).bytes(salt).bytes(salted).tags(),
-        )
-        .tags()
-    },
-    decode: (reader) => {
-      reader.i32() // throttle time
-      return reader.array((each) => {
-        each.string() // user
-        const answer = { error: each.i16(), message: each.nullableString() }
-        each.tags()
-        return answer
-      })
-    },
-  }
-
-const ACL_RESOURCE_TOPIC = 2
-
-const ACL_PATTERN_PREFIXED = 4
-
-/** Patterns of all topic ACLs. SECURITY_DISABLED (54) without an authorizer; error 31 without DESCRIBE on the cluster. */
-export const DescribeTopicAcls: WireMessage<null, { readonly error: number; readonly message: string | null; readonly patterns: readonly TopicAclPattern[] }> =
-  {
-    name: 'DescribeAcls',
-    key: 29,
-    version: 2,
-    flexible: true,
-    encode: (writer) => {
-      writer.i8(ACL_RESOURCE_TOPIC).string(null).i8(ACL_FILTER_ANY).string(null).string(null).i8(ACL_FILTER_ANY).i8(ACL_FILTER_ANY).tags()
-    },
-    decode: (reader) => {
-      const { error, message } = readResponseStatus(reader)
-      const patterns = reader.array((each) => {
-        each.i8() // resource type
-        const pattern = { name: each.string(), prefixed: each.i8() === ACL_PATTERN_PREFIXED }
-        each.array((entry) => {
-          entry.string()
-          entry.string()
-          entry.i8()
-          entry.i8()
-          entry.tags()
-        })
-        each.tags()
-        return pattern
-      })
-      return { error, message, patterns }
-    },
-  }
+export const AlterUserScramCredentials = defineMessage({
+  name: 'AlterUserScramCredentials',
+  key: 51,
+  version: 0,
+  request: struct({ deletions: fixed(arrayOf(str), []), upserts: SCRAM_CREDENTIALS }).from((upserts: Encoded<typeof SCRAM_CREDENTIALS>) => ({ upserts })),
+  response: throttled(structs({ user: skipped(str), ...STATUS_FIELDS })),
+})
 
 /** Bits of org.apache.kafka.common.acl.AclOperation by code. */
 export const DESCRIBE_OPERATION_BIT = 1 << 8
 
 /** The principal's permissions on the cluster, one bit for each operation; all bits without an authorizer. */
-export const DescribeCluster: WireMessage<null, { readonly error: number; readonly message: string | null; readonly operations: number }> = {
+export const DescribeCluster = defineMessage({
   name: 'DescribeCluster',
   key: 60,
   version: 0,
-  flexible: true,
-  encode: (writer) => {
-    writer.bool(true).tags()
-  },
-  decode: (reader) => {
-    const answer = readResponseStatus(reader)
-    reader.string() // cluster id
-    reader.i32() // controller
-    reader.array((broker) => {
-      broker.i32()
-      broker.string()
-      broker.i32()
-      broker.nullableString()
-      broker.tags()
-    })
-    return { ...answer, operations: reader.i32() }
-  },
-}
+  request: struct({ withPermissions: fixed(bool, true) }),
+  response: throttled(
+    untagged({ ...STATUS_FIELDS, clusterId: skipped(str), controller: skipped(i32), brokers: skipped(arrayOf(BROKER_LAYOUT)), operations: i32 }),
+  ),
+})

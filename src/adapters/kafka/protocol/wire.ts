@@ -24,14 +24,10 @@ export class WireWriter {
     return at
   }
 
-  #byte(value: number): this {
+  i8(value: number): this {
     const at = this.#reserve(1)
     this.#buffer[at] = value
     return this
-  }
-
-  i8(value: number): this {
-    return this.#byte(value)
   }
 
   bool(value: boolean): this {
@@ -47,12 +43,6 @@ export class WireWriter {
   i32(value: number): this {
     const at = this.#reserve(4)
     this.#buffer.writeInt32BE(value, at)
-    return this
-  }
-
-  u32(value: number): this {
-    const at = this.#reserve(4)
-    this.#buffer.writeUInt32BE(value, at)
     return this
   }
 
@@ -78,10 +68,10 @@ export class WireWriter {
   uvarint(value: number): this {
     let rest = value >>> 0
     while (rest >= 0x80) {
-      this.#byte((rest & 0x7f) | 0x80)
+      this.i8((rest & 0x7f) | 0x80)
       rest >>>= 7
     }
-    return this.#byte(rest)
+    return this.i8(rest)
   }
 
   /** Compact string; null where the field may be null. */
@@ -173,10 +163,6 @@ export class WireReader {
 
   i32(): number {
     return this.#buffer.readInt32BE(this.#take(4))
-  }
-
-  u32(): number {
-    return this.#buffer.readUInt32BE(this.#take(4))
   }
 
   i64(): bigint {

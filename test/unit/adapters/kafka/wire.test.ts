@@ -8,7 +8,7 @@ const reader = (text: string) => new WireReader(Buffer.from(text, 'hex'))
 
 describe('bytes', () => {
   test('integers are big-endian', () => {
-    expect(hex(new WireWriter().i8(-1).i16(1).i32(-2).u32(0xfffffffe).i64(258n).bool(true))).toBe('ff0001fffffffefffffffe000000000000010201')
+    expect(hex(new WireWriter().i8(-1).i16(1).i32(-2).i64(258n).bool(true))).toBe('ff0001fffffffe000000000000010201')
   })
 
   test('varints carry seven bits a byte', () => {

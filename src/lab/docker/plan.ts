@@ -93,8 +93,13 @@ const buildBrokerOverride = (release: KafkaRelease) => ({
 const buildControllerOverride = () => ({ environment: { ...KRAFT_SESSION_ENV, KAFKA_HEAP_OPTS: '-Xms48M -Xmx128M' }, mem_limit: '512m' })
 /** A stopped node has no name in DNS. A resolver that asks outside servers for it takes 10 s and delays elections each time. */
 const FAST_DNS_OPTIONS = ['timeout:1', 'attempts:1']
+/**
+ * Even that second delays the winner of an election, before it opens its port. A follower tries the port 5 times, by default 100 ms
+ * apart. Then the leader waits for it in vain, the JVM forgets the failed lookup meanwhile, and the next election goes the same way.
+ */
+const FOLLOWER_RETRY_OPTION = '-Dzookeeper.leaderConnectDelayDuringRetryMs=1000'
 const buildZooKeeperOverride = () => ({
-  environment: { ZOOKEEPER_TICK_TIME: 1000, KAFKA_HEAP_OPTS: '-Xms32M -Xmx128M' },
+  environment: { ZOOKEEPER_TICK_TIME: 1000, KAFKA_HEAP_OPTS: '-Xms32M -Xmx128M', KAFKA_OPTS: FOLLOWER_RETRY_OPTION },
   mem_limit: '512m',
   dns_opt: FAST_DNS_OPTIONS,
 })

@@ -1,22 +1,21 @@
 // Disk faults on this machine: fills the disk of one node, empties it, or removes the disks of all.
-import { execFile } from 'node:child_process'
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmdirSync, rmSync, writeSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { promisify } from 'node:util'
 import { parsePartitionDirName } from '../adapters/log-dir/replicas.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { hasFolderDisks, type ProcessNode, type ProcessState } from '../adapters/process/state-file.ts'
-import { listNodeDataDirs } from '../adapters/process/volumes.ts'
-import { errorMessage, KdrError } from '../errors.ts'
-import { minutes } from '../units.ts'
+import { isMountRoot, listNodeDataDirs, parseMountPoints } from '../adapters/process/volumes.ts'
+import { isInsideFolder } from '../adapters/system/platforms.ts'
+import { runProgramOrThrow } from '../adapters/system/programs.ts'
+import { sumBy } from '../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../errors.ts'
+import { MIB, minutes } from '../units.ts'
 import { waitForFaultEffect } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
 
 // A fault never fills the machine's disk. It fills a small tmpfs, mounted over the broker's data directory. Mounting needs root on Linux.
 
-const execFileAsync = promisify(execFile)
-const MIB = 1024 ** 2
 /** Mounting needs this Linux capability. */
 const CAP_SYS_ADMIN = 1n << 21n
 
@@ -30,9 +29,6 @@ export const canMountTmpfs = (): boolean => {
   }
 }
 
-/** Decodes octal escapes: the kernel writes a blank as `\040`. */
-const decodeMountPath = (path: string): string => path.replace(/\\([0-7]{3})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 8)))
-
 /** The name of these file systems in the kernel's list: kdr unmounts no others. */
 const TMPFS_SOURCE = 'kdr-lab'
 
@@ -40,19 +36,16 @@ const TMPFS_SOURCE = 'kdr-lab'
 export const unmountLabDisks = async (folder: string): Promise<void> => {
   if (!existsSync('/proc/self/mounts') || !existsSync(folder)) return
   const real = realpathSync(folder)
-  const mounted = readFileSync('/proc/self/mounts', 'utf8')
-    .split('\n')
-    .flatMap((line) => (line.startsWith(`${TMPFS_SOURCE} `) ? [decodeMountPath(line.split(' ')[1] ?? '')] : []))
-  for (const path of mounted.filter((each) => each === real || each.startsWith(`${real}/`)).reverse()) await execFileAsync('umount', ['--lazy', path])
+  const own = readFileSync('/proc/self/mounts', 'utf8').match(new RegExp(`^${TMPFS_SOURCE} .*`, 'gm')) ?? []
+  const mounted = parseMountPoints(own.join('\n')).filter((path) => isInsideFolder(path, real))
+  for (const path of mounted.reverse()) await runProgramOrThrow('umount', ['--lazy', path])
 }
 
 const measureFolder = async (folder: string): Promise<number> => {
   const entries = await readdir(folder, { recursive: true, withFileTypes: true })
   const sizes = await Promise.all(entries.map((entry) => stat(join(entry.parentPath, entry.name))))
-  return sizes.reduce((sum, { blocks }) => sum + blocks * 512, 0)
+  return sumBy(sizes, ({ blocks }) => blocks * 512)
 }
-
-const isMountRoot = async (folder: string): Promise<boolean> => (await stat(folder)).dev !== (await stat(dirname(folder))).dev
 
 /** Moves the data to a separate file system, with twice the space and 64 MiB more, and the same owner. */
 const moveToTmpfs = async (folder: string): Promise<void> => {
@@ -61,9 +54,9 @@ const moveToTmpfs = async (folder: string): Promise<void> => {
   const aside = join(dirname(folder), `before-${Date.now()}`)
   await rename(folder, aside)
   await mkdir(folder)
-  await execFileAsync('mount', ['-t', 'tmpfs', '-o', `size=${size}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`, TMPFS_SOURCE, folder])
+  await runProgramOrThrow('mount', ['-t', 'tmpfs', '-o', `size=${size}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`, TMPFS_SOURCE, folder])
   // Kafka's indexes are mostly holes: a plain copy would fill the file system.
-  await execFileAsync('cp', ['-a', '--sparse=always', `${aside}/.`, folder])
+  await runProgramOrThrow('cp', ['-a', '--sparse=always', `${aside}/.`, folder])
   await rm(aside, { recursive: true })
 }
 
@@ -93,7 +86,7 @@ export const fillFileSystem = (folder: string): void => {
       try {
         writeSync(file, Buffer.alloc(size))
       } catch (error) {
-        if (!(error instanceof Error && 'code' in error && error.code === 'ENOSPC')) throw error
+        if (!hasCode(error, 'ENOSPC')) throw error
         size = Math.floor(size / 2)
       }
     }

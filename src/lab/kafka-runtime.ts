@@ -1,26 +1,14 @@
 // What a lab needs to run Kafka on this machine: Java, Maven, Kafka's jars, and a class archive for faster starts.
-import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import {
-  accessSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { delimiter, join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
-import { errorMessage, KdrError } from '../errors.ts'
+import { findProgram, runProgram, startProgram } from '../adapters/system/programs.ts'
+import { errorMessage, KdrError, usageError } from '../errors.ts'
+import { days, MIB } from '../units.ts'
 import { probeBrokerIds } from './probe.ts'
 import { LAB_LOOPBACK, renderLabProperties } from './properties.ts'
 import type { KafkaRelease } from './versions.ts'
@@ -28,19 +16,8 @@ import type { KafkaRelease } from './versions.ts'
 /** Brokers of Kafka 4 need Java 17. */
 export const MIN_JAVA_VERSION = 17
 
-const isExecutable = (path: string): boolean => {
-  try {
-    accessSync(path, constants.X_OK)
-    return true
-  } catch {
-    return false
-  }
-}
-
-const findOnPath = (program: string, first: readonly string[]): string | null => {
-  const folders = [...first, ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/'))]
-  return folders.map((folder) => join(folder, program)).find(isExecutable) ?? null
-}
+const findOnPath = (program: string, first: readonly string[]): string | null =>
+  findProgram(program, [...first, ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/'))])
 
 /** `17` from `openjdk version "17.0.15"`, `8` from `"1.8.0_392"`; null for other texts. */
 export const parseJavaVersion = (text: string): number | null => {
@@ -55,9 +32,8 @@ export const findJava = async (): Promise<{ readonly path: string; readonly majo
   const path = findOnPath('java', JAVA_HOME ? [join(JAVA_HOME, 'bin')] : [])
   if (path === null) return null
   // macOS has a /usr/bin/java that only reports that Java is missing.
-  const { execa } = await import('execa')
-  const result = await execa(path, ['-version'], { reject: false })
-  const major = result.failed ? null : parseJavaVersion(result.stderr + result.stdout)
+  const { code, stdout, stderr } = await runProgram(path, ['-version'])
+  const major = code === 0 ? parseJavaVersion(`${stderr}${stdout}`) : null
   return major === null ? null : { path, major }
 }
 
@@ -68,13 +44,9 @@ const INSTALL_JAVA_HINT = 'Install one: apt-get install openjdk-17-jre-headless,
 /** Path of a Java that runs Kafka. Throws `java-missing`. */
 export const requireJava = async (): Promise<string> => {
   const java = await findJava()
-  if (java === null)
-    throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer, and there is none`, { code: 'java-missing', hint: INSTALL_JAVA_HINT })
-  if (java.major >= MIN_JAVA_VERSION) return java.path
-  throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer; ${java.path} is ${java.major}`, {
-    code: 'java-missing',
-    hint: INSTALL_JAVA_HINT,
-  })
+  if (java !== null && java.major >= MIN_JAVA_VERSION) return java.path
+  const found = java === null ? ', and there is none' : `; ${java.path} is ${java.major}`
+  throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer${found}`, { code: 'java-missing', hint: INSTALL_JAVA_HINT })
 }
 
 /** Throws `maven-missing`. */
@@ -91,7 +63,7 @@ const requireMaven = (): string => {
 // every fetched file still exists, so that an interrupted download never counts as complete.
 
 const COMPLETE_MARKER_FILE = 'complete.json'
-const STALE_DOWNLOAD_MS = 86_400_000
+const STALE_DOWNLOAD_MS = days(1)
 const PROGRESS_INTERVAL_MS = 3000
 
 export interface LabTask {
@@ -135,7 +107,7 @@ const renderPom = (release: KafkaRelease): string => {
 /** Runs Maven in `folder` and reports its progress. Throws `download-failed`, or the signal's reason. */
 const runMaven = async (folder: string, release: KafkaRelease, { progress, signal }: LabTask): Promise<void> => {
   const started = performance.now()
-  const child = spawn(requireMaven(), ['-B', 'dependency:copy-dependencies'], { cwd: folder, stdio: ['ignore', 'pipe', 'pipe'], signal })
+  const { child, exit } = await startProgram(requireMaven(), ['-B', 'dependency:copy-dependencies'], { cwd: folder, signal })
   const errors: string[] = []
   let fetched = 0
   const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
@@ -148,10 +120,8 @@ const runMaven = async (folder: string, release: KafkaRelease, { progress, signa
   createInterface({ input: child.stderr }).on('line', (line) => {
     if (errors.length < 3) errors.push(line)
   })
-  const [code, error] = await new Promise<[number | null, Error | null]>((resolve) => {
-    child.once('error', (error) => resolve([null, error]))
-    child.once('close', (status) => resolve([status, null]))
-  }).finally(() => clearInterval(timer))
+  const { code, error } = await exit
+  clearInterval(timer)
   signal.throwIfAborted()
   if (code === 0) return
   throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${errors.join(' ') || (error?.message ?? `it ended with ${code}`)}`, {
@@ -203,14 +173,9 @@ const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string 
   const found = listJars(folder).flatMap((name) => /^kafka-clients-(\d.*)\.jar$/.exec(name)?.[1] ?? [])[0]
   const expected = release.version.split('.').slice(0, release.version.startsWith('4') ? 1 : 2)
   if (found?.startsWith(`${expected.join('.')}.`)) return folder
-  throw new KdrError(
-    `KAFKA_HOME (${kafkaHome}) holds ${found === undefined ? 'no Kafka (libs/kafka-clients-*.jar)' : `Kafka ${found}`}, not ${expected.join('.')}`,
-    {
-      code: 'kafka-home-unfit',
-      exit: 'usage',
-      hint: 'Set KAFKA_HOME to an unpacked Kafka of that version, or unset it: then Maven fetches one',
-    },
-  )
+  const holds = found === undefined ? 'no Kafka (libs/kafka-clients-*.jar)' : `Kafka ${found}`
+  const hint = 'Set KAFKA_HOME to an unpacked Kafka of that version, or unset it: then Maven fetches one'
+  throw usageError(`KAFKA_HOME (${kafkaHome}) holds ${holds}, not ${expected.join('.')}`, hint, 'kafka-home-unfit')
 }
 
 /**
@@ -255,50 +220,31 @@ const findFreePort = (): Promise<number> =>
     })
   })
 
-/** Runs a program and resolves after it has ended; `whileRunning` may end it earlier. */
-const runUntilExit = async (
-  argv: readonly string[],
-  signal: AbortSignal,
-  whileRunning: (child: ChildProcess) => Promise<void> = async () => {},
-): Promise<void> => {
-  const [program = '', ...args] = argv
-  const env = { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' }
-  const child = spawn(program, args, { stdio: 'ignore', signal, killSignal: 'SIGKILL', env })
-  const ended = new Promise<void>((resolve) => {
-    child.once('error', () => resolve())
-    child.once('close', () => resolve())
-  })
-  try {
-    await whileRunning(child)
-  } finally {
-    await ended
-  }
-  signal.throwIfAborted()
-}
-
 /** Starts a combined broker and controller in any mode: most of a broker's classes are the same with ZooKeeper. */
 const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: string, signal: AbortSignal): Promise<string> => {
   const [client, quorum] = [await findFreePort(), await findFreePort()]
   const [properties, archive] = [join(folder, 'node.properties'), join(folder, 'classes.jsa')]
-  writeFileSync(
-    properties,
-    renderLabProperties({
-      'node.id': 1,
-      'process.roles': 'broker,controller',
-      listeners: `PLAINTEXT://${LAB_LOOPBACK}:${client},CONTROLLER://${LAB_LOOPBACK}:${quorum}`,
-      'controller.listener.names': 'CONTROLLER',
-      'controller.quorum.voters': `1@${LAB_LOOPBACK}:${quorum}`,
-      'log.dirs': join(folder, 'data'),
-      'log.cleaner.dedupe.buffer.size': 4_194_304,
-    }),
-  )
-  const jvm = [java, '-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
+  const settings = {
+    'node.id': 1,
+    'process.roles': 'broker,controller',
+    listeners: `PLAINTEXT://${LAB_LOOPBACK}:${client},CONTROLLER://${LAB_LOOPBACK}:${quorum}`,
+    'controller.listener.names': 'CONTROLLER',
+    'controller.quorum.voters': `1@${LAB_LOOPBACK}:${quorum}`,
+    'log.dirs': join(folder, 'data'),
+    'log.cleaner.dedupe.buffer.size': 4 * MIB,
+  }
+  writeFileSync(properties, renderLabProperties(settings))
+  const jvm = ['-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
   const kafka = ['-cp', `${jars}/*`]
-  await runUntilExit([...jvm, ...kafka, 'kafka.tools.StorageTool', 'format', '--cluster-id', generateClusterId(), '--config', properties], signal)
-  await runUntilExit([...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties], signal, async (child) => {
-    while (child.exitCode === null && (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length !== 1) await sleep(200, undefined, { signal })
-    child.kill('SIGTERM')
-  })
+  const options = { signal, killSignal: 'SIGKILL', env: { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' } } as const
+  await runProgram(java, [...jvm, ...kafka, 'kafka.tools.StorageTool', 'format', '--cluster-id', generateClusterId(), '--config', properties], options)
+  signal.throwIfAborted()
+  const { child, exit } = await startProgram(java, [...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties], options)
+  child.stdout.resume()
+  await pollUntilTrue(async () => child.exitCode !== null || (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length === 1, { every: 200, signal })
+  child.kill('SIGTERM')
+  await exit
+  signal.throwIfAborted()
   if (!existsSync(archive)) throw new KdrError('the broker started for this wrote no archive', { code: 'start-failed' })
   return archive
 }

@@ -3,8 +3,8 @@
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
-import { type ProcessState, readProcessState } from '../adapters/process/state-file.ts'
-import { KdrError } from '../errors.ts'
+import { listRoleAddresses, readProcessState } from '../adapters/process/state-file.ts'
+import { type KdrError, usageError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
 import type { LabStatus } from '../model/lab.ts'
 import type { ClusterNode } from '../model/node.ts'
@@ -33,24 +33,15 @@ export interface LabInfo {
 
 /** A name becomes a folder, so it has no separators and no leading dot. Throws `bad-lab-name`, exit usage. */
 export const resolveLabFolder = (name: string, home: string): string => {
-  if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name)) {
-    throw new KdrError(`${JSON.stringify(name)} is not a valid lab name`, {
-      code: 'bad-lab-name',
-      exit: 'usage',
-      hint: 'Use letters, digits, dots, dashes and underscores',
-    })
-  }
+  if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name))
+    throw usageError(`${JSON.stringify(name)} is not a valid lab name`, 'Use letters, digits, dots, dashes and underscores', 'bad-lab-name')
   // kdr recognises processes by their paths, so each path must have one spelling.
   return join(existsSync(home) ? realpathSync(home) : resolve(home), name)
 }
 
 export const getLabStateFile = (folder: string): string => join(folder, 'lab.json')
 
-export const labNotFoundError = (name: string): KdrError =>
-  new KdrError(`there is no lab named ${name}`, { code: 'lab-not-found', exit: 'usage', hint: `Start one: kdr lab up --name ${name}` })
-
-const listAddresses = (state: ProcessState, role: 'broker' | 'zookeeper'): readonly string[] =>
-  state.nodes.flatMap((node) => (node.roles.includes(role) ? node.listeners.slice(0, 1) : []))
+export const labNotFoundError = (name: string): KdrError => usageError(`there is no lab named ${name}`, `Start one: kdr lab up --name ${name}`, 'lab-not-found')
 
 const describeDockerLab = (name: string, stateFile: string): LabInfo => {
   const { project, host, context, files, kafka, bootstrap, zookeeper, application: address, settingUp } = readDockerLab(stateFile)
@@ -59,30 +50,20 @@ const describeDockerLab = (name: string, stateFile: string): LabInfo => {
   return { name, platform: 'docker', kafka, stateFile, settings, bootstrap, zookeeper, application, complete: settingUp === null }
 }
 
-const findApplication = ({ nodes }: ProcessState): LabInfo['application'] => {
-  const found = nodes.find(({ roles }) => roles.includes('service'))
-  const [address] = found?.listeners ?? []
-  return found === undefined || address === undefined ? null : { name: found.name, address }
+const describeProcessLab = (name: string, stateFile: string): LabInfo => {
+  const state = readProcessState(stateFile)
+  const [bootstrap, zookeeper] = [listRoleAddresses(state, 'broker'), listRoleAddresses(state, 'zookeeper')]
+  const settings = { kind: 'process', state: stateFile } as const
+  const service = state.nodes.find(({ roles }) => roles.includes('service'))
+  const application = service?.listeners[0] === undefined ? null : { name: service.name, address: service.listeners[0] }
+  return { name, platform: 'process', kafka: state.kafka, stateFile, settings, bootstrap, zookeeper, application, complete: state.settingUp === null }
 }
 
 /** null when there is no such lab. Throws `state-file-invalid` when its state file is damaged. */
 export const findLab = (name: string, home: string): LabInfo | null => {
   const stateFile = getLabStateFile(resolveLabFolder(name, home))
   if (!existsSync(stateFile)) return null
-  if (isDockerLab(stateFile)) return describeDockerLab(name, stateFile)
-  const state = readProcessState(stateFile)
-  const [bootstrap, zookeeper] = [listAddresses(state, 'broker'), listAddresses(state, 'zookeeper')]
-  return {
-    name,
-    platform: 'process',
-    kafka: state.kafka,
-    stateFile,
-    settings: { kind: 'process', state: stateFile },
-    bootstrap,
-    zookeeper,
-    application: findApplication(state),
-    complete: state.settingUp === null,
-  }
+  return isDockerLab(stateFile) ? describeDockerLab(name, stateFile) : describeProcessLab(name, stateFile)
 }
 
 /** Names of all labs under `home`, sorted, damaged ones included. */

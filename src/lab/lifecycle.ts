@@ -3,15 +3,18 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { hasKafkaRole } from '../adapters/nodes/environment.ts'
 import { runAllFailFast, startNodeProcess, waitForNodeServing } from '../adapters/process/control.ts'
 import { type ProcessTableRow, readProcessTable } from '../adapters/process/process-table.ts'
 import { writeStartScript } from '../adapters/process/start-script.ts'
-import { type ProcessNode, type ProcessState, readProcessState, writeProcessState } from '../adapters/process/state-file.ts'
+import { listRoleAddresses, type ProcessNode, type ProcessState, readProcessState, writeProcessState } from '../adapters/process/state-file.ts'
+import { systemClock } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
+import { SIGKILL_TIMEOUT_MS } from '../adapters/system/platforms.ts'
 import { compact } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
-import type { LabProfile, LabService, LabStatus, LabVersion } from '../model/lab.ts'
+import { KdrError } from '../errors.ts'
+import type { LabStatus } from '../model/lab.ts'
+import { poll } from '../ports/retry.ts'
 import { formatDuration } from '../units.ts'
 import { unmountLabDisks } from './disk-faults.ts'
 import { isDockerLab } from './docker/lab-file.ts'
@@ -21,15 +24,22 @@ import { ensureClassArchive, ensureKafkaJars, type LabTask, requireJava } from '
 import { getLabStateFile, labNotFoundError, readLabStatus, resolveLabFolder } from './labs.ts'
 import { type ProcessLabPlan, planProcessLab } from './plan.ts'
 import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from './probe.ts'
-import { type LabControllerMode, listLabPortOffsets } from './properties.ts'
+import { listLabPortOffsets } from './properties.ts'
 import { writeLabSampleData } from './sample-data.ts'
-import { claimLabPorts, getOwnSetupOwner, isSetupOwnerAlive, labBusyError, labExistsError, releaseLabPorts } from './setup-claims.ts'
+import {
+  claimLabPorts,
+  findCompleteLab,
+  getOwnSetupOwner,
+  type LabUpOptions,
+  labBusyError,
+  labExistsError,
+  releaseLabPorts,
+  setUpOrRollBack,
+} from './setup-claims.ts'
 import { getKafkaRelease, LAB_PROFILE_SPECS } from './versions.ts'
 
 // Removes a lab completely, even if it is half-started or damaged, or has lost its state file. It uses
 // SIGKILL, because a graceful stop is slow without the other nodes, and the data is thrown away.
-
-const KILL_TIMEOUT_MS = 30_000
 
 /** Recognises the lab's processes by a node's properties file or start script inside its folder, never by a stored process id. */
 export const isLabProcess = (row: ProcessTableRow, folder: string): boolean => {
@@ -43,22 +53,22 @@ export const isLabProcess = (row: ProcessTableRow, folder: string): boolean => {
 
 /** Kills all processes and checks again until there are none: a start script may be about to start its node. */
 const killLabProcesses = async (folder: string): Promise<number> => {
-  const deadline = performance.now() + KILL_TIMEOUT_MS
   const killed = new Set<number>()
-  for (;;) {
-    const rows = (await readProcessTable()).filter((row) => isLabProcess(row, folder))
-    if (rows.length === 0) return killed.size
-    for (const { pid } of rows) {
+  const killAll = async () => {
+    const pids = (await readProcessTable()).filter((row) => isLabProcess(row, folder)).map(({ pid }) => pid)
+    for (const pid of pids) {
       killed.add(pid)
       try {
         process.kill(pid, 'SIGKILL')
       } catch {
-        // The process ended in between. If this user may not kill it, the loop ends at the deadline.
+        // The process ended in between. If this user may not kill it, the wait ends at its timeout.
       }
     }
-    if (performance.now() > deadline) throw new KdrError(`processes ${rows.map((row) => row.pid).join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
-    await sleep(50)
+    return pids
   }
+  const left = await poll(systemClock, killAll, { until: ({ length }) => length === 0, every: 50, timeout: SIGKILL_TIMEOUT_MS })
+  if (left.length > 0) throw new KdrError(`processes ${left.join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
+  return killed.size
 }
 
 /** Removes processes, folder and ports of a lab. */
@@ -95,69 +105,42 @@ const writeLabFiles = (folder: string, plan: ProcessLabPlan): void => {
     renameSync(temporary, folder)
   } catch (cause) {
     rmSync(temporary, { recursive: true, force: true })
+    releaseLabPorts(folder)
     if (!existsSync(folder)) throw cause
     throw labBusyError(plan.state.cluster, null, cause)
   }
-  for (const node of plan.state.nodes) writeStartScript(node)
 }
+
+type LabelNode = (node: ProcessNode) => string | null
 
 const startLabNodes = async (plan: ProcessLabPlan, { progress, signal }: LabTask): Promise<void> => {
   const started = performance.now()
   const elapsed = () => formatDuration(performance.now() - started)
   const { nodes } = plan.state
-  const startOne = (node: ProcessNode) => async (taskSignal: AbortSignal) => {
+  const startOne = async (node: ProcessNode, taskSignal: AbortSignal) => {
     const argv = plan.formats.find((each) => each.node === node.name)?.argv
     const format = argv === undefined ? undefined : { argv, dirs: node.dataDirs, guarded: true }
     await startNodeProcess(node, { name: node.name, uid: null }, taskSignal, format)
   }
   const withRole = (role: ProcessNode['roles'][number]) => nodes.filter(({ roles }) => roles.includes(role))
-  const start = async (group: readonly ProcessNode[], serves: (node: ProcessNode) => Promise<boolean>, getLabel: (node: ProcessNode) => string | null) => {
+  /** `getLabel` names a node that serves in the progress; null: no line for it. */
+  const start = async (group: readonly ProcessNode[], serves: (address: string, node: ProcessNode) => Promise<boolean>, getLabel: LabelNode) => {
     if (group.length === 0) return
     progress(`starting ${group.map(({ name }) => name).join(', ')}`)
-    await runAllFailFast(signal, group.map(startOne))
-    const serving = (node: ProcessNode) => async (taskSignal: AbortSignal) => {
-      await waitForNodeServing(node, () => serves(node), taskSignal)
-      const what = getLabel(node)
-      if (what !== null) progress(`${what} serves after ${elapsed()}`)
-    }
-    await runAllFailFast(signal, group.map(serving))
+    await runAllFailFast(group, signal, startOne)
+    await runAllFailFast(group, signal, async (node, taskSignal) => {
+      await waitForNodeServing(node, () => serves(node.listeners[0] ?? '', node), taskSignal)
+      const label = getLabel(node)
+      if (label !== null) progress(`${label} serves after ${elapsed()}`)
+    })
   }
-  const [brokers, zookeepers] = [withRole('broker'), withRole('zookeeper')]
-  const last = (all: readonly ProcessNode[], label: string) => (node: ProcessNode) => (node === all.at(-1) ? label : null)
-  await start(zookeepers, ({ listeners: [at = ''] }) => isZooKeeperServing(at), last(zookeepers, 'ZooKeeper'))
-  const listsAllBrokers = async ({ roles, listeners: [at = ''] }: ProcessNode) =>
-    !roles.includes('broker') || (await probeBrokerIds(at))?.length === brokers.length
-  const rest = nodes.filter((node) => brokers.includes(node) || node.roles.includes('controller'))
-  await start(rest, listsAllBrokers, ({ name, roles }) => (roles.includes('broker') ? name : null))
-  const registries = withRole('schema-registry')
-  await start(registries, ({ listeners: [at = ''] }) => isRegistryServing(at), last(registries, 'Schema Registry'))
-  await start(
-    withRole('service'),
-    ({ listeners: [at = ''] }) => isApplicationServing(at),
-    ({ name }) => name,
-  )
-}
-
-export interface LabUpOptions {
-  readonly name: string
-  readonly platform: 'process' | 'docker'
-  readonly kafka: LabVersion
-  /** Root of all labs: `<state home>/kdr/labs`. */
-  readonly home: string
-  /** kdr's cache folder, `<cache home>/kdr`, with jars in `kafka/<version>`. */
-  readonly cache: string
-  /** `KAFKA_HOME`: an unpacked Kafka with the jars; null: Maven fetches them. */
-  readonly kafkaHome: string | null
-  readonly progress: (line: string) => void
-  readonly signal: AbortSignal
-  /** How the cluster is built; in Docker always `tidy`, the default. */
-  readonly profile?: LabProfile
-  /** `combined`: KRaft brokers are also the voters. Default: by the profile. */
-  readonly controllers?: LabControllerMode
-  /** Services in addition to brokers and their quorum; Connect only in Docker. */
-  readonly with?: readonly LabService[]
-  /** Whether to add topics, records and a consumer group. Default: no. */
-  readonly sample?: boolean
+  const [brokers, zookeepers, registries] = [withRole('broker'), withRole('zookeeper'), withRole('schema-registry')]
+  const kafkaNodes = nodes.filter(({ roles }) => hasKafkaRole(roles))
+  const listsAllBrokers = async (address: string, node: ProcessNode) => !brokers.includes(node) || (await probeBrokerIds(address))?.length === brokers.length
+  await start(zookeepers, isZooKeeperServing, (node) => (node === zookeepers.at(-1) ? 'ZooKeeper' : null))
+  await start(kafkaNodes, listsAllBrokers, (node) => (brokers.includes(node) ? node.name : null))
+  await start(registries, isRegistryServing, (node) => (node === registries.at(-1) ? 'Schema Registry' : null))
+  await start(withRole('service'), isApplicationServing, ({ name }) => name)
 }
 
 const toServiceFlags = ({ with: requested = [] }: LabUpOptions) => ({
@@ -165,23 +148,8 @@ const toServiceFlags = ({ with: requested = [] }: LabUpOptions) => ({
   application: requested.includes('application'),
 })
 
-/** Whether the lab exists already and can stay as it is. Removes a lab that is damaged or incomplete. */
-const canReuseLab = async (folder: string, options: LabUpOptions): Promise<boolean> => {
-  if (!existsSync(folder)) return false
-  let state: ProcessState | null = null
-  try {
-    state = readProcessState(getLabStateFile(folder))
-  } catch {
-    options.progress(`${options.name}: its state file is damaged; removing the rest of the lab`)
-  }
-  if (state?.settingUp && (await isSetupOwnerAlive(state.settingUp))) {
-    throw labBusyError(options.name, state.settingUp)
-  }
-  if (state?.settingUp) options.progress(`${options.name}: its setup was interrupted; removing the rest of the lab`)
-  if (state === null || state.settingUp) {
-    await removeProcessLab(folder)
-    return false
-  }
+/** Throws `lab-exists` unless the existing lab is what the options ask for. */
+const requireSameLab = (state: ProcessState, options: LabUpOptions): void => {
   const requested = options.profile ?? 'tidy'
   const { version } = getKafkaRelease(options.kafka, requested)
   const actual = state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.tidy.ids.length ? 'tidy' : 'messy'
@@ -189,19 +157,9 @@ const canReuseLab = async (folder: string, options: LabUpOptions): Promise<boole
   const { registries, application } = toServiceFlags(options)
   const roles = state.nodes.flatMap((node) => node.roles)
   const missing = compact([registries && !roles.includes('schema-registry') && 'Schema Registry', application && !roles.includes('service') && 'application'])
-  if (state.kafka === version && missing.length === 0) return true
+  if (state.kafka === version && missing.length === 0) return
   const without = missing.length === 0 ? '' : ` without ${missing.join(' and ')}`
   throw labExistsError(options.name, `Kafka ${state.kafka}${without}`, `${version}${without && ' with it'}`)
-}
-
-/** Removes what was started. If that fails, too, the error names both failures. */
-const rollBackLab = async (folder: string, name: string, error: unknown): Promise<void> => {
-  try {
-    await removeProcessLab(folder)
-  } catch (cleanupError) {
-    const message = `${errorMessage(error)}; then the lab could not be removed: ${errorMessage(cleanupError)}`
-    throw new KdrError(message, { code: 'lab-not-removed', hint: `Remove it: kdr lab down --name ${name}`, cause: error })
-  }
 }
 
 /**
@@ -229,40 +187,20 @@ const startProcessLab = async (options: LabUpOptions): Promise<void> => {
   const controllers = options.controllers ?? (profile.name === 'messy' && release.mode === 'kraft' ? 'combined' : 'own')
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
-  if (await canReuseLab(folder, options)) return
+  const existing = await findCompleteLab(folder, options, readProcessState, removeProcessLab)
+  if (existing !== null) return requireSameLab(existing, options)
   const java = await requireJava()
   const jars = await ensureKafkaJars(release, options.cache, options.kafkaHome, options)
   const classArchive = options.kafkaHome === null ? await ensureClassArchive({ release, java, jars }, options.cache, options) : null
   signal.throwIfAborted()
   const base = await claimLabPorts(folder, listLabPortOffsets({ release, controllers, profile }, services))
-  const plan = planProcessLab({
-    name,
-    id: randomUUID(),
-    folder,
-    release,
-    controllers,
-    profile,
-    services,
-    java,
-    jars,
-    classArchive,
-    base,
-    clusterId: generateClusterId(),
-    settingUp: await getOwnSetupOwner(),
-  })
-  try {
-    writeLabFiles(folder, plan)
-  } catch (error) {
-    releaseLabPorts(folder)
-    throw error
-  }
-  try {
+  const [id, clusterId, settingUp] = [randomUUID(), generateClusterId(), await getOwnSetupOwner()]
+  const plan = planProcessLab({ name, id, folder, release, controllers, profile, services, java, jars, classArchive, base, clusterId, settingUp })
+  writeLabFiles(folder, plan)
+  await setUpOrRollBack(folder, name, removeProcessLab, async () => {
+    for (const node of plan.state.nodes) writeStartScript(node)
     await startLabNodes(plan, options)
-    const bootstrap = plan.state.nodes.flatMap(({ roles, listeners }) => (roles.includes('broker') ? listeners.slice(0, 1) : []))
-    if (options.sample) await writeLabSampleData(bootstrap, { profile: profile.name, release }, options)
+    if (options.sample) await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
     writeProcessState(getLabStateFile(folder), { ...plan.state, settingUp: null })
-  } catch (error) {
-    await rollBackLab(folder, name, error)
-    throw error
-  }
+  })
 }

@@ -3,6 +3,7 @@
 // All nodes listen on 127.0.0.1 only.
 import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
+import { getMyidPath } from '../adapters/process/volumes.ts'
 import { compact } from '../collections.ts'
 import { LAB_APPLICATION_TOPIC } from '../model/lab.ts'
 import { INSTALL_PATHS } from './installed.ts'
@@ -14,7 +15,6 @@ import {
   LAB_LOOPBACK,
   LAB_NODE_NUMBERS,
   LAB_REGISTRY_NUMBERS,
-  type LabControllerMode,
   type LabProperties,
   type LabServiceFlags,
   type LabTopology,
@@ -22,22 +22,18 @@ import {
   listLabPortOffsets,
   renderLabProperties,
 } from './properties.ts'
-import { getToolClasses, type KafkaRelease, type LabProfileSpec } from './versions.ts'
+import { getToolClasses } from './versions.ts'
 
-interface ProcessLabInput {
+interface ProcessLabInput extends LabTopology {
   readonly name: string
   readonly id: string
   readonly folder: string
-  readonly release: KafkaRelease
-  readonly controllers: LabControllerMode
-  readonly profile: LabProfileSpec
   /** Whether there are two Schema Registries, and an application. */
   readonly services: LabServiceFlags
   readonly java: string
   readonly jars: string
   /** The JVM's archive of Kafka's classes; null: there is none. */
   readonly classArchive: string | null
-  readonly base: number
   /** 22 characters of base64url; KRaft only. */
   readonly clusterId: string
   readonly settingUp: ProcessState['settingUp']
@@ -48,71 +44,73 @@ interface PlannedLabNode {
   readonly files: readonly (readonly [string, string])[]
 }
 
-// What a lab runs in addition to Kafka itself: kdr's own replacements for Schema Registry and for an application.
-
-/** With Confluent's property names. The timeout allows for a busy machine. */
-const buildRegistryProperties = ({ base, profile }: LabTopology, id: number): LabProperties => ({
-  listeners: `http://${LAB_LOOPBACK}:${getLabPorts(base).registry(id)}`,
-  'host.name': LAB_LOOPBACK,
-  'kafkastore.bootstrap.servers': listLabBrokerNumbers(profile)
-    .map((each) => `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(base).broker(each)}`)
-    .join(','),
-  'kafkastore.topic.replication.factor': 3,
-  'kafkastore.topic.min.insync.replicas': 2,
-  'kafkastore.timeout.ms': 5000,
-})
-
-/** The application has a topic and a consumer group of its own. */
-const buildAppProperties = ({ base, profile }: LabTopology, name: string): LabProperties => ({
-  listeners: `http://${LAB_LOOPBACK}:${getLabPorts(base).application}`,
-  'bootstrap.servers': listLabBrokerNumbers(profile)
-    .map((each) => `${LAB_LOOPBACK}:${getLabPorts(base).broker(each)}`)
-    .join(','),
-  topic: LAB_APPLICATION_TOPIC,
-  'group.id': name,
-  'replication.factor': 3,
-})
-
-interface LabProgram {
+interface LabNodeSpec {
   readonly name: string
-  readonly role: 'schema-registry' | 'service'
-  /** Its folder in dist/lab, and the argument before its properties file, by which kdr finds its process. */
-  readonly main: readonly [folder: string, word: string]
+  readonly roles: ProcessNode['roles']
   readonly port: number
-  readonly properties: LabProperties
+  /** The command line, without the properties file at its end. */
+  readonly command: readonly string[]
+  /** Data directories, as folders below its own. */
+  readonly dirs: readonly string[]
+  readonly properties: (dirs: readonly string[]) => LabProperties
+  /** Whether every start formats blank directories. */
+  readonly format?: boolean
 }
 
-const planProgram = (input: ProcessLabInput, { name, role, main: [folder, marker], port, properties }: LabProgram): PlannedLabNode => {
+const planNode = (input: ProcessLabInput, { name, roles, port, command, dirs, properties, format }: LabNodeSpec): PlannedLabNode => {
   const home = join(input.folder, name)
   const file = join(home, 'node.properties')
-  const node: ProcessNode = {
-    name,
-    roles: [role],
-    file,
-    home,
-    dataDirs: [],
-    listeners: [`${LAB_LOOPBACK}:${port}`],
-    argv: [process.execPath, join(INSTALL_PATHS.programs, folder, 'main.js'), `-Dkdr.lab=${input.id}`, marker, file],
-    format: null,
-  }
-  return { node, files: [[file, renderLabProperties(properties)]] }
+  const dataDirs = dirs.map((dir) => join(home, dir))
+  const listeners = [`${LAB_LOOPBACK}:${port}`]
+  const node = { name, roles, file, home, dataDirs, listeners, argv: [...command, file], format: format ? buildFormatArgv(input, file) : null }
+  return { node, files: [[file, renderLabProperties(properties(dataDirs))]] }
 }
 
+// What a lab runs in addition to Kafka itself: kdr's own replacements for Schema Registry and for an application.
+
+const listBrokerAddresses = ({ base, profile }: LabTopology, scheme = ''): string =>
+  listLabBrokerNumbers(profile)
+    .map((number) => `${scheme}${LAB_LOOPBACK}:${getLabPorts(base).broker(number)}`)
+    .join(',')
+
+/** `folder` is in dist/lab. kdr finds the process by `marker`, the argument before its properties file. */
+const buildProgramCommand = ({ id }: ProcessLabInput, folder: string, marker: string): readonly string[] => {
+  const main = join(INSTALL_PATHS.programs, folder, 'main.js')
+  return [process.execPath, main, `-Dkdr.lab=${id}`, marker]
+}
+
+/** With Confluent's property names. The timeout allows for a busy machine. */
 const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
-  const properties = buildRegistryProperties(input, id)
   const port = getLabPorts(input.base).registry(id)
-  return planProgram(input, { name: `schema-registry${id}`, role: 'schema-registry', main: ['registry', 'schema-registry'], port, properties })
+  const properties = () => ({
+    listeners: `http://${LAB_LOOPBACK}:${port}`,
+    'host.name': LAB_LOOPBACK,
+    'kafkastore.bootstrap.servers': listBrokerAddresses(input, 'PLAINTEXT://'),
+    'kafkastore.topic.replication.factor': 3,
+    'kafkastore.topic.min.insync.replicas': 2,
+    'kafkastore.timeout.ms': 5000,
+  })
+  const command = buildProgramCommand(input, 'registry', 'schema-registry')
+  return planNode(input, { name: `schema-registry${id}`, roles: ['schema-registry'], port, command, dirs: [], properties })
 }
 
+/** The application has a topic and a consumer group of its own. */
 const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode => {
-  const properties = buildAppProperties(input, name)
-  return planProgram(input, { name, role: 'service', main: ['application', 'application'], port: getLabPorts(input.base).application, properties })
+  const port = getLabPorts(input.base).application
+  const properties = () => ({
+    listeners: `http://${LAB_LOOPBACK}:${port}`,
+    'bootstrap.servers': listBrokerAddresses(input),
+    topic: LAB_APPLICATION_TOPIC,
+    'group.id': name,
+    'replication.factor': 3,
+  })
+  return planNode(input, { name, roles: ['service'], port, command: buildProgramCommand(input, 'application', 'application'), dirs: [], properties })
 }
 
 /** Registries first, because applications read their schemas there. */
 const planPrograms = (input: ProcessLabInput): readonly PlannedLabNode[] => {
-  const { registries, application: hasApplication } = input.services
-  return [...(registries ? LAB_REGISTRY_NUMBERS.map((id) => planRegistry(input, id)) : []), ...(hasApplication ? [planApplication(input, 'app1')] : [])]
+  const registries = input.services.registries ? LAB_REGISTRY_NUMBERS.map((id) => planRegistry(input, id)) : []
+  return compact([...registries, input.services.application && planApplication(input, 'app1')])
 }
 
 export interface ProcessLabPlan {
@@ -140,92 +138,41 @@ const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): read
     `${input.jars}/*`,
   ])
 
-const buildServerArgv = (input: ProcessLabInput, heap: string, main: string, file: string): string[] => {
+const buildServerCommand = (input: ProcessLabInput, heap: string, main: string): readonly string[] => {
   const [java = '', ...options] = buildJvmArgs(input, heap, 'INFO')
-  return [java, '-Xms48m', '-XX:+ExitOnOutOfMemoryError', ...options, main, file]
+  return [java, '-Xms48m', '-XX:+ExitOnOutOfMemoryError', ...options, main]
 }
 
-const buildFormatArgv = (input: ProcessLabInput, file: string): string[] => [
-  ...buildJvmArgs(input, '96m', 'WARN'),
-  'kafka.tools.StorageTool',
-  'format',
-  '--cluster-id',
-  input.clusterId,
-  '--config',
-  file,
-]
-
-const planJavaNode = (
-  input: ProcessLabInput,
-  name: string,
-  spec: {
-    roles: ProcessNode['roles']
-    main: string
-    heap: string
-    port: number
-    format: boolean
-    dirs?: readonly string[]
-    properties: (dirs: readonly string[]) => LabProperties
-  },
-): PlannedLabNode => {
-  const home = join(input.folder, name)
-  const file = join(home, 'node.properties')
-  const dataDirs = (spec.dirs ?? ['data']).map((name) => join(home, name))
-  const node: ProcessNode = {
-    name,
-    roles: spec.roles,
-    file,
-    home,
-    dataDirs,
-    listeners: [`${LAB_LOOPBACK}:${spec.port}`],
-    argv: buildServerArgv(input, spec.heap, spec.main, file),
-    format: spec.format ? buildFormatArgv(input, file) : null,
-  }
-  return { node, files: [[file, renderLabProperties(spec.properties(dataDirs))]] }
+const buildFormatArgv = (input: ProcessLabInput, file: string): string[] => {
+  const tool = [...buildJvmArgs(input, '96m', 'WARN'), 'kafka.tools.StorageTool']
+  return [...tool, 'format', '--cluster-id', input.clusterId, '--config', file]
 }
 
 const planZooKeeper = (input: ProcessLabInput, id: number): PlannedLabNode => {
-  const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain'
+  const command = buildServerCommand(input, '128m', 'org.apache.zookeeper.server.quorum.QuorumPeerMain')
   const properties = ([data = '']: readonly string[]) => buildZooKeeperProperties(input, id, data)
-  const made = planJavaNode(input, `zk${id}`, {
-    roles: ['zookeeper'],
-    main,
-    heap: '128m',
-    port: getLabPorts(input.base).zookeeper(id),
-    format: false,
-    properties,
-  })
-  return { ...made, files: [...made.files, [join(made.node.dataDirs[0] ?? '', 'myid'), `${id}\n`]] }
+  const port = getLabPorts(input.base).zookeeper(id)
+  const { node, files } = planNode(input, { name: `zk${id}`, roles: ['zookeeper'], port, command, dirs: ['data'], properties })
+  return { node, files: [...files, [getMyidPath(node), `${id}\n`]] }
 }
 
 const planController = (input: ProcessLabInput, id: number): PlannedLabNode => {
+  const command = buildServerCommand(input, '128m', 'kafka.Kafka')
   const properties = ([data = '']: readonly string[]) => buildControllerProperties(input, id, data)
-  return planJavaNode(input, `ctl${id}`, {
-    roles: ['controller'],
-    main: 'kafka.Kafka',
-    heap: '128m',
-    port: getLabPorts(input.base).controller(id),
-    format: false,
-    properties,
-  })
+  return planNode(input, { name: `ctl${id}`, roles: ['controller'], port: getLabPorts(input.base).controller(id), command, dirs: ['data'], properties })
 }
 
-const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode => {
-  const combined = input.controllers === 'combined'
-  const properties = (dirs: readonly string[]) => buildBrokerProperties(input, number, dirs)
-  // A combined node holds the quorum's log. Like a controller, it is formatted once, never at a start.
-  const format = input.release.mode === 'kraft' && !combined
-  const roles: ProcessNode['roles'] = combined ? ['broker', 'controller'] : ['broker']
-  return planJavaNode(input, `kafka${number}`, {
-    roles,
-    main: 'kafka.Kafka',
-    heap: '320m',
+const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
+  planNode(input, {
+    name: `kafka${number}`,
+    roles: input.controllers === 'combined' ? ['broker', 'controller'] : ['broker'],
     port: getLabPorts(input.base).broker(number),
-    format,
+    command: buildServerCommand(input, '320m', 'kafka.Kafka'),
     dirs: input.profile.logDirs,
-    properties,
+    properties: (dirs) => buildBrokerProperties(input, number, dirs),
+    // A combined node holds the quorum's log. Like a controller, it is formatted once, never at a start.
+    format: input.release.mode === 'kraft' && input.controllers !== 'combined',
   })
-}
 
 const LOG4J_CONFIG = `log4j.rootLogger=\${kdr.level}, out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
@@ -252,18 +199,13 @@ const renderToolScript = (input: ProcessLabInput, main: string): string =>
 
 /** The lab's state file, its other files, and what to format before the first start. */
 export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
-  const hasOwnControllers = input.controllers === 'own'
-  const quorumNodes =
-    input.release.mode === 'zookeeper'
-      ? LAB_NODE_NUMBERS.map((id) => planZooKeeper(input, id))
-      : hasOwnControllers
-        ? LAB_NODE_NUMBERS.map((id) => planController(input, id))
-        : []
+  const zookeepers = input.release.mode === 'zookeeper' ? LAB_NODE_NUMBERS.map((id) => planZooKeeper(input, id)) : []
+  const controllers = input.release.mode === 'kraft' && input.controllers === 'own' ? LAB_NODE_NUMBERS.map((id) => planController(input, id)) : []
   const brokers = listLabBrokerNumbers(input.profile).map((number) => planBroker(input, number))
-  const all = [...quorumNodes, ...brokers, ...planPrograms(input)]
+  const all = [...zookeepers, ...controllers, ...brokers, ...planPrograms(input)]
   const nodes = all.map((each) => each.node)
   const tools = join(input.folder, 'bin')
-  const formattedOnce = input.release.mode === 'zookeeper' ? [] : hasOwnControllers ? quorumNodes : brokers
+  const voters = input.release.mode === 'kraft' ? nodes.filter(({ roles }) => roles.includes('controller')) : []
   return {
     state: {
       schema: 'kdr/process/1',
@@ -283,6 +225,6 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
       ...Object.entries(getToolClasses(input.release)).map(([tool, main]): [string, string] => [join(tools, tool), renderToolScript(input, main)]),
       ...all.flatMap((each) => each.files),
     ]),
-    formats: formattedOnce.map(({ node }) => ({ node: node.name, argv: buildFormatArgv(input, node.file) })),
+    formats: voters.map(({ name, file }) => ({ node: name, argv: buildFormatArgv(input, file) })),
   }
 }

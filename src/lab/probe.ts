@@ -1,20 +1,19 @@
 // Checks whether a lab serves: every broker answers Metadata and lists all brokers, and every registry
 // lists its subjects. It asks each server directly, with small clients of its own.
 import { get } from 'node:http'
-import { connect, type Socket } from 'node:net'
+import { connect } from 'node:net'
 import { KdrError } from '../errors.ts'
 
-/** Metadata v1 without topics: Kafka 3.5 to 4.x answers it (KIP-896 kept it). */
+const PROBE_TIMEOUT_MS = 3000
+
+/** Metadata v1 without topics: Kafka 3.5 to 4.x answers it (KIP-896 kept it). After the length, only key, version and correlation id are not 0. */
 const encodeMetadataRequest = (): Buffer => {
-  const body = Buffer.alloc(14)
-  body.writeInt16BE(3, 0) // API key
-  body.writeInt16BE(1, 2) // version
-  body.writeInt32BE(1, 4) // correlation id
-  body.writeInt16BE(0, 8) // client id, empty
-  body.writeInt32BE(0, 10) // no topics
-  const length = Buffer.alloc(4)
-  length.writeInt32BE(body.length)
-  return Buffer.concat([length, body])
+  const request = Buffer.alloc(18)
+  request.writeInt32BE(request.length - 4, 0)
+  request.writeInt16BE(3, 4)
+  request.writeInt16BE(1, 6)
+  request.writeInt32BE(1, 8)
+  return request
 }
 
 /** Broker ids of a Metadata v1 response, correlation id first. */
@@ -37,32 +36,20 @@ const decodeBrokerIds = (response: Buffer): readonly number[] => {
   })
 }
 
-const extractFrame = (chunks: readonly Buffer[]): Buffer | null => {
-  const all = Buffer.concat(chunks)
-  return all.length >= 4 && all.length >= 4 + all.readInt32BE(0) ? all.subarray(4, 4 + all.readInt32BE(0)) : null
-}
-
-const requestBrokerIds = (socket: Socket): Promise<readonly number[]> =>
-  new Promise((resolve, reject) => {
-    const chunks: Buffer[] = []
-    socket.setTimeout(3000, () => socket.destroy(new Error('no answer')))
-    socket.once('error', reject)
-    socket.once('close', () => reject(new Error('closed')))
-    socket.on('data', (chunk) => {
-      chunks.push(chunk)
-      const response = extractFrame(chunks)
-      if (response !== null) resolve(decodeBrokerIds(response))
-    })
-    socket.write(encodeMetadataRequest())
-  })
-
-/** Ids that the broker at `address` (`host:port`) lists; null while it does not answer. */
-export const probeBrokerIds = async (address: string): Promise<readonly number[] | null> => {
+/** Sends the request and reads until `isComplete`, or to the end. null: the server does not answer. */
+const exchange = async (address: string, request: Buffer, isComplete: (response: Buffer) => boolean): Promise<Buffer | null> => {
   const [host, port] = address.split(':')
   if (host === undefined || port === undefined) throw new KdrError(`${address} is not host:port`, { code: 'bad-address', exit: 'usage' })
   const socket = connect({ host, port: Number(port) })
+  socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy(new Error('no answer')))
   try {
-    return await requestBrokerIds(socket)
+    socket.write(request)
+    let response = Buffer.alloc(0)
+    for await (const chunk of socket) {
+      response = Buffer.concat([response, chunk])
+      if (isComplete(response)) break
+    }
+    return response
   } catch {
     return null
   } finally {
@@ -70,22 +57,17 @@ export const probeBrokerIds = async (address: string): Promise<readonly number[]
   }
 }
 
-/** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
-export const isZooKeeperServing = async (address: string): Promise<boolean> => {
-  const [host, port] = address.split(':')
-  const socket = connect({ host: host ?? '', port: Number(port) })
-  socket.setTimeout(3000, () => socket.destroy(new Error('no answer')))
-  try {
-    socket.write('srvr')
-    let answer = ''
-    for await (const chunk of socket) answer += String(chunk)
-    return /^Mode: (leader|follower|standalone)$/m.test(answer)
-  } catch {
-    return false
-  } finally {
-    socket.destroy()
-  }
+const isWholeFrame = (bytes: Buffer): boolean => bytes.length >= 4 && bytes.length >= 4 + bytes.readInt32BE(0)
+
+/** Ids that the broker at `address` (`host:port`) lists; null while it does not answer. */
+export const probeBrokerIds = async (address: string): Promise<readonly number[] | null> => {
+  const response = await exchange(address, encodeMetadataRequest(), isWholeFrame)
+  return response !== null && isWholeFrame(response) ? decodeBrokerIds(response.subarray(4)) : null
 }
+
+/** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
+export const isZooKeeperServing = async (address: string): Promise<boolean> =>
+  /^Mode: (leader|follower|standalone)$/m.test(String(await exchange(address, Buffer.from('srvr'), () => false)))
 
 /** Uses http instead of fetch: fetch may wait forever when a published port closes the connection. */
 const isHttpOk = (url: string): Promise<boolean> =>
@@ -94,7 +76,7 @@ const isHttpOk = (url: string): Promise<boolean> =>
       answer.resume()
       resolve(answer.statusCode === 200)
     })
-    request.setTimeout(3000, () => request.destroy(new Error('no answer')))
+    request.setTimeout(PROBE_TIMEOUT_MS, () => request.destroy(new Error('no answer')))
     request.once('error', () => resolve(false))
     request.once('close', () => resolve(false))
   })

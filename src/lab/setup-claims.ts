@@ -4,7 +4,31 @@ import { createServer } from 'node:net'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
-import { KdrError } from '../errors.ts'
+import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
+import type { LabProfile, LabService, LabVersion } from '../model/lab.ts'
+import type { LabTask } from './kafka-runtime.ts'
+import { getLabStateFile } from './labs.ts'
+import type { LabControllerMode } from './properties.ts'
+
+export interface LabUpOptions extends LabTask {
+  readonly name: string
+  readonly platform: 'process' | 'docker'
+  readonly kafka: LabVersion
+  /** Root of all labs: `<state home>/kdr/labs`. */
+  readonly home: string
+  /** kdr's cache folder, `<cache home>/kdr`, with jars in `kafka/<version>`. */
+  readonly cache: string
+  /** `KAFKA_HOME`: an unpacked Kafka with the jars; null: Maven fetches them. */
+  readonly kafkaHome: string | null
+  /** How the cluster is built; in Docker always `tidy`, the default. */
+  readonly profile?: LabProfile
+  /** `combined`: KRaft brokers are also the voters. Default: by the profile. */
+  readonly controllers?: LabControllerMode
+  /** Services in addition to brokers and their quorum; Connect only in Docker. */
+  readonly with?: readonly LabService[]
+  /** Whether to add topics, records and a consumer group. Default: no. */
+  readonly sample?: boolean
+}
 
 /** The kdr process that sets a lab up. Its start time is needed, too, because process ids are reused. */
 interface LabSetupOwner {
@@ -17,17 +41,46 @@ export const getOwnSetupOwner = async (): Promise<LabSetupOwner> => {
   return { pid: process.pid, start: row?.start ?? '' }
 }
 
-export const isSetupOwnerAlive = async ({ pid, start }: LabSetupOwner): Promise<boolean> =>
+const isSetupOwnerAlive = async ({ pid, start }: LabSetupOwner): Promise<boolean> =>
   (await readProcessTable()).some((row) => row.pid === pid && row.start === start)
 
 export const labBusyError = (name: string, owner: LabSetupOwner | null, cause?: unknown): KdrError =>
   new KdrError(`lab ${name} is being set up by another kdr${owner === null ? '' : ` (process ${owner.pid})`}`, { code: 'lab-busy', exit: 'locked', cause })
 
 export const labExistsError = (name: string, actual: string, requested: string): KdrError =>
-  new KdrError(`lab ${name} exists and runs ${actual}, not ${requested}`, {
-    code: 'lab-exists',
-    exit: 'usage',
-    hint: `Choose another name, or remove it first: kdr lab down --name ${name}`,
+  usageError(`lab ${name} exists and runs ${actual}, not ${requested}`, `Choose another name, or remove it first: kdr lab down --name ${name}`, 'lab-exists')
+
+type RemoveLab = (folder: string) => Promise<unknown>
+
+/** The state of the lab in this folder; null: there is none. Removes a lab that is damaged or incomplete. Throws `lab-busy`. */
+export const findCompleteLab = async <State extends { readonly settingUp: LabSetupOwner | null }>(
+  folder: string,
+  { name, progress }: LabUpOptions,
+  readState: (stateFile: string) => State,
+  remove: RemoveLab,
+): Promise<State | null> => {
+  if (!existsSync(folder)) return null
+  let state: State | null = null
+  try {
+    state = readState(getLabStateFile(folder))
+  } catch {
+    progress(`${name}: its state file is damaged; removing the rest of the lab`)
+  }
+  if (state?.settingUp === null) return state
+  if (state?.settingUp && (await isSetupOwnerAlive(state.settingUp))) throw labBusyError(name, state.settingUp)
+  if (state !== null) progress(`${name}: its setup was interrupted; removing the rest of the lab`)
+  await remove(folder)
+  return null
+}
+
+/** After a failure, removes what was started. If that fails, too, the error names both failures. */
+export const setUpOrRollBack = (folder: string, name: string, remove: RemoveLab, setUp: () => Promise<void>): Promise<void> =>
+  setUp().catch(async (error: unknown) => {
+    await remove(folder).catch((cleanupError: unknown) => {
+      const message = `${errorMessage(error)}; then the lab could not be removed: ${errorMessage(cleanupError)}`
+      throw new KdrError(message, { code: 'lab-not-removed', hint: `Remove it: kdr lab down --name ${name}`, cause: error })
+    })
+    throw error
   })
 
 // Finds a block of free ports for a lab and claims it for this user on this machine, so that two labs
@@ -56,7 +109,7 @@ const isPidAlive = (pid: number): boolean => {
   try {
     return process.kill(pid, 0)
   } catch (error) {
-    return error instanceof Error && 'code' in error && error.code === 'EPERM'
+    return hasCode(error, 'EPERM')
   }
 }
 
@@ -67,8 +120,6 @@ const readClaim = (claim: string): { lab: string; pid: number } | null => {
     return null
   }
 }
-
-const readClaimOwner = (claim: string): string | null => readClaim(claim)?.lab ?? null
 
 /** A claim is valid while its lab's folder exists, or while the kdr that wrote it runs. */
 const isClaimStale = (claim: string): boolean => {
@@ -105,7 +156,7 @@ export const releaseLabPorts = (lab: string): void => {
   if (!existsSync(getClaimsFolder())) return
   for (const name of readdirSync(getClaimsFolder())) {
     const file = join(getClaimsFolder(), name)
-    if (readClaimOwner(file) === lab) rmSync(file, { force: true })
+    if (readClaim(file)?.lab === lab) rmSync(file, { force: true })
   }
   // Removes the folder when no claims are left.
   if (readdirSync(getClaimsFolder()).length === 0) rmSync(getClaimsFolder(), { recursive: true, force: true })

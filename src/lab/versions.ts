@@ -1,5 +1,5 @@
 // What a lab can run: the Kafka versions, the classes of their tools, and the profiles of its cluster.
-import { KdrError } from '../errors.ts'
+import { usageError } from '../errors.ts'
 import { LAB_VERSIONS, type LabProfile, type LabVersion } from '../model/lab.ts'
 
 export interface KafkaRelease {
@@ -21,7 +21,7 @@ export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
 export const parseLabVersion = (text: string): LabVersion => {
   const found = LAB_VERSIONS.find((version) => version === text)
   if (found !== undefined) return found
-  throw new KdrError(`a lab cannot run Kafka ${text}`, { code: 'unknown-kafka-version', exit: 'usage', hint: `Choose one of ${LAB_VERSIONS.join(', ')}` })
+  throw usageError(`a lab cannot run Kafka ${text}`, `Choose one of ${LAB_VERSIONS.join(', ')}`, 'unknown-kafka-version')
 }
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */

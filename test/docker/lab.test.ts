@@ -7,7 +7,8 @@ import { COMPOSE_PROJECT_LABEL } from '../../src/adapters/docker/containers.ts'
 import { toLabProjectName } from '../../src/lab/docker/lab-file.ts'
 import { listProjectResources } from '../../src/lab/docker/project.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { type LabUpOptions, startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
+import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
+import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import { createDockerSandbox, openTestEngine } from './harness.ts'
 
 const engine = openTestEngine()

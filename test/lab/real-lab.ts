@@ -3,7 +3,8 @@ import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { getLabStateFile } from '../../src/lab/labs.ts'
-import { type LabUpOptions, startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
+import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
+import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 
 export const KDR_CACHE_FOLDER = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'kdr')

@@ -78,6 +78,12 @@ describe('the house', () => {
     expect(wrong.map(({ file, what }) => `${file} loads ${what}`)).toEqual([])
   })
 
+  it('runs other programs in one module only, and loads execa only when it is needed', () => {
+    const loaders = imports.filter(({ what }) => /^((node:)?child_process|execa)$/.test(what))
+    expect([...new Set(loaders.map(({ file }) => file))]).toEqual(['adapters/system/programs.ts'])
+    expect(readFileSync(path.join(SRC, 'adapters/system/programs.ts'), 'utf8')).not.toMatch(/^import (?!type ).* from 'execa'/m)
+  })
+
   it('has no circles, types included', () => {
     const at = own.filter(({ later }) => !later)
     const of = new Map(files.map((file) => [file, new Set(at.flatMap((each) => (each.file === file ? [each.what] : [])))]))

@@ -4,7 +4,7 @@ import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import type { Connector } from '../../model/survey.ts'
 import type { ConnectReader } from '../../ports/services.ts'
-import { type HttpConnection, sendHttpRequest } from '../http/client.ts'
+import { type HttpConnection, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 
 const StateSchema = v.object({ state: v.string() })
 const ConnectorStatusesSchema = v.record(
@@ -16,12 +16,8 @@ const oddAnswerError = (url: string, what: string): KdrError => new KdrError(`Co
 
 /** KIP-465: every connector with its own state and the state of each task. Workers before 2.3 answer with names alone. */
 const parseConnectors = (url: string, body: string): readonly Connector[] => {
-  let json: unknown
-  try {
-    json = JSON.parse(body)
-  } catch {
-    throw oddAnswerError(url, 'does not answer with JSON')
-  }
+  const json = parseResponseJson(body)
+  if (json === undefined) throw oddAnswerError(url, 'does not answer with JSON')
   const parsed = v.safeParse(ConnectorStatusesSchema, json)
   if (!parsed.success) throw oddAnswerError(url, 'does not report the states of its connectors (GET /connectors?expand=status, Kafka 2.3 and later)')
   return Object.entries(parsed.output).map(([name, { status }]) => ({ name, state: status.connector.state, tasks: status.tasks }))

@@ -1,51 +1,48 @@
 // The compose services that use a cluster: finds them, stops them for a rebuild, and starts them again. Their
 // containers stay, and a marker on the engine stores how many ran.
-import { compact } from '../../collections.ts'
+import { compact, groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { seconds } from '../../units.ts'
 import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
+import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication } from '../system/platforms.ts'
 import type { ComposeClient } from './compose.ts'
-import { type DockerContainer, hasProcess, listProjectContainers } from './containers.ts'
+import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
 import type { DockerEngine } from './engine.ts'
-import { type ComposeSnapshot, findAbsentServices } from './nodes.ts'
-import { type HeldAppMarker, readRebuildMarkers, removeHeldMarker, writeHeldMarker } from './rebuild-markers.ts'
+import { findAbsentServices } from './nodes.ts'
+import { type HeldAppMarker, readRebuildMarkers, removeMarker, writeHeldMarker } from './rebuild-markers.ts'
+import type { ComposeSnapshot } from './volumes.ts'
 
 // Finds the services that use a cluster: Schema Registry and Connect by their configuration, and
 // programs whose environment or command names one of the brokers.
 
-/** A compose service that is not part of the cluster. */
-interface ClientService {
-  /** `billing`, or `shop/billing` in another project. */
-  readonly name: string
-  readonly project: string
-  readonly service: string
-  readonly role: KafkaApplication['role']
-  readonly containers: readonly DockerContainer[]
-  /** How many containers the files ask for; used when the service has none. */
-  readonly desiredReplicas: number
-  /** The files' restart policy; null where the files were not read. */
-  readonly restart: string | null
-  readonly because: string
-}
-
+/** A service of a compose project. */
 interface ProjectService {
   readonly project: string
   readonly service: string
   readonly containers: readonly DockerContainer[]
   readonly env: NodeEnvironment
   readonly args: readonly string[]
+  /** How many containers the files ask for; used when the service has none. */
   readonly desiredReplicas: number
+  /** The files' restart policy; null where the files were not read. */
   readonly restart: string | null
   /** Names that other containers may use for it. */
   readonly names: readonly string[]
 }
 
+/** A service that is not part of the cluster. */
+interface ClientService extends ProjectService {
+  /** `billing`, or `shop/billing` in another project. */
+  readonly name: string
+  readonly role: KafkaApplication['role']
+  readonly because: string
+}
+
 const groupByService = (project: string, all: readonly DockerContainer[]): readonly ProjectService[] =>
-  [...new Set(all.map(({ service }) => service))].flatMap((service) => {
-    const containers = all.filter((each) => each.service === service)
+  [...groupBy(all, ({ service }) => service)].flatMap(([service, containers]) => {
     const [first] = containers
     if (first === undefined) return []
     const { Path: path, Args: args, Config: config } = first.inspected
@@ -53,9 +50,9 @@ const groupByService = (project: string, all: readonly DockerContainer[]): reado
     return [{ project, service, containers, env: first.env, args: [path, ...args], desiredReplicas: 0, restart: null, names }]
   })
 
-const listServices = ({ all, wanted }: Pick<ComposeSnapshot, 'all' | 'wanted'>, project: string): readonly ProjectService[] => [
-  ...groupByService(project, all),
-  ...findAbsentServices(wanted, all).map(({ service, name, env, args, scale, restart, hostname }) => {
+const listServices = ({ containers, services }: ComposeSnapshot, project: string): readonly ProjectService[] => [
+  ...groupByService(project, containers),
+  ...findAbsentServices(services, containers).map(({ service, name, env, args, scale, restart, hostname }) => {
     const names = compact([service, name, hostname])
     return { project, service, containers: [], env, args, desiredReplicas: scale, restart, names }
   }),
@@ -108,7 +105,7 @@ export const findClientServices = async (
   project: string,
   named: readonly string[],
   signal: AbortSignal,
-): Promise<readonly ClientService[]> => {
+): Promise<ClientService[]> => {
   const own = listServices(snapshot, project)
   const bootstrap = listBrokerAddresses(own)
   const projects = [...new Set(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))]
@@ -127,7 +124,7 @@ export const findClientServices = async (
   })
 }
 
-export interface DockerRebuildContext {
+export interface DockerRebuild {
   readonly engine: DockerEngine
   /** Compose's name of the cluster's project. */
   readonly project: string
@@ -136,17 +133,12 @@ export interface DockerRebuildContext {
   readonly getCompose: (project: string, files: readonly string[]) => ComposeClient
 }
 
-const INSPECT_SOURCE = 'docker inspect'
-/** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
-const CLEAN_EXIT_CODES: readonly number[] = [0, 143]
 /** The engine's default stop timeout. */
 const DEFAULT_GRACE_SECONDS = 30
 
-const isUp = (container: DockerContainer): boolean => hasProcess(container) || container.status === 'restarting'
-
 /** Also true for a container that exited by itself: many programs exit when Kafka is down. */
 const shouldRun = (container: DockerContainer): boolean =>
-  isUp(container) || container.finishedAt === null || !CLEAN_EXIT_CODES.includes(container.inspected.State.ExitCode)
+  isContainerUp(container) || container.finishedAt === null || !CLEAN_EXIT_CODES.includes(container.inspected.State.ExitCode)
 
 /** Without a health check, a running container counts as ready. */
 const isReady = ({ status, inspected }: DockerContainer): boolean => status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
@@ -154,18 +146,17 @@ const isReady = ({ status, inspected }: DockerContainer): boolean => status === 
 const countDesiredReplicas = ({ containers, desiredReplicas }: ClientService): number =>
   containers.length === 0 ? desiredReplicas : containers.filter(shouldRun).length
 
-const toApplication = (user: ClientService, note: HeldAppMarker | undefined): KafkaApplication => {
-  const { name, role, containers, because } = user
-  const up = containers.filter(isUp).length
-  const held = note !== undefined && up === 0 ? note.count : null
+const toApplication = (client: ClientService, marker: HeldAppMarker | undefined): KafkaApplication => {
+  const { name, role, containers, because } = client
+  const held = marker === undefined || containers.some(isContainerUp) ? null : marker.count
   const ids = containers.map(({ id }) => id.slice(0, 12))
   return {
     name,
     role,
     // Container ids do not change when a program ends again and again for lack of Kafka.
     version: `${ids.sort().join('+') || 'no container'}${held === null ? '' : ', held back'}`,
-    replicas: held === null ? countDesiredReplicas(user) : 0,
-    ready: known(containers.filter(isReady).length, INSPECT_SOURCE),
+    replicas: held === null ? countDesiredReplicas(client) : 0,
+    ready: known(containers.filter(isReady).length, 'docker inspect'),
     held,
     because,
     owner: known(null, 'compose starts nothing by itself'),
@@ -178,11 +169,7 @@ interface DockerAppStatus {
   readonly marker: HeldAppMarker | undefined
 }
 
-const readAppStatuses = async (
-  { engine, project, readSnapshot }: DockerRebuildContext,
-  named: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly DockerAppStatus[]> => {
+const readAppStatuses = async ({ engine, project, readSnapshot }: DockerRebuild, named: readonly string[], signal: AbortSignal): Promise<DockerAppStatus[]> => {
   const [snapshot, { held }] = await Promise.all([readSnapshot(signal), readRebuildMarkers(engine, project, signal)])
   return (await findClientServices(snapshot, project, named, signal)).map((client) => {
     const marker = held.find(({ application }) => application === client.name)
@@ -193,24 +180,15 @@ const readAppStatuses = async (
 /** Leaves out an application that has ended for good, such as one that only creates topics, unless it was named. */
 const isFinished = ({ view: { role, replicas, held } }: DockerAppStatus): boolean => role === 'application' && replicas === 0 && held === null
 
-export const listDockerApplications = async (
-  context: DockerRebuildContext,
-  named: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly KafkaApplication[]> =>
+export const listDockerApplications = async (context: DockerRebuild, named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]> =>
   (await readAppStatuses(context, named, signal)).filter((status) => named.includes(status.view.name) || !isFinished(status)).map(({ view }) => view)
 
-type DockerAppRef = Pick<KafkaApplication, 'name' | 'version'>
-
-const recheckApplication = async (context: DockerRebuildContext, { name, version }: DockerAppRef, signal: AbortSignal): Promise<DockerAppStatus> => {
+const recheckApplication = async (context: DockerRebuild, application: SurveyedApplication, signal: AbortSignal): Promise<DockerAppStatus> => {
+  const { name } = application
   const status = (await readAppStatuses(context, [name], signal)).find(({ view }) => view.name === name)
   if (status === undefined) throw new KdrError(`the engine has no service ${name}`, { code: 'no-such-application', exit: 'usage' })
-  if (status.view.version === version) return status
-  throw new KdrError(`${name} has changed since kdr checked it: it was ${version} and is ${status.view.version}`, {
-    code: 'application-changed',
-    exit: 'refused',
-    hint: 'Look again: run the same command',
-  })
+  requireSameAppVersion(application, status.view.version)
+  return status
 }
 
 const formatRestartPolicy = ({ inspected }: DockerContainer): string => {
@@ -227,11 +205,8 @@ const setRestartPolicy = async ({ docker, call }: DockerEngine, container: Docke
   await call(`set the restart policy of ${container.name}`, signal, (abortSignal) => docker.getContainer(container.id).update({ ...change, abortSignal }))
 }
 
-const getStopTimeoutSeconds = ({ inspected }: DockerContainer): number =>
-  (inspected.Config as { readonly StopTimeout?: number | null }).StopTimeout ?? DEFAULT_GRACE_SECONDS
-
 /** Writes the marker first: if kdr is killed before the stop, the program still runs, and the next run stops it. */
-export const holdDockerApplication = async (context: DockerRebuildContext, application: DockerAppRef, signal: AbortSignal): Promise<void> => {
+export const holdDockerApplication = async (context: DockerRebuild, application: SurveyedApplication, signal: AbortSignal): Promise<void> => {
   const { engine, project } = context
   const { client, view } = await recheckApplication(context, application, signal)
   if (view.replicas === 0) return
@@ -241,14 +216,14 @@ export const holdDockerApplication = async (context: DockerRebuildContext, appli
   await Promise.all(
     client.containers.map(async (container) => {
       await setRestartPolicy(engine, container, 'no', signal)
-      await stopContainer(engine, container, seconds(getStopTimeoutSeconds(container)), signal)
+      await stopContainer(engine, container, seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS), signal)
     }),
   )
 }
 
 export const releaseDockerApplication = async (
-  context: DockerRebuildContext,
-  application: DockerAppRef,
+  context: DockerRebuild,
+  application: SurveyedApplication,
   replicas: number,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -257,8 +232,8 @@ export const releaseDockerApplication = async (
   const [restart, containers] = [marker?.restart || client.restart, client.containers.slice(0, replicas)]
   for (const container of containers) {
     if (restart !== null) await setRestartPolicy(engine, container, restart, signal)
-    if (!isUp(container)) await startContainer(engine, { name: container.name, uid: null }, container, signal)
+    if (!isContainerUp(container)) await startContainer(engine, { name: container.name, uid: null }, container, signal)
   }
   if (containers.length < replicas) await getCompose(client.project, []).up(client.service, client.containers, signal, replicas)
-  await removeHeldMarker(engine, project, client.name, signal)
+  await removeMarker(engine, project, `held-${client.name}`, signal)
 }

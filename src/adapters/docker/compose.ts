@@ -1,16 +1,16 @@
 // Reads the services of compose files and creates their containers. It always runs compose's own command: only
 // compose handles variables, profiles, several files and extensions correctly.
-import { execFile } from 'node:child_process'
-import { accessSync, constants, existsSync, statSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
-import { promisify } from 'node:util'
+import { existsSync, statSync } from 'node:fs'
+import { delimiter } from 'node:path'
 import * as v from 'valibot'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
+import { MIB } from '../../units.ts'
 import { type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
+import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../system/programs.ts'
 import type { DockerContainer } from './containers.ts'
-import type { DockerEnv } from './endpoint.ts'
+import type { DockerEndpoint } from './endpoint.ts'
 
 export interface ComposeService {
   readonly service: string
@@ -32,18 +32,16 @@ export interface ComposeService {
   readonly networks: ReadonlyMap<string, { readonly aliases: readonly string[]; readonly address: string | null }>
 }
 
-const EnvironmentSchema = v.optional(
-  v.nullable(v.union([v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))), v.array(v.string())])),
-)
-const NetworkSchema = v.nullable(v.object({ aliases: v.optional(v.nullable(v.array(v.string()))), ipv4_address: v.optional(v.string()) }))
+const EnvironmentSchema = v.nullish(v.union([v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))), v.array(v.string())]))
+const NetworkSchema = v.nullable(v.object({ aliases: v.nullish(v.array(v.string())), ipv4_address: v.optional(v.string()) }))
 const ServiceSchema = v.object({
   image: v.optional(v.string(), ''),
   container_name: v.optional(v.string()),
   hostname: v.optional(v.string()),
   restart: v.optional(v.string(), 'no'),
   environment: EnvironmentSchema,
-  entrypoint: v.optional(v.nullable(v.array(v.string()))),
-  command: v.optional(v.nullable(v.array(v.string()))),
+  entrypoint: v.nullish(v.array(v.string())),
+  command: v.nullish(v.array(v.string())),
   volumes: v.optional(v.nullable(v.array(v.object({ type: v.string(), source: v.optional(v.string()), target: v.string() }))), []),
   networks: v.optional(v.nullable(v.record(v.string(), NetworkSchema)), {}),
   scale: v.optional(v.number()),
@@ -70,25 +68,23 @@ const parseComposeConfig = (project: string, text: string): readonly ComposeServ
       const named = model.volumes[source]
       return [{ path: target, volume: named?.name ?? `${project}_${source}`, external: Boolean(named?.external) }]
     })
-    const networks = Object.entries(each.networks ?? {}).map(([key, network]): [string, { aliases: readonly string[]; address: string | null }] => [
-      model.networks[key]?.name ?? `${project}_${key}`,
-      { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null },
-    ])
-    return [
-      {
-        service,
-        name: each.container_name ?? `${project}-${service}-1`,
-        env: parseNodeEnvironment(pairs),
-        image: each.image,
-        restart: each.restart,
-        hostname: each.hostname ?? null,
-        args: [...(each.entrypoint ?? []), ...(each.command ?? [])],
-        scale,
-        definition: JSON.stringify(raw.services?.[service]),
-        volumes,
-        networks: new Map(networks),
-      },
-    ]
+    const networks = Object.entries(each.networks ?? {}).map(([key, network]) => {
+      const endpoint = { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null }
+      return [model.networks[key]?.name ?? `${project}_${key}`, endpoint] as const
+    })
+    return {
+      service,
+      name: each.container_name ?? `${project}-${service}-1`,
+      env: parseNodeEnvironment(pairs),
+      image: each.image,
+      restart: each.restart,
+      hostname: each.hostname ?? null,
+      args: [...(each.entrypoint ?? []), ...(each.command ?? [])],
+      scale,
+      definition: JSON.stringify(raw.services?.[service]),
+      volumes,
+      networks: new Map(networks),
+    }
   })
 }
 
@@ -96,41 +92,29 @@ const CONFIG_FILES_LABEL = 'com.docker.compose.project.config_files'
 const WORKING_DIR_LABEL = 'com.docker.compose.project.working_dir'
 const ENV_FILES_LABEL = 'com.docker.compose.project.environment_file'
 
-/** How compose is run for this project. */
-interface ComposeCall {
-  readonly command: readonly string[]
-  readonly project: readonly string[]
-}
+/** The compose command with the options that name this project. */
+type ComposeCall = readonly string[]
 
-const findOnPath = (program: string, path: string): string | null => {
-  for (const folder of path.split(delimiter)) {
-    const file = join(folder, program)
-    try {
-      accessSync(file, constants.X_OK)
-      if (statSync(file).isFile()) return file
-    } catch {
-      // Not in this folder.
-    }
-  }
-  return null
-}
-
-const execFileAsync = promisify(execFile)
 /** For reading files; a busy machine needs this long. */
 const CONFIG_TIMEOUT_MS = 20_000
 /** compose may pull an image first. */
 const UP_TIMEOUT_MS = 600_000
 
 /** `docker compose`, else `docker-compose`; KDR_DOCKER_COMPOSE names another. null: there is none. */
-export const findComposeCommand = async (env: DockerEnv): Promise<readonly string[] | null> => {
+export const findComposeCommand = async (env: ProgramEnv): Promise<readonly string[] | null> => {
   const override = env['KDR_DOCKER_COMPOSE']
   if (override) return [override]
-  const path = env['PATH'] ?? ''
-  const docker = findOnPath('docker', path)
-  const plugin = docker === null ? null : await execFileAsync(docker, ['compose', 'version'], { env: { ...env }, timeout: CONFIG_TIMEOUT_MS }).catch(() => null)
-  if (docker !== null && plugin !== null) return [docker, 'compose']
-  const standalone = findOnPath('docker-compose', path)
+  const folders = (env['PATH'] ?? '').split(delimiter)
+  const docker = findProgram('docker', folders)
+  if (docker !== null && (await runProgram(docker, ['compose', 'version'], { env, timeout: CONFIG_TIMEOUT_MS })).code === 0) return [docker, 'compose']
+  const standalone = findProgram('docker-compose', folders)
   return standalone === null ? null : [standalone]
+}
+
+/** Points compose at this engine, whatever the environment names. */
+export const buildComposeEnv = (env: ProgramEnv, { host, certs }: DockerEndpoint): ProgramEnv => {
+  const { DOCKER_CONTEXT: _, ...rest } = env
+  return { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
 }
 
 const splitLabel = (label: string | undefined): readonly string[] => (label ?? '').split(',').filter((file) => file !== '')
@@ -159,59 +143,33 @@ export interface ComposeClient {
   create(services: readonly string[], containers: readonly DockerContainer[], signal: AbortSignal): Promise<void>
 }
 
-interface ComposeSettings {
-  readonly project: string
-  /** Absolute paths; empty: the files that the containers' labels name. */
-  readonly files: readonly string[]
-  /** DOCKER_HOST for the command. */
-  readonly host: string
-  readonly certs: string | null
-  readonly env: DockerEnv
-}
-
-/** Runs no command until a method is called. */
-export const openCompose = ({ project, files, host, certs, env }: ComposeSettings): ComposeClient => {
-  const { DOCKER_CONTEXT: _, ...rest } = env
-  const childEnv = { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
+/** `files` are absolute; empty: those that the containers' labels name. Runs no command until a method is called. */
+export const openCompose = (project: string, files: readonly string[], endpoint: DockerEndpoint, env: ProgramEnv): ComposeClient => {
   let command: Promise<readonly string[] | null> | null = null
-  let cached: { readonly key: string; readonly wanted: readonly ComposeService[] } | null = null
+  let cached: { readonly key: string; readonly services: readonly ComposeService[] } | null = null
 
   const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
     const found = buildFileArgs(files, containers)
     if (found === null) return files.length > 0 ? `${files.join(', ')} is not on this machine` : "the project's compose files are not on this machine"
     command ??= findComposeCommand(env)
     const compose = await command
-    return compose === null ? 'there is no compose command on this machine' : { command: compose, project: ['-p', project, ...found] }
+    return compose === null ? 'there is no compose command on this machine' : [...compose, '-p', project, ...found]
   }
 
-  const compose = async (
-    { command: [program = '', ...first], project: options }: ComposeCall,
-    args: readonly string[],
-    timeout: number,
-    signal: AbortSignal,
-  ) => {
-    const { stdout } = await execFileAsync(program, [...first, ...options, ...args], { env: childEnv, timeout, signal, maxBuffer: 64 << 20 })
-    return stdout
-  }
+  const compose = ([program = '', ...options]: ComposeCall, args: readonly string[], timeout: number, signal: AbortSignal) =>
+    runProgramOrThrow(program, [...options, ...args], { env: buildComposeEnv(env, endpoint), stdin: 'pipe', timeout, signal, maxOutputBytes: 64 * MIB })
 
   const composeUp = async (args: readonly string[], what: string, containers: readonly DockerContainer[], signal: AbortSignal): Promise<void> => {
     const call = await resolveCall(containers)
     if (typeof call === 'string') {
-      throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
-        code: 'compose-missing',
-        hint: `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`,
-      })
+      const hint = `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
+      throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, { code: 'compose-missing', hint })
     }
-    try {
-      await compose(call, ['up', ...args], UP_TIMEOUT_MS, signal)
-    } catch (cause) {
+    await compose(call, ['up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
-      throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
-        code: 'start-failed',
-        hint: 'docker compose up shows the whole error',
-        cause,
-      })
-    }
+      const hint = 'docker compose up shows the whole error'
+      throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, { code: 'start-failed', hint, cause })
+    })
   }
 
   return {
@@ -219,11 +177,11 @@ export const openCompose = ({ project, files, host, certs, env }: ComposeSetting
       const call = await resolveCall(containers)
       const by = 'docker compose config'
       if (typeof call === 'string') return unknown(call, by)
-      const key = JSON.stringify([call, call.project.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
-      if (cached?.key === key) return known(cached.wanted, by)
+      const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
+      if (cached?.key === key) return known(cached.services, by)
       try {
-        cached = { key, wanted: parseComposeConfig(project, await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal)) }
-        return known(cached.wanted, by)
+        cached = { key, services: parseComposeConfig(project, await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal)) }
+        return known(cached.services, by)
       } catch (error) {
         signal.throwIfAborted()
         return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, by)

@@ -2,13 +2,16 @@
 // compose's own labels, never by name: another project may also have a container called kafka-4.
 import { readFile } from 'node:fs/promises'
 import type Docker from 'dockerode'
-import { KdrError } from '../../errors.ts'
+import { compact, groupBy } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { type ExecResult, type PendingReason, setPendingReason } from '../../ports/platform.ts'
-import { type Instant, toInstantOrNull } from '../../units.ts'
+import { type Instant, MIB, toInstantOrNull } from '../../units.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
-import { type DockerEngine, demuxFrames, getEngineStatus, readStreamUpTo } from './engine.ts'
+import { readProcStatFields } from '../system/actor.ts'
+import { compareNodeNames } from '../system/platforms.ts'
+import { type DockerEngine, demuxFrames, onEngineStatus, readStreamUpTo } from './engine.ts'
 
 export const COMPOSE_PROJECT_LABEL = 'com.docker.compose.project'
 const COMPOSE_SERVICE_LABEL = 'com.docker.compose.service'
@@ -55,6 +58,15 @@ const toContainer = (inspected: Docker.ContainerInspectInfo): DockerContainer =>
 /** Running or frozen: the container has a process. */
 export const hasProcess = ({ status }: DockerContainer): boolean => status === 'running' || status === 'paused'
 
+/** Also true while it waits for its restart policy. */
+export const isContainerUp = (container: DockerContainer): boolean => hasProcess(container) || container.status === 'restarting'
+
+/** null: neither the container nor its image sets one. */
+export const getStopTimeoutSeconds = ({ inspected }: DockerContainer): number | null =>
+  (inspected.Config as { readonly StopTimeout?: number | null }).StopTimeout ?? null
+
+const isOneOff = ({ Labels }: Docker.ContainerInfo): boolean => Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() === 'true'
+
 /** Identifies one start of a container: the engine's start time, in nanoseconds, differs for each. null: it has no process. */
 export const getContainerUid = (container: DockerContainer): string | null =>
   hasProcess(container) ? `${container.id.slice(0, 12)}@${container.inspected.State.StartedAt}` : null
@@ -62,16 +74,8 @@ export const getContainerUid = (container: DockerContainer): string | null =>
 export const listContainerNetworks = ({ inspected }: DockerContainer): readonly string[] => Object.keys(inspected.NetworkSettings.Networks ?? {})
 
 /** null when the container is gone. */
-export const inspectContainer = async (engine: DockerEngine, id: string, signal: AbortSignal): Promise<DockerContainer | null> => {
-  try {
-    return toContainer(
-      await engine.call(`look at container ${id.slice(0, 12)}`, signal, (abortSignal) => engine.docker.getContainer(id).inspect({ abortSignal })),
-    )
-  } catch (error) {
-    if (getEngineStatus(error) === 404) return null
-    throw error
-  }
-}
+export const inspectContainer = ({ docker, call }: DockerEngine, id: string, signal: AbortSignal): Promise<DockerContainer | null> =>
+  call(`look at container ${id.slice(0, 12)}`, signal, (abortSignal) => docker.getContainer(id).inspect({ abortSignal })).then(toContainer, onEngineStatus(404))
 
 /** While a command is starting in a container, the engine still lists the container, but `docker inspect` waits. */
 const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: number): PendingReason | null => {
@@ -86,11 +90,10 @@ const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: n
 
 /** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
 export const listProjectContainers = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<readonly DockerContainer[]> => {
+  const { docker, call } = engine
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
-  const listed = await engine.call(`list the containers of ${project}`, signal, (abortSignal) =>
-    engine.docker.listContainers({ all: true, filters, abortSignal }),
-  )
-  const ours = listed.filter(({ Labels }) => Labels[COMPOSE_SERVICE_LABEL] !== undefined && Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() !== 'true')
+  const listed = await call(`list the containers of ${project}`, signal, (abortSignal) => docker.listContainers({ all: true, filters, abortSignal }))
+  const ours = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
   const pending = new Set(ours)
   setPendingReason(signal, () => describeHungInspects([...pending], ours.length))
   const inspected = await Promise.all(
@@ -100,7 +103,7 @@ export const listProjectContainers = async (engine: DockerEngine, project: strin
       return container
     }),
   )
-  return inspected.filter((container) => container !== null).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  return compact(inspected).sort(compareNodeNames)
 }
 
 /** Containers with the same role; for a container whose role has no other, all other containers. */
@@ -139,15 +142,14 @@ export const isContainerFrozen = async (engine: DockerEngine, { id, status, insp
   try {
     // In another PID namespace, this id belongs to another process: only the control group proves that
     // the process is this container's.
-    const [stat, groups] = await Promise.all([readFile(`/proc/${pid}/stat`, 'utf8'), readFile(`/proc/${pid}/cgroup`, 'utf8')])
-    return groups.includes(id) && stat.slice(stat.lastIndexOf(')') + 2).startsWith('T')
+    return (await readFile(`/proc/${pid}/cgroup`, 'utf8')).includes(id) && readProcStatFields(pid)[0] === 'T'
   } catch {
     return false
   }
 }
 
 /** Output beyond this is dropped. */
-const MAX_EXEC_OUTPUT_BYTES = 16 << 20
+const MAX_EXEC_OUTPUT_BYTES = 16 * MIB
 
 /**
  * Asks the engine for the exit code after the output has ended. Throws `outcome-unknown` (exit unknown) when
@@ -167,13 +169,9 @@ export const execInContainer = async (engine: DockerEngine, container: DockerCon
     return { code: end.ExitCode, stdout: stdout.toString('utf8'), stderr: stderr.toString('utf8') }
   } catch (cause) {
     signal.throwIfAborted()
-    const message = cause instanceof Error ? cause.message : String(cause)
-    throw new KdrError(`cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${message}`, {
-      code: 'outcome-unknown',
-      exit: 'unknown',
-      hint: `see whether it still runs: docker top ${shellQuote(container.name)}`,
-      cause,
-    })
+    const message = `cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${errorMessage(cause)}`
+    const hint = `see whether it still runs: docker top ${shellQuote(container.name)}`
+    throw new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
   }
 }
 
@@ -187,15 +185,9 @@ interface KafkaComposeProject {
 
 /** Throws what `Engine.call` throws. */
 export const findKafkaProjects = async (engine: DockerEngine, signal: AbortSignal): Promise<readonly KafkaComposeProject[]> => {
-  const listed = await engine.call('list the compose projects', signal, (abortSignal) =>
-    engine.docker.listContainers({ all: true, filters: { label: [COMPOSE_PROJECT_LABEL] }, abortSignal }),
-  )
-  const nodes = listed.filter(({ Labels }) => Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() !== 'true')
-  const inspected = await Promise.all(nodes.map(({ Id }) => inspectContainer(engine, Id, signal)))
-  const projects = new Map<string, number>()
-  for (const container of inspected) {
-    const project = container?.labels[COMPOSE_PROJECT_LABEL]
-    if (project !== undefined && hasKafkaRole(container?.roles ?? [])) projects.set(project, (projects.get(project) ?? 0) + 1)
-  }
-  return [...projects].map(([project, containers]) => ({ project, containers })).sort((a, b) => a.project.localeCompare(b.project))
+  const filters = { label: [COMPOSE_PROJECT_LABEL] }
+  const listed = await engine.call('list the compose projects', signal, (abortSignal) => engine.docker.listContainers({ all: true, filters, abortSignal }))
+  const inspected = await Promise.all(listed.filter((each) => !isOneOff(each)).map(({ Id }) => inspectContainer(engine, Id, signal)))
+  const projects = compact(inspected).flatMap(({ roles, labels }) => (hasKafkaRole(roles) ? (labels[COMPOSE_PROJECT_LABEL] ?? []) : []))
+  return [...groupBy(projects, String)].map(([project, { length }]) => ({ project, containers: length })).sort((a, b) => a.project.localeCompare(b.project))
 }

@@ -1,10 +1,11 @@
 // Stops, starts and reconnects containers, and waits until they serve. Right before each change, kdr checks that the
 // container has not restarted since the survey.
-import { setTimeout as sleep } from 'node:timers/promises'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRef } from '../../ports/platform.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { pollUntilTrue } from '../system/clock.ts'
+import { nodeUidChangedError, SIGKILL_TIMEOUT_MS, toGraceSeconds } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
 import {
   type DockerContainer,
@@ -13,55 +14,36 @@ import {
   hasProcess,
   inspectContainer,
   isContainerFrozen,
+  isContainerUp,
   listProjectContainers,
 } from './containers.ts'
-import { type DockerEngine, getEngineStatus } from './engine.ts'
+import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
 import { readContainerLog } from './logs.ts'
 
 const POLL_INTERVAL_MS: Millis = 100
-/** From SIGKILL to the end of the process: the kernel needs longer only where a disk hangs. */
-const KILL_TIMEOUT_MS: Millis = seconds(30)
-
-const nodeChangedError = (ref: NodeRef, now: string | null): KdrError =>
-  new KdrError(`${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`, {
-    code: 'member-changed',
-    exit: 'refused',
-    hint: 'Look again: kdr diagnose',
-  })
+/** The engine's answers to a start or stop, a kill, and a connection that are not needed any more. */
+const [ALREADY_DONE_STATUS, NOT_RUNNING_STATUS, ALREADY_CONNECTED_STATUS] = [304, 409, 403]
 
 /**
  * Inspects the container again right before a change: the survey took time, and a restart policy may have been
  * faster. Throws `member-changed` unless the container is as `ref` says. A container that did not run before
  * and is gone now is returned as it was seen: the engine will refuse the change. null: there was no container.
  */
-export const recheckContainer = async (
-  engine: DockerEngine,
-  ref: NodeRef,
-  surveyed: DockerContainer | null,
-  signal: AbortSignal,
-): Promise<DockerContainer | null> => {
+export const recheckContainer = async (engine: DockerEngine, ref: NodeRef, surveyed: DockerContainer | null, signal: AbortSignal) => {
   const container = surveyed === null ? null : await inspectContainer(engine, surveyed.id, signal)
   const now = container === null ? null : getContainerUid(container)
-  if (now !== ref.uid) throw nodeChangedError(ref, now)
+  if (now !== ref.uid) throw nodeUidChangedError(ref, now)
   return container ?? surveyed
-}
-
-/** Accepts the status that means "already done": 304 for start and stop, 409 for kill. */
-const ignoreStatus = async (status: number, request: Promise<unknown>): Promise<void> => {
-  try {
-    await request
-  } catch (error) {
-    if (getEngineStatus(error) !== status) throw error
-  }
 }
 
 const waitForExit = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {
   const uid = getContainerUid(container)
-  for (const deadline = performance.now() + KILL_TIMEOUT_MS; performance.now() < deadline; await sleep(POLL_INTERVAL_MS, undefined, { signal })) {
+  const hasExited = async () => {
     const now = await inspectContainer(engine, container.id, signal)
-    if (now === null || getContainerUid(now) !== uid) return
+    return now === null || getContainerUid(now) !== uid
   }
-  throw new KdrError(`${container.name} still runs ${formatDuration(KILL_TIMEOUT_MS)} after Docker was told to stop it`, {
+  if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
+  throw new KdrError(`${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`, {
     code: 'not-stopped',
     hint: `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`,
   })
@@ -76,33 +58,23 @@ export const stopContainer = async (engine: DockerEngine, container: DockerConta
   const handle = engine.docker.getContainer(container.id)
   const what = `stop ${container.name}`
   if (container.status === 'paused' || (await isContainerFrozen(engine, container, signal))) {
-    await ignoreStatus(
-      409,
-      engine.call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal })),
-    )
+    await engine.call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal })).catch(onEngineStatus(NOT_RUNNING_STATUS))
     return waitForExit(engine, container, signal)
   }
-  if (!hasProcess(container) && container.status !== 'restarting') return
-  const t = Math.max(1, Math.ceil(grace / 1000))
-  await ignoreStatus(
-    304,
-    engine.call(what, signal, (abortSignal) => handle.stop({ t, abortSignal })),
-  )
+  if (!isContainerUp(container)) return
+  await engine.call(what, signal, (abortSignal) => handle.stop({ t: toGraceSeconds(grace), abortSignal })).catch(onEngineStatus(ALREADY_DONE_STATUS))
   if (hasProcess(container)) await waitForExit(engine, container, signal)
 }
 
 /** Throws `member-changed` if the container runs by now; `start-failed` with the engine's own message. */
 export const startContainer = async (engine: DockerEngine, ref: NodeRef, container: DockerContainer, signal: AbortSignal): Promise<void> => {
-  if (hasProcess(container)) throw nodeChangedError(ref, getContainerUid(container))
+  if (hasProcess(container)) throw nodeUidChangedError(ref, getContainerUid(container))
   const start = engine.call(`start ${container.name}`, signal, (abortSignal) => engine.docker.getContainer(container.id).start({ abortSignal }))
-  await ignoreStatus(304, start).catch((cause: unknown) => {
+  await start.catch(onEngineStatus(ALREADY_DONE_STATUS)).catch((cause: unknown) => {
     signal.throwIfAborted()
     if (getEngineStatus(cause) === null) throw cause
-    throw new KdrError(errorMessage(cause), {
-      code: 'start-failed',
-      hint: `docker logs ${shellQuote(container.name)}; docker inspect ${shellQuote(container.name)}`,
-      cause,
-    })
+    const hint = `docker logs ${shellQuote(container.name)}; docker inspect ${shellQuote(container.name)}`
+    throw new KdrError(errorMessage(cause), { code: 'start-failed', hint, cause })
   })
 }
 
@@ -121,17 +93,9 @@ export const reconnectContainer = async (
     const given = definition?.networks.get(name)
     const aliases = [...new Set([container.service, container.name, ...(given?.aliases ?? [])])]
     const address = given?.address ?? null
-    const options = {
-      Container: container.id,
-      EndpointConfig: { Aliases: aliases, ...(address === null ? {} : { IPAMConfig: { IPv4Address: address } }) },
-    }
-    // 403: already connected.
-    await ignoreStatus(
-      403,
-      engine.call(`connect ${container.name} to ${name}`, signal, (abortSignal) =>
-        engine.docker.getNetwork(name).connect({ ...options, abortSignal } as object),
-      ),
-    )
+    const EndpointConfig = { Aliases: aliases, ...(address === null ? {} : { IPAMConfig: { IPv4Address: address } }) }
+    const connect = (abortSignal: AbortSignal) => engine.docker.getNetwork(name).connect({ Container: container.id, EndpointConfig, abortSignal } as object)
+    await engine.call(`connect ${container.name} to ${name}`, signal, connect).catch(onEngineStatus(ALREADY_CONNECTED_STATUS))
   }
 }
 
@@ -150,13 +114,7 @@ interface ComposeProjectRef {
   readonly project: string
 }
 
-const listServiceContainers = async (
-  { engine, project }: ComposeProjectRef,
-  services: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly DockerContainer[]> => (await listProjectContainers(engine, project, signal)).filter(({ service }) => services.includes(service))
-
-const formatLogTail = async ({ engine }: ComposeProjectRef, container: DockerContainer | undefined, signal: AbortSignal): Promise<string> => {
+const formatLogTail = async (engine: DockerEngine, container: DockerContainer | undefined, signal: AbortSignal): Promise<string> => {
   if (container === undefined) return ''
   const lines = [true, false].map((previous) => readContainerLog(engine, container, { tail: LOG_TAIL_LINES, previous }, signal).catch(() => []))
   const tail = (await Promise.all(lines)).flat().slice(-LOG_TAIL_LINES)
@@ -167,23 +125,23 @@ const hasFailedToStart = ({ status, inspected }: DockerContainer): boolean => st
 
 /** Throws `start-failed`, with the last log lines of the first container that ended. */
 export const waitForComposeServices = async (
-  project: ComposeProjectRef,
+  { engine, project }: ComposeProjectRef,
   services: readonly string[],
   serves: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const deadline = performance.now() + READY_TIMEOUT_MS
-  for (let checkedAt = performance.now(); !(await serves()); await sleep(READY_POLL_INTERVAL_MS, undefined, { signal })) {
-    const now = performance.now()
-    if (now - checkedAt < EXIT_CHECK_INTERVAL_MS && now < deadline) continue
-    checkedAt = now
-    const containers = await listServiceContainers(project, services, signal)
+  const listContainers = async () => (await listProjectContainers(engine, project, signal)).filter(({ service }) => services.includes(service))
+  const startError = async (message: string, container: DockerContainer | undefined) =>
+    new KdrError(`${message}${await formatLogTail(engine, container, signal)}`, { code: 'start-failed' })
+  const refuseExited = async (containers: readonly DockerContainer[]) => {
     const exited = containers.find(hasFailedToStart)
-    if (exited === undefined && now < deadline) continue
-    const message =
-      exited === undefined
-        ? `${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`
-        : `${exited.service} exits right after each start`
-    throw new KdrError(`${message}${await formatLogTail(project, exited ?? containers[0], signal)}`, { code: 'start-failed' })
+    if (exited !== undefined) throw await startError(`${exited.service} exits right after each start`, exited)
   }
+  const servesSoon = async () => {
+    if (await pollUntilTrue(serves, { every: READY_POLL_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal })) return true
+    await refuseExited(await listContainers())
+    return false
+  }
+  if (await pollUntilTrue(servesSoon, { every: READY_POLL_INTERVAL_MS, timeout: READY_TIMEOUT_MS, signal })) return
+  throw await startError(`${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`, (await listContainers())[0])
 }

@@ -4,16 +4,15 @@
 import { uptime } from 'node:os'
 import { addAbortSignal, pipeline, type Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
-import { KdrError } from '../../errors.ts'
+import { onCode } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import type { ZooKeeperFile } from '../../model/zookeeper-data.ts'
-import type { DataDirArchive, DiskSpaceWriter, DiskUsageReader } from '../../ports/platform.ts'
-import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
+import type { DataDirArchive } from '../../ports/platform.ts'
+import { measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas, readTarReplicas } from '../log-dir/replicas.ts'
 import { installZkData, type ZkFileOwner } from '../zookeeper/install-data.ts'
 import { type DockerContainer, execInContainer } from './containers.ts'
-import { recheckContainer } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
@@ -29,12 +28,7 @@ export const copyContainerData = (engine: DockerEngine, container: DockerContain
   listContainerDataPaths(container).map((path) => ({ path, tar: streamArchive(engine, container, path, signal) }))
 
 /** For a bind mount, an engine on another machine, and a user that may not enter the volumes. */
-const readReplicasFromArchive = async (
-  engine: DockerEngine,
-  container: DockerContainer,
-  path: string,
-  signal: AbortSignal,
-): Promise<readonly ReplicaOnDisk[]> => {
+const readArchiveReplicas = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
   const checkpoint = await (await openContainerReader(engine, container, path, signal)).text(`${path}/${HIGH_WATERMARK_FILE}`)
   const { reachesContainers: ownHost } = await engine.info(signal)
   const { id, name } = container
@@ -45,11 +39,8 @@ const readReplicasFromArchive = async (
 /** Throws `data-unreachable`, and what the engine refuses. */
 export const readContainerReplicas = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
   const read = async (path: string): Promise<readonly ReplicaOnDisk[]> => {
-    const folder = await resolveVolumeHostPath(engine, container, path, signal).catch((error: unknown) => {
-      if (error instanceof KdrError && error.code === 'data-unreachable') return null
-      throw error
-    })
-    return folder === null ? readReplicasFromArchive(engine, container, path, signal) : readLogDirReplicas(folder)
+    const folder = await resolveVolumeHostPath(engine, container, path, signal).catch(onCode(null, 'data-unreachable'))
+    return folder === null ? readArchiveReplicas(engine, container, path, signal) : readLogDirReplicas(folder)
   }
   return (await Promise.all(listContainerDataPaths(container).map(read))).flat()
 }
@@ -69,22 +60,14 @@ const findImageUser = async (engine: DockerEngine, container: DockerContainer, s
   const isNumber = (text: string | undefined): boolean => /^\d+$/.test(text ?? '')
   if (isNumber(user) && isNumber(group)) return { uid: Number(user), gid: Number(group) }
   const list = (await (await openContainerReader(engine, container, PASSWD_PATH, signal)).text(PASSWD_PATH)) ?? ''
-  const [, , uid, gid] =
-    list
-      .split('\n')
-      .map((line) => line.split(':'))
-      .find(([name, , id]) => name === user || id === user) ?? []
+  const entries = list.split('\n').map((line) => line.split(':'))
+  const [, , uid, gid] = entries.find(([name, , id]) => name === user || id === user) ?? []
   if (isNumber(uid) && isNumber(gid)) return { uid: Number(uid), gid: isNumber(group) ? Number(group) : Number(gid) }
   return isNumber(user) ? { uid: Number(user), gid: 0 } : null
 }
 
 /** Throws `data-unreachable`. */
-export const placeFilesInContainer = async (
-  engine: DockerEngine,
-  container: DockerContainer,
-  files: readonly ZooKeeperFile[],
-  signal: AbortSignal,
-): Promise<string | null> => {
+export const placeFilesInContainer = async (engine: DockerEngine, container: DockerContainer, files: readonly ZooKeeperFile[], signal: AbortSignal) => {
   const paths = listContainerDataPaths(container)
   const data = paths.find((path) => !isLogFolder(path)) ?? ''
   const log = paths.find(isLogFolder) ?? data
@@ -95,50 +78,23 @@ export const placeFilesInContainer = async (
 // Disk usage of a container, and the leftovers that Kafka would delete itself. kdr reads volumes on this machine directly; elsewhere it needs a running
 // container.
 
-const resolveHostPaths = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly string[]> =>
+export const resolveDataHostPaths = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly string[]> =>
   Promise.all(listContainerDataPaths(container).map((path) => resolveVolumeHostPath(engine, container, path, signal)))
 
-/** `find` returns the container of this name, or null if it does not exist. */
-export const openDockerDiskSpace = (
-  engine: DockerEngine,
-  find: (name: string, signal: AbortSignal) => Promise<DockerContainer | null>,
-): { readonly disks: DiskUsageReader; readonly diskSpace: DiskSpaceWriter } => {
-  const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
-    const container = await find(name, signal)
-    if (container !== null) return container
-    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
-  }
-  return {
-    disks: {
-      usage: async (name, all, signal) => {
-        const container = await requireContainer(name, signal)
-        const paths = listContainerDataPaths(container)
-        try {
-          const folders = await resolveHostPaths(engine, container, signal)
-          const { partitions, leftovers, ...more } = await measureDiskUsage(folders, all, signal)
-          // The survey calls log directories by their paths in the container.
-          const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({ ...each, path: paths[folders.indexOf(each.path)] ?? each.path })
-          return { ...more, partitions: partitions.map(withContainerPath), leftovers: leftovers.map(withContainerPath) }
-        } catch (error) {
-          signal.throwIfAborted()
-          if (container.status !== 'running') throw error
-          return measureDiskUsageByShell(async (argv) => {
-            const { code, stdout, stderr } = await execInContainer(engine, container, argv, signal)
-            return { code, stdout: Buffer.from(stdout), stderr }
-          }, paths)
-        }
-      },
-      claim: null,
-      canClearUninspected: false,
-    },
-    diskSpace: {
-      clear: async (name, signal) => {
-        const container = await recheckContainer(engine, { name, uid: null }, await requireContainer(name, signal), signal)
-        return container === null ? { bytes: 0, enough: null } : deleteLogDirLeftovers(await resolveHostPaths(engine, container, signal), signal)
-      },
-      grow: async () => {
-        throw new KdrError('a volume of Docker has no size that kdr could change', { code: 'not-on-this-platform', exit: 'usage' })
-      },
-    },
+export const measureContainerDisks = async (engine: DockerEngine, container: DockerContainer, all: boolean, signal: AbortSignal) => {
+  const paths = listContainerDataPaths(container)
+  try {
+    const folders = await resolveDataHostPaths(engine, container, signal)
+    const { partitions, leftovers, ...more } = await measureDiskUsage(folders, all, signal)
+    // The survey calls log directories by their paths in the container.
+    const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({ ...each, path: paths[folders.indexOf(each.path)] ?? each.path })
+    return { ...more, partitions: partitions.map(withContainerPath), leftovers: leftovers.map(withContainerPath) }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (container.status !== 'running') throw error
+    return measureDiskUsageByShell(async (argv) => {
+      const { code, stdout, stderr } = await execInContainer(engine, container, argv, signal)
+      return { code, stdout: Buffer.from(stdout), stderr }
+    }, paths)
   }
 }

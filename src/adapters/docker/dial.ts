@@ -1,10 +1,9 @@
 // Connects to containers by their advertised `host:port`: at the published port on the engine's host, or at the
 // container's own address where this machine reaches it. That address changes with every start of a container.
 import { isIP } from 'node:net'
-import type { Duplex } from 'node:stream'
-import type { ReceiveBuffer } from '../../ports/platform.ts'
+import type { PlatformReader } from '../../ports/platform.ts'
 import { isLoopbackHost, WILDCARD_HOSTS } from '../nodes/environment.ts'
-import { createDeferredSocket, type SocketAddress } from '../system/streams.ts'
+import { createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 import { type DockerContainer, hasProcess, listProjectContainers } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 import type { DockerEngine } from './engine.ts'
@@ -43,9 +42,8 @@ const routeToPublishedPort = (container: DockerContainer, port: number, { endpoi
   const reachable = bindings.find(({ HostIp }) => !remote || !isLoopbackHost(HostIp))
   if (reachable === undefined) {
     const [only] = bindings
-    return only === undefined
-      ? null
-      : { unreachable: `${container.name} publishes ${port} on the loopback of ${endpoint.hostname} only (${only.HostIp}:${only.HostPort})` }
+    if (only === undefined) return null
+    return { unreachable: `${container.name} publishes ${port} on the loopback of ${endpoint.hostname} only (${only.HostIp}:${only.HostPort})` }
   }
   const { HostIp: ip, HostPort: hostPort } = reachable
   return { host: WILDCARD_HOSTS.has(ip) || isLoopbackHost(ip) ? endpoint.hostname : ip, port: Number(hostPort) }
@@ -90,17 +88,11 @@ export const resolveContainerRoute = ({ host, port }: SocketAddress, all: readon
 /** A survey dials every endpoint several times within a second. Later the address may belong to another container. */
 const ROUTE_CACHE_TTL_MS = 1000
 
-const createSocketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
-
 /**
  * Connects to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` returns the names of services that had no container in the
  * last snapshot: kdr does not look them up in DNS.
  */
-export const createDockerDialer = (
-  engine: DockerEngine,
-  project: string,
-  absent: () => readonly string[],
-): ((host: string, port: number, intake?: ReceiveBuffer) => Duplex) => {
+export const createDockerDialer = (engine: DockerEngine, project: string, absent: () => readonly string[]): PlatformReader['dial'] => {
   let cache: { readonly at: number; readonly all: readonly DockerContainer[] } | null = null
 
   const refresh = async (signal: AbortSignal): Promise<readonly DockerContainer[]> => {
@@ -117,8 +109,8 @@ export const createDockerDialer = (
     const cachedRoute = cache !== null && performance.now() - cache.at < ROUTE_CACHE_TTL_MS ? routeAmong(cache.all) : null
     // Only a found route is taken from the cache: a container that was missing may be back.
     const route = cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await refresh(signal))
-    if ('refused' in route) throw createSocketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
-    if ('unreachable' in route) throw createSocketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
+    if ('refused' in route) throw socketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
+    if ('unreachable' in route) throw socketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
     return route
   }
   return (host, port, intake) => createDeferredSocket((signal) => find({ host, port }, signal), intake)

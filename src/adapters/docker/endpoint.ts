@@ -6,8 +6,7 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-
-export type DockerEnv = Readonly<Record<string, string | undefined>>
+import type { ProgramEnv } from '../system/programs.ts'
 
 export interface DockerEndpoint {
   /** In the form of DOCKER_HOST. */
@@ -31,10 +30,10 @@ const DEFAULT_SOCKET = '/var/run/docker.sock'
 const PLAIN_PORT = 2375
 const TLS_PORT = 2376
 
-const invalidEndpointError = (message: string, hint: string, cause?: unknown): KdrError =>
+export const invalidEndpointError = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'docker-endpoint-invalid', exit: 'usage', hint, cause })
 
-const getConfigFolder = (env: DockerEnv): string => env['DOCKER_CONFIG'] || join(env['HOME'] || homedir(), '.docker')
+const getConfigFolder = (env: ProgramEnv): string => env['DOCKER_CONFIG'] || join(env['HOME'] || homedir(), '.docker')
 
 const parseEndpoint = (host: string, certs: string | null, by: string): DockerEndpoint => {
   const [, scheme = 'tcp', rest = ''] = /^(?:([a-z]+):\/\/)?(.*)$/.exec(host) ?? []
@@ -60,7 +59,7 @@ const parseEndpoint = (host: string, certs: string | null, by: string): DockerEn
 }
 
 /** Certificates for a host given by name: the docker command uses them when DOCKER_TLS_VERIFY is set. */
-const getCertFolder = (env: DockerEnv): string | null => (env['DOCKER_TLS_VERIFY'] ? env['DOCKER_CERT_PATH'] || getConfigFolder(env) : null)
+const getCertFolder = (env: ProgramEnv): string | null => (env['DOCKER_TLS_VERIFY'] ? env['DOCKER_CERT_PATH'] || getConfigFolder(env) : null)
 
 const readJson = (file: string): unknown => {
   try {
@@ -74,7 +73,7 @@ const getJsonPath = (value: unknown, ...path: readonly string[]): unknown =>
   path.reduce<unknown>((inner, key) => (typeof inner === 'object' && inner !== null ? (inner as Record<string, unknown>)[key] : undefined), value)
 
 /** Contexts are kept under the SHA-256 of their name (docker/cli, cli/context/store). */
-const readContextEndpoint = (name: string, env: DockerEnv, by: string): DockerEndpoint => {
+const readContextEndpoint = (name: string, env: ProgramEnv, by: string): DockerEndpoint => {
   const id = createHash('sha256').update(name).digest('hex')
   const contexts = join(getConfigFolder(env), 'contexts')
   const file = join(contexts, 'meta', id, 'meta.json')
@@ -83,22 +82,20 @@ const readContextEndpoint = (name: string, env: DockerEnv, by: string): DockerEn
   const host = getJsonPath(meta, 'Endpoints', 'docker', 'Host')
   if (typeof host !== 'string' || host === '')
     throw invalidEndpointError(`the Docker context ${name} names no engine`, `docker context inspect ${shellQuote(name)}`)
+  const hint = `give it the engine's CA: docker context update ${shellQuote(name)}`
   if (getJsonPath(meta, 'Endpoints', 'docker', 'SkipTLSVerify') === true)
-    throw invalidEndpointError(
-      `the Docker context ${name} does not verify the engine's certificate`,
-      `give it the engine's CA: docker context update ${shellQuote(name)}`,
-    )
+    throw invalidEndpointError(`the Docker context ${name} does not verify the engine's certificate`, hint)
   const certs = join(contexts, 'tls', id, 'docker')
   return { ...parseEndpoint(host, existsSync(certs) ? certs : null, by), context: name }
 }
 
-const readCurrentContext = (env: DockerEnv): string | null => {
+const readCurrentContext = (env: ProgramEnv): string | null => {
   const file = join(getConfigFolder(env), 'config.json')
   const current = existsSync(file) ? getJsonPath(readJson(file), 'currentContext') : undefined
   return typeof current === 'string' && current !== '' ? current : null
 }
 
-const findDefaultSocket = (env: DockerEnv): string => {
+const findDefaultSocket = (env: ProgramEnv): string => {
   const user = join(env['HOME'] || homedir(), '.docker', 'run', 'docker.sock')
   return !existsSync(DEFAULT_SOCKET) && existsSync(user) ? user : DEFAULT_SOCKET
 }
@@ -107,7 +104,7 @@ const findDefaultSocket = (env: DockerEnv): string => {
  * The precedence is docker/cli's (`resolveContextName`): host, context, DOCKER_HOST, DOCKER_CONTEXT, current context.
  * Throws `docker-endpoint-invalid` (exit usage). Connects to nothing.
  */
-export const resolveDockerEndpoint = (given: { readonly host: string | null; readonly context: string | null }, env: DockerEnv): DockerEndpoint => {
+export const resolveDockerEndpoint = (given: { readonly host: string | null; readonly context: string | null }, env: ProgramEnv): DockerEndpoint => {
   if (given.host !== null) return parseEndpoint(given.host, getCertFolder(env), 'the Docker host')
   const context = (name: string, by: string): DockerEndpoint | null => (name === 'default' ? null : readContextEndpoint(name, env, by))
   const explicit = given.context === null ? null : context(given.context, `the Docker context ${given.context}`)

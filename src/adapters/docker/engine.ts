@@ -1,17 +1,17 @@
 // The connection to one Docker engine, also over ssh, and the format of its output streams. Opening it connects to
 // nothing, every call ends with its caller's signal, and the engine's errors are translated here.
-import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { Agent } from 'node:http'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import type Docker from 'dockerode'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorCode, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Instant } from '../../units.ts'
-import { createChildDuplex } from '../system/streams.ts'
-import type { DockerEndpoint } from './endpoint.ts'
+import { openProgramStream } from '../system/programs.ts'
+import { socketError } from '../system/streams.ts'
+import { type DockerEndpoint, invalidEndpointError } from './endpoint.ts'
 
 // Reaches an engine over ssh as docker itself does: through the ssh command, so that its known hosts,
 // keys and ~/.ssh/config apply. (docker-modem's built-in client accepts any host key.)
@@ -28,13 +28,13 @@ export const buildDialStdioArgs = (host: string): readonly string[] => {
 
 /** One connection: `docker system dial-stdio` on the other side connects it to that engine's socket. */
 const openSshStream = ({ host }: DockerEndpoint): Duplex => {
-  const child = spawn('ssh', [...buildDialStdioArgs(host)], { stdio: ['pipe', 'pipe', 'pipe'] })
-  const { stream, stderrTail } = createChildDuplex(child)
-  const fail = (why: string) => stream.destroy(Object.assign(new Error(why), { code: 'ECONNREFUSED' }))
-  child.stdin.on('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
-  child.once('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
-  child.once('exit', (code) => {
-    if (code !== 0) fail(`ssh ended with ${code ?? 'a signal'}: ${stderrTail().slice(-400).trim()}`)
+  const stream = openProgramStream('ssh', buildDialStdioArgs(host), ({ child, readStderr }) => {
+    const fail = (why: string) => stream.destroy(socketError('ECONNREFUSED', why))
+    child.stdin.on('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
+    child.once('error', (cause) => fail(`ssh: ${errorMessage(cause)}`))
+    child.once('exit', (code) => {
+      if (code !== 0) fail(`ssh ended with ${code ?? 'a signal'}: ${readStderr().slice(-400).trim()}`)
+    })
   })
   // Methods that http calls on a socket and a pipe lacks.
   const noop = () => stream
@@ -46,7 +46,7 @@ const createSshAgent = (endpoint: DockerEndpoint): Agent => Object.assign(new Ag
 const require = createRequire(import.meta.url)
 
 /** What kdr needs of the engine's description of itself. */
-interface DockerEngineInfo {
+export interface DockerEngineInfo {
   /** Does not change while the engine exists. */
   readonly id: string
   readonly name: string
@@ -76,39 +76,28 @@ export const getEngineStatus = (error: unknown): number | null => {
   return typeof status === 'number' ? status : null
 }
 
-const UNREACHABLE_CODES = [
-  'ECONNREFUSED',
-  'ENOENT',
-  'EACCES',
-  'EPERM',
-  'ENOTFOUND',
-  'EHOSTUNREACH',
-  'ENETUNREACH',
-  'ETIMEDOUT',
-  'ECONNRESET',
-  'EPIPE',
-  'EAI_AGAIN',
-]
+/** For `catch`: gives null after this HTTP status, and throws any other error again. */
+export const onEngineStatus = (status: number) => (error: unknown) => {
+  if (getEngineStatus(error) === status) return null
+  throw error
+}
 
-const formatUnreachableHint = (code: unknown, { host, by }: DockerEndpoint): string => {
-  if (code === 'EACCES' || code === 'EPERM') return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
+const FORBIDDEN_CODES = ['EACCES', 'EPERM']
+const UNREACHABLE_CODES = ['ECONNREFUSED', 'ENOENT', 'ENOTFOUND', 'EHOSTUNREACH', 'ENETUNREACH', 'ETIMEDOUT', 'ECONNRESET', 'EPIPE', 'EAI_AGAIN']
+
+const formatUnreachableHint = (error: unknown, { host, by }: DockerEndpoint): string => {
+  if (hasCode(error, ...FORBIDDEN_CODES)) return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
   return `check that the engine runs and that ${by} names the right one: docker info`
 }
 
 const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): KdrError => {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
-  if (getEngineStatus(error) === null && typeof code === 'string' && UNREACHABLE_CODES.includes(code)) {
-    return new KdrError(`cannot ${what}: the Docker engine at ${endpoint.host} does not answer (${endpoint.kind === 'ssh' ? errorMessage(error) : code})`, {
-      code: 'docker-unreachable',
-      hint: formatUnreachableHint(code, endpoint),
-      cause: error,
-    })
+  if (getEngineStatus(error) === null && hasCode(error, ...FORBIDDEN_CODES, ...UNREACHABLE_CODES)) {
+    const why = `the Docker engine at ${endpoint.host} does not answer (${endpoint.kind === 'ssh' ? errorMessage(error) : errorCode(error)})`
+    return new KdrError(`cannot ${what}: ${why}`, { code: 'docker-unreachable', hint: formatUnreachableHint(error, endpoint), cause: error })
   }
   // docker-modem puts "(HTTP code 404) no such container - " before the engine's own message.
-  const message = errorMessage(error)
-    .replace(/^\(HTTP code \d+\) [^-]*- /, '')
-    .trim()
-  return new KdrError(`cannot ${what}: ${message}`, { code: 'docker-refused', cause: error })
+  const message = errorMessage(error).replace(/^\(HTTP code \d+\) [^-]*- /, '')
+  return new KdrError(`cannot ${what}: ${message.trim()}`, { code: 'docker-refused', cause: error })
 }
 
 const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Docker.DockerOptions => {
@@ -116,19 +105,12 @@ const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Dock
   const unset = { ca: undefined, cert: undefined, key: undefined, username: undefined, timeout: undefined, host: undefined, port: undefined }
   if (endpoint.socket !== null) return { ...unset, socketPath: endpoint.socket, protocol: 'http' }
   const { hostname, port, certs } = endpoint
-  const target = { ...unset, socketPath: undefined, host: hostname.includes(':') ? `[${hostname}]` : hostname }
-  if (agent !== null) return { ...target, port: 80, protocol: 'http', ...({ agent, pathPrefix: '/' } as object) }
-  if (certs === null) return { ...target, port: port ?? undefined, protocol: 'http', ...({ pathPrefix: '/' } as object) }
+  const host = hostname.includes(':') ? `[${hostname}]` : hostname
+  const target = { ...unset, socketPath: undefined, host, port: port ?? undefined, ...({ pathPrefix: '/' } as object) }
+  if (agent !== null) return { ...target, port: 80, protocol: 'http', ...({ agent } as object) }
+  if (certs === null) return { ...target, protocol: 'http' }
   const pem = (name: string) => readFileSync(join(certs, name))
-  return {
-    ...target,
-    port: port ?? undefined,
-    protocol: 'https',
-    ca: pem('ca.pem'),
-    cert: pem('cert.pem'),
-    key: pem('key.pem'),
-    ...({ pathPrefix: '/' } as object),
-  }
+  return { ...target, protocol: 'https', ca: pem('ca.pem'), cert: pem('cert.pem'), key: pem('key.pem') }
 }
 
 const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => {
@@ -137,12 +119,8 @@ const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => 
     const Client: typeof Docker = require('dockerode')
     return new Client(buildClientOptions(endpoint, agent))
   } catch (cause) {
-    throw new KdrError(`cannot prepare the connection to the Docker engine at ${endpoint.host}: ${errorMessage(cause)}`, {
-      code: 'docker-endpoint-invalid',
-      exit: 'usage',
-      hint: `look at ${endpoint.by}${endpoint.certs === null ? '' : ` and the certificates in ${endpoint.certs}`}`,
-      cause,
-    })
+    const hint = `look at ${endpoint.by}${endpoint.certs === null ? '' : ` and the certificates in ${endpoint.certs}`}`
+    throw invalidEndpointError(`cannot prepare the connection to the Docker engine at ${endpoint.host}: ${errorMessage(cause)}`, hint, cause)
   }
 }
 

@@ -1,20 +1,12 @@
 // The history of a container: its exit status, the engine's past events, and its log, split by start.
-import { constants } from 'node:os'
 import type { Readable } from 'node:stream'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
-import type { Instant } from '../../units.ts'
+import { type Instant, MIB } from '../../units.ts'
+import { type NodeLogRange, toNodeExitStatus } from '../system/platforms.ts'
 import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
 import { type DockerEngine, demuxFrames, readStreamUpTo, splitOutputLines } from './engine.ts'
-
-const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
-
-/** The engine reports a death by signal n as 128+n; Java exits with the same code after a graceful stop (143). */
-export const toContainerExitStatus = (code: number, oomKilled: boolean): NodeExitStatus => ({
-  code,
-  signal: code > 128 ? (SIGNAL_NAMES.get(code - 128) ?? null) : null,
-  oomKilled,
-})
+import { type ComposeSnapshot, listServiceVolumes } from './volumes.ts'
 
 // The engine's past events. It keeps only the last 256 (moby, daemon/events), which health checks can
 // fill within a minute: a missing event may still have happened.
@@ -30,43 +22,33 @@ interface EngineEvent {
 }
 
 /** 256 events are some hundred KiB. */
-const MAX_EVENTS_BYTES = 8 << 20
+const MAX_EVENTS_BYTES = 8 * MIB
 
-const asRecord = (value: unknown): Readonly<Record<string, unknown>> => (typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {})
+/** The fields of an event that kdr reads. */
+interface RawEngineEvent {
+  readonly Type?: string
+  readonly Action?: string
+  readonly Actor?: { readonly ID?: string; readonly Attributes?: Readonly<Record<string, string>> | null } | null
+  readonly timeNano?: number
+}
 
 const parseEvent = (line: string): EngineEvent => {
-  const event = asRecord(JSON.parse(line))
-  const actor = asRecord(event['Actor'])
-  const attributes = Object.entries(asRecord(actor['Attributes'])).map(([key, value]): [string, string] => [key, String(value)])
-  return {
-    type: String(event['Type']),
-    action: String(event['Action']),
-    id: String(actor['ID'] ?? ''),
-    attributes: Object.fromEntries(attributes),
-    at: Number(event['timeNano'] ?? 0) / 1e6,
-  }
+  const { Type, Action, Actor, timeNano }: RawEngineEvent = JSON.parse(line) ?? {}
+  return { type: String(Type), action: String(Action), id: Actor?.ID ?? '', attributes: Actor?.Attributes ?? {}, at: (timeNano ?? 0) / 1e6 }
 }
 
 /** Filters by type, because a label filter drops events of networks and volumes. `until` makes the stream end. */
-const readEvents = async (
-  engine: DockerEngine,
-  since: Instant,
-  types: readonly string[],
-  container: string | null,
-  signal: AbortSignal,
-): Promise<readonly EngineEvent[]> => {
+const readEvents = async (engine: DockerEngine, since: Instant, filters: object, signal: AbortSignal): Promise<readonly EngineEvent[]> => {
   const now = await engine.now(signal)
-  const filters = { type: types, ...(container === null ? {} : { container: [container] }) }
   const options = { since: Math.max(0, since / 1000), until: now / 1000, filters: JSON.stringify(filters) }
   const text = await engine.call('read what happened', signal, async (abortSignal) =>
     readStreamUpTo((await engine.docker.getEvents({ ...options, abortSignal })) as Readable, MAX_EVENTS_BYTES),
   )
-  return text
-    .toString('utf8')
-    .split('\n')
-    .filter((line) => line.trim() !== '')
-    .map(parseEvent)
+  return splitOutputLines(text.toString('utf8')).flatMap((line) => (line.trim() === '' ? [] : [parseEvent(line)]))
 }
+
+/** As far back as the engine remembers. */
+const readContainerEvents = (engine: DockerEngine, id: string, signal: AbortSignal) => readEvents(engine, 0, { type: ['container'], container: [id] }, signal)
 
 /** Reading a container also causes such events, and they say nothing about the container's state. */
 const NOISE_ACTION_PATTERN = /^(?:exec_|health_status|archive-path|top$|resize$|attach$|detach$|copy$|extract-to-dir$)/
@@ -74,21 +56,18 @@ const NOISE_ACTION_PATTERN = /^(?:exec_|health_status|archive-path|top$|resize$|
 const describeEvent = ({ type, action, attributes }: EngineEvent): string => {
   const name = type === 'container' ? '' : `${type} `
   const about = type === 'network' ? ` ${attributes['name'] ?? ''}` : ''
-  const code =
-    action === 'die' ? ` (exit code ${attributes['exitCode'] ?? 'unknown'})` : action === 'kill' ? ` (signal ${attributes['signal'] ?? 'unknown'})` : ''
-  return `${name}${action}${about}${code}`.trim()
+  const details: Readonly<Record<string, string>> = {
+    die: `exit code ${attributes['exitCode'] ?? 'unknown'}`,
+    kill: `signal ${attributes['signal'] ?? 'unknown'}`,
+  }
+  return `${name}${action}${about}${action in details ? ` (${details[action]})` : ''}`.trim()
 }
 
-/** Events of the project's containers, and of their networks and volumes. `volumes` are the names of the project's volumes. */
-export const listProjectEvents = async (
-  engine: DockerEngine,
-  project: string,
-  containers: readonly DockerContainer[],
-  volumes: readonly string[],
-  since: Instant,
-  signal: AbortSignal,
-): Promise<DockerPlatformEvents> => {
-  const events = (await readEvents(engine, since, ['container', 'network', 'volume'], null, signal)).filter(({ action }) => !NOISE_ACTION_PATTERN.test(action))
+/** Events of the project's containers, and of their networks and volumes. */
+export const listProjectEvents = async ({ engine, containers, services }: ComposeSnapshot, project: string, since: Instant, signal: AbortSignal) => {
+  const volumes = [...containers.flatMap(({ inspected }) => inspected.Mounts.flatMap(({ Name }) => Name ?? [])), ...listServiceVolumes(services)]
+  const all = await readEvents(engine, since, { type: ['container', 'network', 'volume'] }, signal)
+  const events = all.filter(({ action }) => !NOISE_ACTION_PATTERN.test(action))
   // The names of containers that are gone by now come from their own events.
   const names = new Map(containers.map(({ id, name }) => [id, name]))
   for (const { type, id, attributes } of events)
@@ -101,21 +80,18 @@ export const listProjectEvents = async (
   })
 }
 
-/** When the container started or ended, as far back as the engine remembers. */
 const listEventTimes = async (engine: DockerEngine, { id }: DockerContainer, eventAction: 'start' | 'die', signal: AbortSignal): Promise<readonly Instant[]> =>
-  (await readEvents(engine, 0, ['container'], id, signal)).filter(({ action }) => action === eventAction).map(({ at }) => at)
+  (await readContainerEvents(engine, id, signal)).filter(({ action }) => action === eventAction).map(({ at }) => at)
 
 /** How the previous run ended, by the engine's events; null where the engine has dropped that event. */
 export const findPreviousExit = async (engine: DockerEngine, { id, startedAt }: DockerContainer, signal: AbortSignal): Promise<NodeExitStatus | null> => {
-  const before = (await readEvents(engine, 0, ['container'], id, signal)).filter(({ at }) => startedAt !== null && at < startedAt)
+  const before = (await readContainerEvents(engine, id, signal)).filter(({ at }) => startedAt !== null && at < startedAt)
   const died = before.findLastIndex(({ action }) => action === 'die')
   const code = Number(before[died]?.attributes['exitCode'] ?? Number.NaN)
   if (!Number.isInteger(code)) return null
   const start = before.slice(0, died).findLastIndex(({ action }) => action === 'start')
-  return toContainerExitStatus(
-    code,
-    before.slice(start + 1, died + 1).some(({ action }) => action === 'oom'),
-  )
+  const oomKilled = before.slice(start + 1, died + 1).some(({ action }) => action === 'oom')
+  return toNodeExitStatus(code, oomKilled)
 }
 
 // A container's log, split by start: Docker keeps one log over all starts of a container.
@@ -123,7 +99,7 @@ export const findPreviousExit = async (engine: DockerEngine, { id, startedAt }: 
 /** The engine waits this long before a restart (restartmanager: 100 ms); the old run's last lines arrive within it. */
 const RESTART_DELAY_MS = 100
 /** kdr keeps no more of a log in memory. */
-const MAX_LOG_BYTES = 64 << 20
+const MAX_LOG_BYTES = 64 * MIB
 
 interface ContainerLogLine {
   readonly at: Instant
@@ -157,13 +133,7 @@ const TAIL_GROWTH_FACTOR = 4
 const MAX_TAIL_LINES = 200_000
 
 /** The last `tail` lines before `end`. The engine counts from the log's end, so kdr asks for more until it has enough. */
-const readLinesBefore = async (
-  engine: DockerEngine,
-  container: DockerContainer,
-  end: Instant,
-  tail: number,
-  signal: AbortSignal,
-): Promise<readonly ContainerLogLine[]> => {
+const readLinesBefore = async (engine: DockerEngine, container: DockerContainer, end: Instant, tail: number, signal: AbortSignal) => {
   for (let requested = tail * TAIL_GROWTH_FACTOR; ; requested *= TAIL_GROWTH_FACTOR) {
     const lines = await readLogLines(engine, container, Math.min(requested, MAX_TAIL_LINES), signal)
     const older = lines.filter(({ at }) => at < end)
@@ -192,18 +162,10 @@ const listExitTimes = async (engine: DockerEngine, container: DockerContainer, s
  * before that. The engine remembers only 256 events (moby, daemon/events). Where the event of that start
  * is lost, the lines may begin with those of yet earlier starts.
  */
-export const readContainerLog = async (
-  engine: DockerEngine,
-  container: DockerContainer,
-  { tail, previous }: { readonly tail: number; readonly previous: boolean },
-  signal: AbortSignal,
-): Promise<readonly string[]> => {
+export const readContainerLog = async (engine: DockerEngine, container: DockerContainer, { tail, previous }: NodeLogRange, signal: AbortSignal) => {
   if (tail <= 0 || container.startedAt === null) return []
   const start = computeLogBoundary(container.startedAt, await listExitTimes(engine, container, signal))
-  if (!previous) {
-    const lines = await readLogLines(engine, container, tail, signal)
-    return lines.flatMap(({ at, text }) => (at < start ? [] : [text]))
-  }
+  if (!previous) return (await readLogLines(engine, container, tail, signal)).flatMap(({ at, text }) => (at < start ? [] : [text]))
   const lines = await readLinesBefore(engine, container, start, tail, signal)
   if (lines.length === 0) return []
   const [starts, ends] = await Promise.all([listEventTimes(engine, container, 'start', signal), listEventTimes(engine, container, 'die', signal)])

@@ -2,7 +2,7 @@
 // the settings that Docker runs them with.
 import { errorMessage } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
   type ManagingTool,
@@ -16,11 +16,20 @@ import {
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import { type DataFolder, measureFolderSpace, readDataFolder, resolveNodeId, toNodeVolumes } from '../nodes/data-folders.ts'
 import { detectNodeRoles, findZooKeeperConnect, isLoopbackHost, listNodeAddresses, listNodeDataPaths, resolveMaxHeapBytes } from '../nodes/environment.ts'
+import { compareNodeNames, isInsideFolder, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
-import { type DockerContainer, getContainerUid, hasProcess, isContainerFrozen, isCutOffFromPeers, listContainerNetworks } from './containers.ts'
-import { type DockerEngine, getEngineStatus } from './engine.ts'
-import { findPreviousExit, toContainerExitStatus } from './logs.ts'
-import { type ContainerDisk, isInsideMountPath, openVolumeReader } from './volumes.ts'
+import {
+  type DockerContainer,
+  getContainerUid,
+  getStopTimeoutSeconds,
+  hasProcess,
+  isContainerFrozen,
+  isCutOffFromPeers,
+  listContainerNetworks,
+} from './containers.ts'
+import { getEngineStatus } from './engine.ts'
+import { findPreviousExit } from './logs.ts'
+import { type ComposeSnapshot, openVolumeReader } from './volumes.ts'
 
 // Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So a broker that starts soon after others
 // have stopped can get the address of one of them. A controller that looks for that one then reaches the wrong broker and stays connected to it, and the right
@@ -54,9 +63,6 @@ export const computeStaleDnsWindow = (container: DockerContainer, all: readonly 
 
 // Services without a container: it was removed, or never created. kdr knows only their definition and their volumes.
 
-/** The same for every node of a project. */
-type SharedNodeFields = Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'>
-
 const COMPOSE_CONFIG_SOURCE = 'docker compose config'
 const VOLUME_INSPECT_SOURCE = 'docker volume inspect'
 
@@ -66,7 +72,7 @@ const toRestartBehavior = (policy: string | undefined): ClusterNode['revives'] =
 
 /** Services of the files that have no container. */
 export const findAbsentServices = (services: Known<readonly ComposeService[]>, all: readonly DockerContainer[]): readonly ComposeService[] =>
-  services.known ? services.value.filter(({ service }) => !all.some((container) => container.service === service)) : []
+  valueOr(services, []).filter(({ service }) => !all.some((container) => container.service === service))
 
 type ServiceVolumeMount = ComposeService['volumes'][number]
 type AbsentServiceVolume = NodeVolume & DataFolder
@@ -79,68 +85,44 @@ const buildLostVolume = ({ volume, external }: ServiceVolumeMount, path: string)
   return { name: volume, path, state: known('gone', by), clusterId: known(null, by), usableBytes: space, totalBytes: space, backing, id: null }
 }
 
-/** A volume that outlived its container. Where this machine cannot read it, its state is unknown until a container mounts it. */
-const readAbsentVolume = async (
-  engine: DockerEngine,
-  definition: ComposeService,
-  mounted: ServiceVolumeMount,
-  path: string,
-  node: string,
-  signal: AbortSignal,
-): Promise<AbsentServiceVolume> => {
-  const { volume } = mounted
-  const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node }
-  try {
-    const reader = await openVolumeReader(engine, volume, mounted.path, signal)
-    if (reader !== null) {
-      const named = { name: definition.name, roles: detectNodeRoles(definition.env) }
+/** Volumes that outlived their container. Where this machine cannot read one, its state is unknown until a container mounts it. */
+const readAbsentVolumes = ({ engine, engineInfo }: ComposeSnapshot, { name, env, volumes }: ComposeService, signal: AbortSignal) => {
+  const roles = detectNodeRoles(env)
+  const readVolume = async (mounted: ServiceVolumeMount, path: string): Promise<AbsentServiceVolume> => {
+    const { volume } = mounted
+    const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node: engineInfo.name }
+    const unread = (why: string): AbsentServiceVolume => {
+      const [state, space] = [unknown(why, VOLUME_INSPECT_SOURCE), unknown('no container has it mounted', VOLUME_INSPECT_SOURCE)]
+      return { name: volume, path, state, clusterId: state, usableBytes: space, totalBytes: space, backing, id: null }
+    }
+    try {
+      const reader = await openVolumeReader(engine, volume, mounted.path, signal)
+      if (reader === null) return unread('its container is gone: kdr can read this volume once a container mounts it again')
       const [folder, { usable, total }] = await Promise.all([
-        readDataFolder(Promise.resolve(reader), named, { path, own: true }, signal),
-        measureFolderSpace(reader, path, definition.name, signal),
+        readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
+        measureFolderSpace(reader, path, name, signal),
       ])
       return { ...folder, name: volume, usableBytes: usable, totalBytes: total, backing }
+    } catch (error) {
+      signal.throwIfAborted()
+      return getEngineStatus(error) === 404 ? buildLostVolume(mounted, path) : unread(errorMessage(error))
     }
-  } catch (error) {
-    signal.throwIfAborted()
-    if (getEngineStatus(error) === 404) return buildLostVolume(mounted, path)
-    return buildUnreadVolume(mounted, path, errorMessage(error), backing)
   }
-  return buildUnreadVolume(mounted, path, 'its container is gone: kdr can read this volume once a container mounts it again', backing)
+  const { configured, defaults } = listNodeDataPaths(env, roles)
+  const reads = (configured.length > 0 ? configured : defaults).flatMap((path) => {
+    const mounted = volumes.find((volume) => isInsideFolder(path, volume.path))
+    return mounted === undefined ? [] : [readVolume(mounted, path)]
+  })
+  return Promise.all(reads)
 }
 
-const buildUnreadVolume = ({ volume }: ServiceVolumeMount, path: string, why: string, backing: AbsentServiceVolume['backing']): AbsentServiceVolume => {
-  const space = unknown<number>('no container has it mounted', VOLUME_INSPECT_SOURCE)
-  return {
-    name: volume,
-    path,
-    state: unknown(why, VOLUME_INSPECT_SOURCE),
-    clusterId: unknown(why, VOLUME_INSPECT_SOURCE),
-    usableBytes: space,
-    totalBytes: space,
-    backing,
-    id: null,
-  }
-}
-
-const readAbsentVolumes = (engine: DockerEngine, definition: ComposeService, node: string, signal: AbortSignal): Promise<readonly AbsentServiceVolume[]> => {
-  const { configured, defaults } = listNodeDataPaths(definition.env, detectNodeRoles(definition.env))
-  const mountedAt = (path: string) => definition.volumes.find((volume) => isInsideMountPath(path, volume.path))
-  const paths = configured.length > 0 ? configured : defaults
-  return Promise.all(
-    paths.flatMap((path) => {
-      const mounted = mountedAt(path)
-      return mounted === undefined ? [] : [readAbsentVolume(engine, definition, mounted, path, node, signal)]
-    }),
-  )
-}
-
-const readAbsentNode = async (engine: DockerEngine, definition: ComposeService, common: SharedNodeFields, signal: AbortSignal): Promise<ClusterNode> => {
+const readAbsentNode = async (snapshot: ComposeSnapshot, definition: ComposeService, signal: AbortSignal): Promise<ClusterNode> => {
   const { name, service, env } = definition
   const roles = detectNodeRoles(env)
-  const volumes = await readAbsentVolumes(engine, definition, common.node.known ? (common.node.value ?? '') : '', signal)
+  const volumes = await readAbsentVolumes(snapshot, definition, signal)
   const gone = 'its container is gone'
   return {
-    ...common,
+    ...buildSharedFields(snapshot),
     name,
     roles,
     id: resolveNodeId({ name, env, roles }, volumes, gone),
@@ -196,7 +178,7 @@ const getWaitingReason = (container: DockerContainer, all: readonly DockerContai
 const readLastExit = async ({ engine, exits }: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<Known<NodeExitStatus | null>> => {
   const { State: state } = container.inspected
   if (container.finishedAt === null) return known(null, `${INSPECT_SOURCE}: it never ended`)
-  if (!hasProcess(container)) return known(toContainerExitStatus(state.ExitCode, state.OOMKilled), INSPECT_SOURCE)
+  if (!hasProcess(container)) return known(toNodeExitStatus(state.ExitCode, state.OOMKilled), INSPECT_SOURCE)
   const uid = getContainerUid(container) ?? ''
   const exit = exits.get(uid) ?? (await findPreviousExit(engine, container, signal))
   if (exit === null) return unknown('the engine no longer remembers how its last run ended', 'docker events')
@@ -211,25 +193,12 @@ const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
   return service === undefined ? null : { name: 'Docker Swarm', minds: 'restart', instead: `docker service update --force ${shellQuote(service)}`, pause: null }
 }
 
-export interface ComposeSnapshot {
-  readonly engine: DockerEngine
-  readonly all: readonly DockerContainer[]
-  readonly wanted: Known<readonly ComposeService[]>
-  readonly node: { readonly name: string; readonly reachesContainers: boolean }
-  readonly disk: (container: DockerContainer, node: string, signal: AbortSignal) => Promise<ContainerDisk>
-  /** How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes. */
-  readonly exits: Map<string, NodeExitStatus>
-}
-
 /** Where kdr can reach only published ports, the addresses advertised for them come first. */
 const listAddresses = ({ env, roles, service }: DockerContainer, reachesContainers: boolean): readonly string[] => {
   const all = listNodeAddresses(env, roles, service)
   const isPublished = (address: string) => isLoopbackHost(address.slice(0, address.lastIndexOf(':')))
   return reachesContainers ? all : [...all.filter(isPublished), ...all.filter((address) => !isPublished(address))]
 }
-
-const getWorkload = ({ wanted }: ComposeSnapshot): ClusterNode['workload'] =>
-  wanted.known ? known(null, 'Docker has none') : unknown(`kdr cannot see services without a container: ${wanted.why}`, wanted.by)
 
 const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Known<NodeSettings> =>
   readContainerSettings(roles, {
@@ -239,16 +208,12 @@ const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Know
     unread: [],
   })
 
-const getZooKeeperConnect = ({ env, roles, inspected }: DockerContainer): Pick<ClusterNode, 'zookeeperConnect'> => {
-  const found = roles.includes('broker') ? findZooKeeperConnect(env, inspected.Args) : null
-  return found === null ? {} : { zookeeperConnect: found }
-}
-
-const buildSharedFields = (snapshot: ComposeSnapshot): SharedNodeFields => ({
-  node: known(snapshot.node.name, 'docker info'),
+/** The same for every node of a project. */
+const buildSharedFields = ({ engineInfo, services }: ComposeSnapshot): Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'> => ({
+  node: known(engineInfo.name, 'docker info'),
   nodeTrouble: known(null, 'the engine answers'),
   disruption: known(null, 'Docker has no disruption budgets'),
-  workload: getWorkload(snapshot),
+  workload: services.known ? known(null, 'Docker has none') : unknown(`kdr cannot see services without a container: ${services.why}`, services.by),
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
@@ -257,22 +222,16 @@ const getStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
   return container.startedAt === null ? unknown('it runs, but the engine does not say since when', INSPECT_SOURCE) : known(container.startedAt, INSPECT_SOURCE)
 }
 
-const checkAddressReuse = async (
-  { engine, all }: ComposeSnapshot,
-  container: DockerContainer,
-  signal: AbortSignal,
-): Promise<Pick<ClusterNode, 'addressTaken'>> => {
-  if (hasProcess(container) || !container.roles.includes('broker')) return {}
-  const remaining = computeStaleDnsWindow(container, all, await engine.now(signal))
-  return remaining === 0 ? {} : { addressTaken: remaining }
-}
+const readStaleDnsWindow = async ({ engine, containers }: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<Millis> =>
+  hasProcess(container) || !container.roles.includes('broker') ? 0 : computeStaleDnsWindow(container, containers, await engine.now(signal))
 
 const readContainerNode = async (snapshot: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<ClusterNode> => {
-  const [{ id, volumes }, lastExit, frozen, taken] = await Promise.all([
-    snapshot.disk(container, snapshot.node.name, signal),
+  const connect = container.roles.includes('broker') ? findZooKeeperConnect(container.env, container.inspected.Args) : null
+  const [{ id, volumes }, lastExit, frozen, staleDns] = await Promise.all([
+    snapshot.readDisk(container, snapshot.engineInfo.name, signal),
     readLastExit(snapshot, container, signal),
     isContainerFrozen(snapshot.engine, container, signal),
-    checkAddressReuse(snapshot, container, signal),
+    readStaleDnsWindow(snapshot, container, signal),
   ])
   return {
     ...buildSharedFields(snapshot),
@@ -284,25 +243,22 @@ const readContainerNode = async (snapshot: ComposeSnapshot, container: DockerCon
     startedAt: getStartTime(container),
     restarts: known(container.inspected.RestartCount, INSPECT_SOURCE),
     lastExit,
-    waiting: getWaitingReason(container, snapshot.all),
+    waiting: getWaitingReason(container, snapshot.containers),
     revives: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
-    addresses: listAddresses(container, snapshot.node.reachesContainers),
+    addresses: listAddresses(container, snapshot.engineInfo.reachesContainers),
     volumes,
     configured: getConfiguredSettings(container),
-    ...getZooKeeperConnect(container),
-    ...taken,
+    ...(connect === null ? {} : { zookeeperConnect: connect }),
+    ...(staleDns === 0 ? {} : { addressTaken: staleDns }),
     owner: known(findSwarmOwner(container), 'container labels'),
   }
 }
 
 /** All nodes, sorted by name: containers, running or not, and services that lost their container. */
 export const listDockerNodes = async (snapshot: ComposeSnapshot, signal: AbortSignal): Promise<readonly ClusterNode[]> => {
-  const present = snapshot.all.map((container) => readContainerNode(snapshot, container, signal))
-  const absent = findAbsentServices(snapshot.wanted, snapshot.all).map((service) =>
-    readAbsentNode(snapshot.engine, service, buildSharedFields(snapshot), signal),
-  )
-  const nodes = await Promise.all([...present, ...absent])
-  return nodes.sort((x, y) => x.name.localeCompare(y.name, 'en', { numeric: true }))
+  const present = snapshot.containers.map((container) => readContainerNode(snapshot, container, signal))
+  const absent = findAbsentServices(snapshot.services, snapshot.containers).map((service) => readAbsentNode(snapshot, service, signal))
+  return (await Promise.all([...present, ...absent])).sort(compareNodeNames)
 }
 
 // How Docker runs the containers that keep data: time to stop, memory limit and restart policy, with the setting that changes each.
@@ -312,25 +268,23 @@ const DEFAULT_STOP_SECONDS = 10
 
 /** `formatDocker` formats a docker command line for this engine. */
 export const listDockerPrecautions = (all: readonly DockerContainer[], formatDocker: (...words: readonly string[]) => string): readonly NodePrecautions[] =>
-  all
-    .filter(({ roles }) => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper'))
-    .map(({ name, service, env, roles, inspected }): NodePrecautions => {
-      const { StopTimeout: stop } = inspected.Config as { readonly StopTimeout?: number | null }
-      const { Memory: limit = 0 } = inspected.HostConfig
-      return {
-        member: name,
-        grace: known(seconds(stop ?? DEFAULT_STOP_SECONDS), INSPECT_SOURCE),
-        heap: known(resolveMaxHeapBytes(env.get('KAFKA_HEAP_OPTS'), roles), INSPECT_SOURCE),
-        memory: known(limit === 0 ? null : limit, INSPECT_SOURCE),
-        // `on-failure` does not count for a stop of the engine.
-        boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
-        remedies: {
-          grace: { words: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
-          memory: { words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`, commands: [] },
-          restart: {
-            words: `set restart: unless-stopped of service ${service}, for the next container, too`,
-            commands: [formatDocker('update', '--restart', 'unless-stopped', name)],
-          },
+  all.filter(keepsClusterData).map((container): NodePrecautions => {
+    const { name, service, env, roles, inspected } = container
+    const { Memory: limit = 0 } = inspected.HostConfig
+    return {
+      member: name,
+      grace: known(seconds(getStopTimeoutSeconds(container) ?? DEFAULT_STOP_SECONDS), INSPECT_SOURCE),
+      heap: known(resolveMaxHeapBytes(env.get('KAFKA_HEAP_OPTS'), roles), INSPECT_SOURCE),
+      memory: known(limit === 0 ? null : limit, INSPECT_SOURCE),
+      // `on-failure` does not count for a stop of the engine.
+      boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
+      remedies: {
+        grace: { words: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
+        memory: { words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`, commands: [] },
+        restart: {
+          words: `set restart: unless-stopped of service ${service}, for the next container, too`,
+          commands: [formatDocker('update', '--restart', 'unless-stopped', name)],
         },
-      }
-    })
+      },
+    }
+  })

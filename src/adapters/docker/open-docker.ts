@@ -1,23 +1,27 @@
 // The platform port over one compose project of a Docker engine, with the docker commands that an operator would type.
 import { compact } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import { valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
-import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
 import { listNodeAddresses } from '../nodes/environment.ts'
-import { type DockerRebuildContext, holdDockerApplication, listDockerApplications, releaseDockerApplication } from './applications.ts'
+import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
+import type { ProgramEnv } from '../system/programs.ts'
+import { type DockerRebuild, holdDockerApplication, listDockerApplications, releaseDockerApplication } from './applications.ts'
 import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
 import { COMPOSE_PROJECT_LABEL, type DockerContainer, execInContainer, findMissingNetworks, listProjectContainers } from './containers.ts'
 import { recheckContainer, reconnectContainer, startContainer, stopContainer } from './control.ts'
-import { copyContainerData, openDockerDiskSpace, placeFilesInContainer, readContainerReplicas } from './data-dirs.ts'
+import { copyContainerData, measureContainerDisks, placeFilesInContainer, readContainerReplicas, resolveDataHostPaths } from './data-dirs.ts'
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findAbsentServices, listDockerNodes, listDockerPrecautions } from './nodes.ts'
 import { deployComposeCluster, findLooseDockerVolumes, readComposeDeployment } from './rebuild.ts'
-import { createContainerDiskReader } from './volumes.ts'
+import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
 /** From the last snapshot. Commands take container and network names from it; before the first snapshot, they have only the names that the caller gave. */
 interface LastContainerList {
@@ -25,12 +29,17 @@ interface LastContainerList {
   readonly absent: readonly ComposeService[]
 }
 
-interface DockerCommandSettings {
+interface DockerSettings {
+  /** The cluster's name in the configuration. */
+  readonly cluster: string
+  /** Compose's project name, as in its labels; containers may have other names. */
   readonly project: string
-  /** As given for this cluster; null: the shell's own environment names the engine. */
+  /** As in DOCKER_HOST; null: chosen by `context`, else by the environment, like the docker command does. */
   readonly host: string | null
   readonly context: string | null
+  /** Compose files, absolute; empty: those that the containers' labels name, where they exist on this machine. */
   readonly files: readonly string[]
+  readonly env: ProgramEnv
 }
 
 /** Confluent's tools carry no .sh; Apache's image, recognised by its command, keeps them outside its PATH. */
@@ -39,25 +48,17 @@ const resolveToolPath = (tool: string, broker: DockerContainer | undefined): str
   return broker?.inspected.Config.Cmd?.includes('/etc/kafka/docker/run') ? `/opt/kafka/bin/${tool}.sh` : tool
 }
 
-const buildToolArgs = (tool: string, args: readonly string[], bootstrap: string, zookeeper: string): readonly string[] => {
-  if (tool === 'zookeeper-shell') return /:\d+/.test(args[0] ?? '') ? args : [zookeeper, ...args]
-  return addBootstrapArgs(tool, args, bootstrap)
-}
-
-/** Whole seconds, as `docker stop` takes them. */
-const toWholeSeconds = (grace: number): number => Math.max(1, Math.ceil(grace / 1000))
-
 /** Returns a function that formats a docker command line for this engine. */
-export const createDockerFormatter = ({ host, context }: Pick<DockerCommandSettings, 'host' | 'context'>): ((...argv: readonly string[]) => string) => {
+export const createDockerFormatter = ({ host, context }: Pick<DockerSettings, 'host' | 'context'>): ((...argv: readonly string[]) => string) => {
   const docker = ['docker', ...(host === null ? [] : ['--host', host]), ...(context === null ? [] : ['--context', context])]
   return (...argv) => [...docker, ...argv].map(shellQuote).join(' ')
 }
 
-const buildDockerCommands = ({ project, host, context, files }: DockerCommandSettings, last: () => LastContainerList): PlatformCommands => {
+const buildDockerCommands = ({ project, host, context, files }: DockerSettings, last: () => LastContainerList): PlatformCommands => {
   const line = createDockerFormatter({ host, context })
   const compose = (service: string) =>
     line('compose', '-p', project, ...files.flatMap((file) => ['-f', file]), 'up', '-d', '--no-deps', '--no-recreate', service)
-  const stop = (nodeName: string, grace: number) => line('stop', '--time', String(toWholeSeconds(grace)), nodeName)
+  const stop = (nodeName: string, grace: number) => line('stop', '--time', String(toGraceSeconds(grace)), nodeName)
   const start = (nodeName: string) => {
     const absent = last().absent.find(({ name }) => name === nodeName)
     return absent === undefined ? line('start', nodeName) : compose(absent.service)
@@ -81,27 +82,12 @@ const buildDockerCommands = ({ project, host, context, files }: DockerCommandSet
     kafka: (tool, args, input) => {
       const [broker] = listRunning('broker')
       const bootstrap = broker === undefined ? '<broker>:9092' : (listNodeAddresses(broker.env, broker.roles, broker.service)[0] ?? `${broker.service}:9092`)
-      const zookeeper = listRunning('zookeeper')
-        .flatMap(({ env, roles, service }) => listNodeAddresses(env, roles, service))
-        .join(',')
-      const command = [resolveToolPath(tool, broker), ...buildToolArgs(tool, args, bootstrap, zookeeper)]
+      const zookeeper = listRunning('zookeeper').flatMap(({ env, roles, service }) => listNodeAddresses(env, roles, service))
+      const command = [resolveToolPath(tool, broker), ...addServerArgs(tool, args, bootstrap, zookeeper.join(','))]
       const exec = line('exec', ...(input === undefined ? [] : ['-i']), broker?.name ?? 'BROKER', ...KAFKA_TOOL_ENV_PREFIX)
       return pipeToolInput(`${exec} ${command.map(shellQuote).join(' ')}`, input)
     },
   }
-}
-
-interface DockerSettings {
-  /** The cluster's name in the configuration. */
-  readonly cluster: string
-  /** Compose's project name, as in its labels; containers may have other names. */
-  readonly project: string
-  /** As in DOCKER_HOST; null: chosen by `context`, else by the environment, like the docker command does. */
-  readonly host: string | null
-  readonly context: string | null
-  /** Compose files, absolute; empty: those that the containers' labels name, where they exist on this machine. */
-  readonly files: readonly string[]
-  readonly env: Readonly<Record<string, string | undefined>>
 }
 
 interface ContainerLookup extends LastContainerList {
@@ -113,68 +99,60 @@ interface ContainerLookup extends LastContainerList {
  * `docker-endpoint-invalid` (exit usage). Calls throw `docker-unreachable` (kdr saw nothing, which
  * proves nothing), `docker-refused`, `no-such-project` and `no-such-member` (exit usage).
  */
-export const openDocker = ({ cluster, project, host, context, files, env }: DockerSettings): PlatformReader & PlatformWriter => {
+export const openDocker = (settings: DockerSettings): PlatformReader & PlatformWriter => {
+  const { cluster, project, host, context, files, env } = settings
   const engine = openDockerEngine(resolveDockerEndpoint({ host, context }, env))
   const composes = new Map<string, ComposeClient>()
   /** For the files of another deployment, where given, else for a project's own files. */
   const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
     const key = JSON.stringify([projectName, others])
-    const settings = {
-      project: projectName,
-      files: others.length === 0 && projectName === project ? files : others,
-      host: engine.endpoint.host,
-      certs: engine.endpoint.certs,
-      env,
-    }
-    const found = composes.get(key) ?? openCompose(settings)
+    const found = composes.get(key) ?? openCompose(projectName, others.length === 0 && projectName === project ? files : others, engine.endpoint, env)
     composes.set(key, found)
     return found
   }
   const compose = getCompose(project, [])
-  const disk = createContainerDiskReader(engine)
+  const readDisk = createContainerDiskReader(engine)
   const exits = new Map<string, NodeExitStatus>()
   let last: LastContainerList = { all: [], absent: [] }
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
-  const dial = createDockerDialer(engine, project, absentNames)
 
-  const readSnapshot = async (signal: AbortSignal) => {
-    const [node, all] = await Promise.all([engine.info(signal), listProjectContainers(engine, project, signal)])
-    const wanted = await compose.readServices(all, signal)
-    if (all.length === 0 && !wanted.known) {
-      throw new KdrError(
-        `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, and kdr cannot read its compose files: ${wanted.why}`,
-        {
-          code: 'no-such-project',
-          exit: 'usage',
-          hint: 'docker compose ls --all lists the projects. If the containers are gone, name the compose files in the configuration (platform.docker.files)',
-        },
-      )
+  const readSnapshot = async (signal: AbortSignal): Promise<ComposeSnapshot> => {
+    const [engineInfo, containers] = await Promise.all([engine.info(signal), listProjectContainers(engine, project, signal)])
+    const services = await compose.readServices(containers, signal)
+    if (containers.length === 0 && !services.known) {
+      const message = `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, and kdr cannot read its compose files`
+      const hint = 'docker compose ls --all lists the projects. If the containers are gone, name the compose files in the configuration (platform.docker.files)'
+      throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
-    last = { all, absent: findAbsentServices(wanted, all) }
-    return { engine, node, all, wanted, disk, exits }
+    last = { all: containers, absent: findAbsentServices(services, containers) }
+    return { engine, engineInfo, containers, services, readDisk, exits }
   }
 
-  const rebuildContext: DockerRebuildContext = { engine, project, readSnapshot, getCompose }
+  const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
 
   /** Asks only the engine if it has the container: the compose command takes seconds, and the container may change meanwhile. */
   const find = async (name: string, signal: AbortSignal): Promise<ContainerLookup> => {
     const present = await listProjectContainers(engine, project, signal)
     const existing = present.find((each) => each.name === name)
     if (existing !== undefined) return { container: existing, all: present, absent: [] }
-    const { all } = await readSnapshot(signal)
+    const { containers: all } = await readSnapshot(signal)
     const { absent } = last
     const container = all.find((each) => each.name === name) ?? null
     if (container !== null || absent.some((each) => each.name === name)) return { container, all, absent }
-    throw new KdrError(`${cluster} has no node ${name}`, {
-      code: 'no-such-member',
-      exit: 'usage',
-      hint: `Its nodes: ${[...all, ...absent].map((each) => each.name).join(', ')}`,
-    })
+    throw unknownNodeNameError(cluster, name, [...all, ...absent])
   }
+
+  const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
+    const { container } = await find(name, signal)
+    if (container !== null) return container
+    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
+  }
+
+  const findUnchanged = async (ref: NodeRef, signal: AbortSignal) => recheckContainer(engine, ref, (await find(ref.name, signal)).container, signal)
 
   return {
     kind: 'docker',
-    commands: buildDockerCommands({ project, host, context, files }, () => last),
+    commands: buildDockerCommands(settings, () => last),
     identity: async (signal) => ({ platform: 'docker', cluster, identity: `compose project ${project} on engine ${(await engine.info(signal)).id}` }),
     members: async (signal) => listDockerNodes(await readSnapshot(signal), signal),
     logs: async (nodeName, options, signal) => {
@@ -182,30 +160,16 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
       // Docker removes the log with the container.
       return container === null ? [] : readContainerLog(engine, container, options, signal)
     },
-    archiveDataDirs: async (nodeName, signal) => {
-      const { container } = await find(nodeName, signal)
-      if (container === null) throw new KdrError(`${nodeName} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
-      return copyContainerData(engine, container, signal)
-    },
-    replicas: async (nodeName, signal) => {
-      const { container } = await find(nodeName, signal)
-      if (container === null) throw new KdrError(`${nodeName} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
-      return readContainerReplicas(engine, container, signal)
-    },
-    events: async (since, signal) => {
-      const { all, wanted } = await readSnapshot(signal)
-      const mounted = all.flatMap(({ inspected }) => inspected.Mounts.flatMap(({ Name }) => Name ?? []))
-      const volumes = wanted.known ? wanted.value.flatMap((service) => service.volumes.map(({ volume }) => volume)) : []
-      return listProjectEvents(engine, project, all, [...mounted, ...volumes], since, signal)
-    },
-    dial,
+    archiveDataDirs: async (nodeName, signal) => copyContainerData(engine, await requireContainer(nodeName, signal), signal),
+    replicas: async (nodeName, signal) => readContainerReplicas(engine, await requireContainer(nodeName, signal), signal),
+    events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
+    dial: createDockerDialer(engine, project, absentNames),
     precautions: async (signal) => listDockerPrecautions(await listProjectContainers(engine, project, signal), createDockerFormatter({ host, context })),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => engine.close(),
     stop: async (ref, { grace }, signal) => {
-      const { container } = await find(ref.name, signal)
-      const current = await recheckContainer(engine, ref, container, signal)
+      const current = await findUnchanged(ref, signal)
       if (current !== null) await stopContainer(engine, current, grace, signal)
     },
     start: async (ref, signal) => {
@@ -216,32 +180,38 @@ export const openDocker = ({ cluster, project, host, context, files, env }: Dock
     },
     reconnect: async (ref, signal) => {
       const { container, all } = await find(ref.name, signal)
-      const wanted = await compose.readServices(all, signal)
-      const definition = wanted.known ? wanted.value.find(({ service }) => service === container?.service) : undefined
+      const definition = valueOr(await compose.readServices(all, signal), []).find(({ service }) => service === container?.service)
       const current = await recheckContainer(engine, ref, container, signal)
       if (current === null) throw notRunningError(ref.name, 'it has no container')
       await reconnectContainer(engine, current, all, definition, signal)
     },
     exec: async (ref, argv, signal) => {
-      const { container } = await find(ref.name, signal)
-      const current = await recheckContainer(engine, ref, container, signal)
+      const current = await findUnchanged(ref, signal)
       if (current?.status !== 'running') throw notRunningError(ref.name, 'it does not run')
       return execInContainer(engine, current, [...KAFKA_TOOL_ENV_PREFIX, ...argv], signal)
     },
     inspect: async ({ name }, _, signal) => {
       await find(name, signal)
-      throw new KdrError(`no need to mount the disk of ${name}: kdr reads it through the engine, whether the container runs or not`, {
-        code: 'not-on-this-platform',
-        exit: 'usage',
-      })
+      return rejectUnsupported(`no need to mount the disk of ${name}: kdr reads it through the engine, whether the container runs or not`)
     },
     installZooKeeperData: async (ref, files, signal) => {
-      const { container } = await find(ref.name, signal)
-      const current = await recheckContainer(engine, ref, container, signal)
+      const current = await findUnchanged(ref, signal)
       if (current === null) throw notRunningError(ref.name, 'it has no container')
       return placeFilesInContainer(engine, current, files, signal)
     },
-    ...openDockerDiskSpace(engine, async (name, signal) => (await find(name, signal)).container),
+    disks: {
+      usage: async (name, all, signal) => measureContainerDisks(engine, await requireContainer(name, signal), all, signal),
+      claim: null,
+      canClearUninspected: false,
+    },
+    diskSpace: {
+      clear: async (name, signal) => {
+        const surveyed = await requireContainer(name, signal)
+        const container = (await recheckContainer(engine, { name, uid: null }, surveyed, signal)) ?? surveyed
+        return deleteLogDirLeftovers(await resolveDataHostPaths(engine, container, signal), signal)
+      },
+      grow: () => rejectUnsupported('a volume of Docker has no size that kdr could change'),
+    },
     workloads: null,
     rebuild: {
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),

@@ -1,7 +1,7 @@
 // Stores what kdr must remember while it rebuilds a project, as empty volumes with labels. A container's labels cannot
 // change and are removed with it. A volume outlives containers and kdr, and every kdr that reaches the engine sees it.
 import { COMPOSE_PROJECT_LABEL } from './containers.ts'
-import { type DockerEngine, getEngineStatus } from './engine.ts'
+import { type DockerEngine, onEngineStatus } from './engine.ts'
 
 const MARKER_LABEL = 'kdr.dev/note'
 const [HELD_LABEL, REPLICAS_LABEL, RESTART_LABEL] = ['kdr.dev/held', 'kdr.dev/replicas', 'kdr.dev/restart']
@@ -14,7 +14,7 @@ export interface HeldAppMarker {
   readonly restart: string
 }
 
-export interface RebuildMarkers {
+interface RebuildMarkers {
   readonly held: readonly HeldAppMarker[]
   /** From the moment when kdr saw every disk empty until every broker is registered. */
   readonly rebuilding: boolean
@@ -40,45 +40,28 @@ export const readRebuildMarkers = async ({ docker, call }: DockerEngine, project
 /** A volume's name takes no slash, but the name of another project's application has one. */
 const formatMarkerName = (project: string, key: string): string => `${project}_kdr-${key.replaceAll('/', '.')}`
 
+type MarkerLabels = Readonly<Record<string, string>>
+
 /** An existing marker stays as it is. */
-const writeMarker = async (
-  { docker, call }: DockerEngine,
-  project: string,
-  key: string,
-  labels: Readonly<Record<string, string>>,
-  signal: AbortSignal,
-): Promise<void> => {
+const writeMarker = async ({ docker, call }: DockerEngine, project: string, key: string, labels: MarkerLabels, signal: AbortSignal): Promise<void> => {
   const volume = { Name: formatMarkerName(project, key), Labels: { [COMPOSE_PROJECT_LABEL]: project, ...labels } }
   await call(`note ${key} of ${project}`, signal, (abortSignal) => docker.createVolume({ ...volume, abortSignal }))
 }
 
-const removeMarker = async ({ docker, call }: DockerEngine, project: string, key: string, signal: AbortSignal): Promise<void> => {
-  try {
-    await call(`remove the note ${key} of ${project}`, signal, (abortSignal) => docker.getVolume(formatMarkerName(project, key)).remove({ abortSignal }))
-  } catch (error) {
-    if (getEngineStatus(error) !== 404) throw error
-  }
+export const removeMarker = async (
+  { docker, call }: DockerEngine,
+  project: string,
+  key: 'rebuilding' | `held-${string}`,
+  signal: AbortSignal,
+): Promise<void> => {
+  const volume = docker.getVolume(formatMarkerName(project, key))
+  await call(`remove the note ${key} of ${project}`, signal, (abortSignal) => volume.remove({ abortSignal })).catch(onEngineStatus(404))
 }
 
-export const writeHeldMarker = (
-  engine: DockerEngine,
-  project: string,
-  { application, count: replicas, restart }: HeldAppMarker,
-  signal: AbortSignal,
-): Promise<void> =>
-  writeMarker(
-    engine,
-    project,
-    `held-${application}`,
-    { [MARKER_LABEL]: 'held', [HELD_LABEL]: application, [REPLICAS_LABEL]: String(replicas), [RESTART_LABEL]: restart },
-    signal,
-  )
-
-export const removeHeldMarker = (engine: DockerEngine, project: string, application: string, signal: AbortSignal): Promise<void> =>
-  removeMarker(engine, project, `held-${application}`, signal)
+export const writeHeldMarker = (engine: DockerEngine, project: string, { application, count, restart }: HeldAppMarker, signal: AbortSignal): Promise<void> => {
+  const labels = { [MARKER_LABEL]: 'held', [HELD_LABEL]: application, [REPLICAS_LABEL]: String(count), [RESTART_LABEL]: restart }
+  return writeMarker(engine, project, `held-${application}`, labels, signal)
+}
 
 export const writeRebuildingMarker = (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> =>
   writeMarker(engine, project, 'rebuilding', { [MARKER_LABEL]: 'rebuilding' }, signal)
-
-export const removeRebuildingMarker = (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> =>
-  removeMarker(engine, project, 'rebuilding', signal)

@@ -5,104 +5,95 @@ import { createHash } from 'node:crypto'
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { compact } from '../../collections.ts'
-import { KdrError, usageError } from '../../errors.ts'
+import { type KdrError, usageError } from '../../errors.ts'
 import { classifyZooKeeperFiles, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { known, unknown } from '../../model/known.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan, UnusedVolume } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
 import type { DirectoryReader } from '../nodes/data-folders.ts'
 import { detectNodeRoles, findConfiguredNodeId, getMetadataLogDir, listNodeDataPaths } from '../nodes/environment.ts'
-import type { DockerRebuildContext } from './applications.ts'
+import {
+  deploymentChangedError,
+  isInsideFolder,
+  isTopicPartitionFolder,
+  isVolumeProvenEmpty,
+  keepsClusterData,
+  namesQuorumLeader,
+  refusedChangeError,
+} from '../system/platforms.ts'
+import type { DockerRebuild } from './applications.ts'
 import type { ComposeClient, ComposeService } from './compose.ts'
-import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
+import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
-import { type ComposeSnapshot, findAbsentServices, listDockerNodes } from './nodes.ts'
-import { isMarkerVolume, readRebuildMarkers, removeRebuildingMarker, writeRebuildingMarker } from './rebuild-markers.ts'
-import { isInsideMountPath, listContainerDataPaths, openContainerReader, openVolumeReader } from './volumes.ts'
+import { listDockerNodes } from './nodes.ts'
+import { isMarkerVolume, readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
+import { type ComposeSnapshot, listContainerDataPaths, listServiceVolumes, openContainerReader, openVolumeReader } from './volumes.ts'
 
 /** A node of the cluster, as its files and the engine describe it. */
 interface DockerRebuildNode {
-  readonly wanted: ComposeService
-  readonly member: ClusterNode
+  readonly definition: ComposeService
+  readonly view: ClusterNode
   readonly container: DockerContainer | null
 }
-
-/** A partition's folder. The quorum's own log does not count: it exists from the first start on. */
-const isPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && name !== METADATA_LOG_DIR
-
-const isProvenEmpty = ({ state }: NodeVolume): boolean => state.known && state.value !== 'intact'
 
 /**
  * A cluster that is being rebuilt has no topics yet, so a partition on a disk came later or from
  * elsewhere. An unreadable disk counts as one with a partition.
  */
 const hasOnlyRebuildData = async (engine: DockerEngine, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<boolean> => {
-  const own = nodes.map(async ({ container, member }) => {
-    if (container === null) return member.volumes.every(isProvenEmpty)
-    if (!member.roles.includes('broker')) return true
-    const names = await Promise.all(
-      listContainerDataPaths(container).map(async (path) =>
-        (await openContainerReader(engine, container, path, signal)).names(path, isPartitionFolder).catch(() => ['unread-0']),
-      ),
-    )
+  const own = nodes.map(async ({ container, view }) => {
+    if (container === null) return view.volumes.every(isVolumeProvenEmpty)
+    if (!view.roles.includes('broker')) return true
+    const listNames = async (path: string) =>
+      (await openContainerReader(engine, container, path, signal)).names(path, isTopicPartitionFolder).catch(() => ['unread-0'])
+    const names = await Promise.all(listContainerDataPaths(container).map(listNames))
     signal.throwIfAborted()
-    return !names.some((each) => each?.some(isPartitionFolder) === true)
+    return !names.some((each) => each?.some(isTopicPartitionFolder) === true)
   })
   return (await Promise.all(own)).every(Boolean)
 }
 
 /** The operator may name a lost disk by its node, its broker id or its volume. */
-const isDeclaredLost = ({ member: { name, id, roles } }: DockerRebuildNode, { backing }: NodeVolume, lost: readonly string[]): boolean =>
+const isDeclaredLost = ({ view: { name, id, roles } }: DockerRebuildNode, { backing }: NodeVolume, lost: readonly string[]): boolean =>
   lost.includes(name) || (roles.includes('broker') && id.known && lost.includes(String(id.value))) || (backing !== null && lost.includes(backing.claim))
 
-const oldDataError = ({ member }: DockerRebuildNode, { path, backing }: NodeVolume, why: string, hint: string): KdrError =>
-  new KdrError(`${path} of ${member.name}${backing === null ? '' : ` (${backing.claim})`} ${why}`, { code: 'old-data', exit: 'refused', hint })
+const oldDataError = ({ view }: DockerRebuildNode, { path, backing }: NodeVolume, why: string, hint: string): KdrError =>
+  refusedChangeError(`${path} of ${view.name}${backing === null ? '' : ` (${backing.claim})`} ${why}`, hint, 'old-data')
 
 /** Throws `old-data`, exit refused. `--gone` counts only for a disk that kdr cannot read, never against visible data. */
 const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
-  const disks = nodes.flatMap((node) => node.member.volumes.map((volume) => ({ node, volume })))
+  const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
   for (const { node, volume } of disks) {
     const { state } = volume
     if (state.known) continue
     const isUnreadable = node.container === null || mayBeUnmounted(state)
     if (isUnreadable && isDeclaredLost(node, volume, lost)) continue
-    throw oldDataError(
-      node,
-      volume,
-      `may hold data: ${state.why}`,
-      `Attach its disk${isUnreadable ? `; if it is lost for good: --gone ${shellQuote(node.member.name)}` : ', or an empty one in its place'}`,
-    )
+    const otherwise = isUnreadable ? `; if it is lost for good: --gone ${shellQuote(node.view.name)}` : ', or an empty one in its place'
+    throw oldDataError(node, volume, `may hold data: ${state.why}`, `Attach its disk${otherwise}`)
   }
   // Where no disk is empty, none is created: these are the nodes of one cluster, and they only need a start.
-  const old = disks.some(({ volume }) => isProvenEmpty(volume)) ? disks.find(({ volume }) => volume.state.known && !isProvenEmpty(volume)) : undefined
-  if (old !== undefined)
-    throw oldDataError(
-      old.node,
-      old.volume,
-      'holds data',
-      'kdr diagnose shows how to keep the data. If you do not need it, remove the container and the volume',
-    )
+  if (!disks.some(({ volume }) => isVolumeProvenEmpty(volume))) return
+  const old = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
+  const hint = 'kdr diagnose shows how to keep the data. If you do not need it, remove the container and the volume'
+  if (old !== undefined) throw oldDataError(old.node, old.volume, 'holds data', hint)
 }
 
 /** Throws `still-running`, exit refused: a running node would write the old cluster's state to the new disks. */
 const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
-  const found = nodes.find(({ container, member }) => container !== null && hasProcess(container) && member.volumes.some(isProvenEmpty))
+  const found = nodes.find(({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty))
   if (found === undefined) return
-  throw new KdrError(`${found.member.name} still runs, though its disk is lost`, {
-    code: 'still-running',
-    exit: 'refused',
-    hint: `Stop it first: docker stop ${shellQuote(found.member.name)}`,
-  })
+  const { name } = found.view
+  throw refusedChangeError(`${name} still runs, though its disk is lost`, `Stop it first: docker stop ${shellQuote(name)}`, 'still-running')
 }
 
 // The plan of a rebuild: the services of the compose files that are brokers, controllers or ZooKeeper servers.
 
 interface ComposeDeployment {
   readonly compose: ComposeClient
-  readonly snapshot: ComposeSnapshot
+  readonly containers: readonly DockerContainer[]
   readonly nodes: readonly DockerRebuildNode[]
   readonly plan: DeploymentPlan
 }
@@ -119,21 +110,16 @@ const resolveComposeFiles = (path: string): readonly string[] => {
   return [file, override].map((name) => join(path, name)).filter((each) => existsSync(each))
 }
 
-const isClusterService = ({ env }: ComposeService): boolean =>
-  detectNodeRoles(env).some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
-
-const isDown = ({ container }: DockerRebuildNode): boolean => container === null || !(hasProcess(container) || container.status === 'restarting')
-
 const SECRET_KEY_PATTERN = /pass|secret|key|token|credential|jaas|auth/i
 
 /** What changes for a container that is recreated. Values that may be secrets are not shown. */
-const diffContainer = ({ wanted, container }: DockerRebuildNode): readonly string[] => {
+const diffContainer = ({ definition, container }: DockerRebuildNode): readonly string[] => {
   if (container === null) return []
   const image = container.inspected.Config.Image
-  const changed = [...wanted.env].filter(([key, value]) => container.env.get(key) !== value)
+  const changed = [...definition.env].filter(([key, value]) => container.env.get(key) !== value)
   const formatVariable = (key: string, value: string) => `${key}=${SECRET_KEY_PATTERN.test(key) ? '(not shown)' : value}`
   return [
-    ...(image === wanted.image ? [] : [`-image: ${image}`, `+image: ${wanted.image}`]),
+    ...(image === definition.image ? [] : [`-image: ${image}`, `+image: ${definition.image}`]),
     ...changed.flatMap(([key, value]) => {
       const before = container.env.get(key)
       return compact([before !== undefined && `-${formatVariable(key, before)}`, `+${formatVariable(key, value)}`])
@@ -141,24 +127,24 @@ const diffContainer = ({ wanted, container }: DockerRebuildNode): readonly strin
   ]
 }
 
+const isGone = ({ state }: NodeVolume): boolean => state.known && state.value === 'gone'
+
 const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
-  const { member, container } = node
-  if (!isDown(node)) return []
-  const gone = member.volumes.flatMap(({ state, backing }) => (state.known && state.value === 'gone' && backing !== null ? [backing.claim] : []))
+  const { view, container } = node
+  if (container !== null && isContainerUp(container)) return []
+  const gone = view.volumes.filter(isGone).flatMap(({ backing }) => backing?.claim ?? [])
   return [
     ...[...new Set(gone)].map((volume): DeploymentChange => ({ what: `volume ${volume}`, change: 'create', diff: [] })),
-    { what: `node ${member.name}`, change: container === null ? 'create' : 'change', diff: diffContainer(node) },
+    { what: `node ${view.name}`, change: container === null ? 'create' : 'change', diff: diffContainer(node) },
   ]
 }
 
 /** Refuses when an external volume is gone: compose creates only its own volumes. */
 const requireExternalVolumes = (nodes: readonly DockerRebuildNode[]): void => {
-  for (const { wanted, member } of nodes) {
-    const lost = wanted.volumes.find(
-      ({ volume, external }) => external && member.volumes.some(({ name, state }) => name === volume && state.known && state.value === 'gone'),
-    )
+  for (const { definition, view } of nodes) {
+    const lost = definition.volumes.find(({ volume, external }) => external && view.volumes.some((each) => each.name === volume && isGone(each)))
     if (lost === undefined) continue
-    const why = `volume ${lost.volume} of ${member.name} is gone, and compose does not create it, because the files declare it external`
+    const why = `volume ${lost.volume} of ${view.name} is gone, and compose does not create it, because the files declare it external`
     throw usageError(why, `Create it as it was: docker volume create ${shellQuote(lost.volume)}`, 'no-deployment')
   }
 }
@@ -170,30 +156,25 @@ const computeDigest = (services: readonly ComposeService[]): string =>
     .digest('hex')
 
 /** Throws `no-deployment`, `bad-deployment`, both exit usage. */
-export const readComposeDeployment = async (
-  { engine, project, readSnapshot, getCompose }: DockerRebuildContext,
-  files: readonly string[],
-  signal: AbortSignal,
-): Promise<ComposeDeployment> => {
+export const readComposeDeployment = async (context: DockerRebuild, files: readonly string[], signal: AbortSignal): Promise<ComposeDeployment> => {
+  const { engine, project, readSnapshot, getCompose } = context
   const paths = files.flatMap(resolveComposeFiles)
   const compose = getCompose(project, paths)
   const current = await readSnapshot(signal)
-  const wanted = paths.length === 0 ? current.wanted : await compose.readServices(current.all, signal)
-  if (!wanted.known) {
+  const defined = paths.length === 0 ? current.services : await compose.readServices(current.containers, signal)
+  if (!defined.known) {
     const hint = 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
-    throw usageError(`cannot read the compose files of ${project}: ${wanted.why}`, hint, paths.length === 0 ? 'no-deployment' : 'bad-deployment')
+    throw usageError(`cannot read the compose files of ${project}: ${defined.why}`, hint, paths.length === 0 ? 'no-deployment' : 'bad-deployment')
   }
-  const services = wanted.value.filter(isClusterService)
+  const services = defined.value.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
   if (services.length === 0)
     throw usageError(`${source}: no service is a broker, controller or ZooKeeper server`, 'Name the compose file of the cluster', 'bad-deployment')
-  const snapshot = { ...current, wanted }
-  const members = await listDockerNodes(snapshot, signal)
-  const absent = findAbsentServices(wanted, current.all)
-  const nodes = services.flatMap((service): readonly DockerRebuildNode[] => {
-    const container = absent.includes(service) ? null : (current.all.find((each) => each.service === service.service) ?? null)
-    const member = members.find(({ name }) => name === (container?.name ?? service.name))
-    return member === undefined ? [] : [{ wanted: service, member, container }]
+  const views = await listDockerNodes({ ...current, services: defined }, signal)
+  const nodes = services.flatMap((definition): readonly DockerRebuildNode[] => {
+    const container = current.containers.find(({ service }) => service === definition.service) ?? null
+    const view = views.find(({ name }) => name === (container?.name ?? definition.name))
+    return view === undefined ? [] : [{ definition, view, container }]
   })
   requireExternalVolumes(nodes)
   const { rebuilding } = await readRebuildMarkers(engine, project, signal)
@@ -202,12 +183,8 @@ export const readComposeDeployment = async (
   // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
   const remaining: readonly DeploymentChange[] =
     begun && changes.length === 0 ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }] : []
-  return {
-    compose,
-    snapshot,
-    nodes,
-    plan: { source, digest: computeDigest(services), changes: [...changes, ...remaining], ...(begun ? { begun: true as const } : {}) },
-  }
+  const plan = { source, digest: computeDigest(services), changes: [...changes, ...remaining], ...(begun ? { begun: true as const } : {}) }
+  return { compose, containers: current.containers, nodes, plan }
 }
 
 /** Voters store the leader they follow (QuorumStateStore), ZooKeeper servers the epoch of each election (QuorumPeer). */
@@ -217,7 +194,7 @@ const hasElected = async (engine: DockerEngine, { container }: DockerRebuildNode
   const paths = listContainerDataPaths(container)
   if (!container.roles.includes('zookeeper')) {
     const folder = getMetadataLogDir(container.env) ?? paths[0] ?? ''
-    return /"leaderId":\d/.test((await read(folder, `${METADATA_LOG_DIR}/quorum-state`)) ?? '')
+    return namesQuorumLeader((await read(folder, `${METADATA_LOG_DIR}/quorum-state`)) ?? '')
   }
   // A single ZooKeeper server holds no election.
   if (isStandalone) return true
@@ -225,74 +202,46 @@ const hasElected = async (engine: DockerEngine, { container }: DockerRebuildNode
   return epochs.some((epoch) => Number(epoch ?? 0) > 0)
 }
 
-const startNodes = async ({ engine }: DockerRebuildContext, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<void> => {
+const startNodes = async ({ engine }: DockerRebuild, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<void> => {
   const down = nodes.flatMap(({ container }) => (container === null || hasProcess(container) ? [] : [container]))
   await Promise.all(down.map((container) => startContainer(engine, { name: container.name, uid: null }, container, signal)))
 }
 
 /** Waits for the quorum before it starts brokers: without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */
-const startCluster = async (
-  context: DockerRebuildContext,
-  nodes: readonly DockerRebuildNode[],
-  registered: DeployRequest['registered'],
-  signal: AbortSignal,
-): Promise<void> => {
-  const quorum = nodes.filter(({ member: { roles } }) => roles.includes('zookeeper') || roles.includes('controller'))
-  const brokers = nodes.filter(({ member: { roles } }) => roles.includes('broker'))
-  const names = (some: readonly DockerRebuildNode[]) => some.map(({ wanted }) => wanted.service)
+const startCluster = async (context: DockerRebuild, nodes: readonly DockerRebuildNode[], { registered }: DeployRequest, signal: AbortSignal): Promise<void> => {
+  const quorum = nodes.filter(({ view: { roles } }) => roles.includes('zookeeper') || roles.includes('controller'))
+  const brokers = nodes.filter(({ view: { roles } }) => roles.includes('broker'))
+  const names = (some: readonly DockerRebuildNode[]) => some.map(({ definition }) => definition.service)
   await startNodes(context, quorum, signal)
   for (const node of quorum) await waitForComposeServices(context, names([node]), () => hasElected(context.engine, node, quorum.length === 1, signal), signal)
-  await startNodes(
-    context,
-    brokers.filter((node) => !quorum.includes(node)),
-    signal,
-  )
+  const plainBrokers = brokers.filter((node) => !quorum.includes(node))
+  await startNodes(context, plainBrokers, signal)
   if (registered !== undefined) await waitForComposeServices(context, names(brokers), registered, signal)
-}
-
-/** Creates all containers before any disk is given up: kdr can read a volume only through its container. */
-const createContainers = async (
-  context: DockerRebuildContext,
-  files: readonly string[],
-  deployment: ComposeDeployment,
-  lost: readonly string[],
-  signal: AbortSignal,
-): Promise<ComposeDeployment> => {
-  const begun = deployment.plan.begun === true
-  if (!begun) {
-    refuseOldData(deployment.nodes, lost)
-    refuseSurvivors(deployment.nodes)
-  }
-  const missing = deployment.nodes.filter(({ container }) => container === null || (!begun && !hasProcess(container))).map(({ wanted }) => wanted.service)
-  if (missing.length > 0) await deployment.compose.create(missing, deployment.snapshot.all, signal)
-  const created = await readComposeDeployment(context, files, signal)
-  if (begun) return created
-  refuseOldData(created.nodes, lost)
-  await writeRebuildingMarker(context.engine, context.project, signal)
-  return created
 }
 
 /**
  * Throws `deployment-changed`, `old-data`, `still-running`, all exit refused; `start-failed`. Does not
  * start services that use the cluster: their data is not restored yet.
  */
-export const deployComposeCluster = async (
-  context: DockerRebuildContext,
-  files: readonly string[],
-  { digest, lost = [], registered }: DeployRequest,
-  signal: AbortSignal,
-): Promise<void> => {
-  const deployment = await readComposeDeployment(context, files, signal)
-  if (deployment.plan.digest !== digest) {
-    throw new KdrError(`${deployment.plan.source}: changed since it was shown`, {
-      code: 'deployment-changed',
-      exit: 'refused',
-      hint: 'Run the same command again',
-    })
+export const deployComposeCluster = async (context: DockerRebuild, files: readonly string[], request: DeployRequest, signal: AbortSignal): Promise<void> => {
+  const { digest, lost = [] } = request
+  const { compose, containers, nodes, plan } = await readComposeDeployment(context, files, signal)
+  if (plan.digest !== digest) throw deploymentChangedError(`${plan.source}: changed since it was shown`)
+  const begun = plan.begun === true
+  if (!begun) {
+    refuseOldData(nodes, lost)
+    refuseSurvivors(nodes)
   }
-  const { nodes } = await createContainers(context, files, deployment, lost, signal)
-  await startCluster(context, nodes, registered, signal)
-  await removeRebuildingMarker(context.engine, context.project, signal)
+  // Creates all containers before any disk is given up: kdr can read a volume only through its container.
+  const missing = nodes.filter(({ container }) => container === null || (!begun && !hasProcess(container))).map(({ definition }) => definition.service)
+  if (missing.length > 0) await compose.create(missing, containers, signal)
+  const created = await readComposeDeployment(context, files, signal)
+  if (!begun) {
+    refuseOldData(created.nodes, lost)
+    await writeRebuildingMarker(context.engine, context.project, signal)
+  }
+  await startCluster(context, created.nodes, request, signal)
+  await removeMarker(context.engine, context.project, 'rebuilding', signal)
 }
 
 // Finds volumes of a compose project that hold a node's data although no container uses them and no service
@@ -312,7 +261,7 @@ const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeC
   for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
     // For a file, `names` throws.
     const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
-    if (names.includes('meta.properties') && names.some((name) => isPartitionFolder(name) || name.startsWith('__cluster_metadata'))) {
+    if (names.includes('meta.properties') && names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))) {
       const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
       return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
     }
@@ -323,11 +272,11 @@ const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeC
 }
 
 /** The service with this node id, and its present data volume; null: no service has this id. */
-const findServiceByNodeId = ({ wanted }: ComposeSnapshot, id: number | null): { readonly service: ComposeService; readonly volume: string } | null => {
-  for (const service of wanted.known && id !== null ? wanted.value : []) {
+const findServiceByNodeId = ({ services }: ComposeSnapshot, id: number | null): { readonly service: ComposeService; readonly volume: string } | null => {
+  for (const service of id === null ? [] : valueOr(services, [])) {
     const roles = detectNodeRoles(service.env)
     const { configured, defaults } = listNodeDataPaths(service.env, roles)
-    const mounted = service.volumes.find(({ path }) => [...configured, ...defaults].some((data) => isInsideMountPath(data, path)))
+    const mounted = service.volumes.find(({ path }) => [...configured, ...defaults].some((data) => isInsideFolder(data, path)))
     if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined) return { service, volume: mounted.volume }
   }
   return null
@@ -335,23 +284,16 @@ const findServiceByNodeId = ({ wanted }: ComposeSnapshot, id: number | null): { 
 
 /** The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes. */
 const formatReattachCommand = (snapshot: ComposeSnapshot, project: string, volume: string, id: number | null): string => {
-  if (!snapshot.wanted.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
+  if (!snapshot.services.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
   const target = findServiceByNodeId(snapshot, id)
   const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
   return `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ${shellQuote(image)} -a /from/. /to/`
 }
 
-export const findLooseDockerVolumes = async (
-  { engine, project, readSnapshot }: DockerRebuildContext,
-  signal: AbortSignal,
-): Promise<readonly UnusedVolume[]> => {
-  const [snapshot, { Volumes: unused }] = await Promise.all([
-    readSnapshot(signal),
-    engine.call('list the volumes that no container uses', signal, (abortSignal) =>
-      engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal }),
-    ),
-  ])
-  const inFiles = new Set(snapshot.wanted.known ? snapshot.wanted.value.flatMap(({ volumes }) => volumes.map(({ volume }) => volume)) : [])
+export const findLooseDockerVolumes = async ({ engine, project, readSnapshot }: DockerRebuild, signal: AbortSignal): Promise<readonly UnusedVolume[]> => {
+  const listUnused = (abortSignal: AbortSignal) => engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
+  const [snapshot, { Volumes: unused }] = await Promise.all([readSnapshot(signal), engine.call('list the volumes that no container uses', signal, listUnused)])
+  const inFiles = new Set(listServiceVolumes(snapshot.services))
   const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
     const owner = labels?.[COMPOSE_PROJECT_LABEL]
     return !isMarkerVolume(labels) && !inFiles.has(name) && (owner === project || (owner === undefined && name.startsWith(`${project}_`)))

@@ -3,10 +3,11 @@
 // inside them.
 import { readdir, readFile, statfs } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import { KdrError } from '../../errors.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
-import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
-import { seconds } from '../../units.ts'
+import type Docker from 'dockerode'
+import { KdrError, onCode } from '../../errors.ts'
+import { type Known, known, valueOr } from '../../model/known.ts'
+import type { NodeExitStatus, NodeVolume, VolumeBacking } from '../../model/node.ts'
+import { MIB, seconds } from '../../units.ts'
 import {
   classifyDataFolders,
   type DataFolder,
@@ -18,30 +19,23 @@ import {
   toNodeVolumes,
 } from '../nodes/data-folders.ts'
 import { hasKafkaRole, listNodeDataPaths } from '../nodes/environment.ts'
+import { isInsideFolder, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { createChunkCollector, readTarEntries, type TarEntry, type TarReadOptions } from '../system/tar.ts'
+import type { ComposeService } from './compose.ts'
 import { type DockerContainer, execInContainer } from './containers.ts'
-import { type DockerEngine, getEngineStatus } from './engine.ts'
+import { type DockerEngine, type DockerEngineInfo, onEngineStatus } from './engine.ts'
 
 type ContainerMount = DockerContainer['inspected']['Mounts'][number]
 
-export const isInsideMountPath = (path: string, folder: string): boolean => path === folder || path.startsWith(folder.endsWith('/') ? folder : `${folder}/`)
-
 /** The mount at this path or at the nearest folder above it. */
 const findContainerMount = ({ inspected }: DockerContainer, path: string): ContainerMount | undefined =>
-  inspected.Mounts.filter(({ Destination }) => isInsideMountPath(path, Destination)).sort((a, b) => b.Destination.length - a.Destination.length)[0]
+  inspected.Mounts.filter(({ Destination }) => isInsideFolder(path, Destination)).sort((a, b) => b.Destination.length - a.Destination.length)[0]
 
-const unknownSpace = (why: string, by: string): DataFolderSpace => ({ usable: unknown(why, by), total: unknown(why, by) })
+export const inspectVolume = ({ docker, call }: DockerEngine, volume: string, signal: AbortSignal): Promise<Docker.VolumeInspectInfo> =>
+  call(`look at volume ${volume}`, signal, (abortSignal) => docker.getVolume(volume).inspect({ abortSignal }))
 
-const isEnoent = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'ENOENT'
-
-const nullIfMissing = async <T>(pending: Promise<T>): Promise<T | null> => {
-  try {
-    return await pending
-  } catch (error) {
-    if (isEnoent(error)) return null
-    throw error
-  }
-}
+/** Whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty folder while no container uses it. */
+const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean => Driver === 'local' && Object.keys(Options ?? {}).length === 0
 
 /**
  * The folder of a named volume on this machine; null where the volume is elsewhere or kdr may not enter it. Bind mounts are
@@ -49,19 +43,10 @@ const nullIfMissing = async <T>(pending: Promise<T>): Promise<T | null> => {
  * 404 when there is no such volume.
  */
 const findVolumeFolder = async (engine: DockerEngine, volume: string, signal: AbortSignal): Promise<string | null> => {
-  const { Driver, Mountpoint, Options } = await engine.call(`look at volume ${volume}`, signal, (abortSignal) =>
-    engine.docker.getVolume(volume).inspect({ abortSignal }),
-  )
+  const inspected = await inspectVolume(engine, volume, signal)
   const { reachesContainers: ownHost } = await engine.info(signal)
-  // A volume with a device of its own (NFS, for example) is an empty folder while no container uses it.
-  if (!ownHost || Driver !== 'local' || Object.keys(Options ?? {}).length > 0) return null
-  return (await readdir(Mountpoint).catch(() => null)) === null ? null : Mountpoint
-}
-
-/** Whether the volume is on the engine's own disk. Then an empty folder proves an empty volume. */
-const isLocalVolume = async (engine: DockerEngine, volume: string, signal: AbortSignal): Promise<boolean> => {
-  const { Driver, Options } = await engine.call(`look at volume ${volume}`, signal, (abortSignal) => engine.docker.getVolume(volume).inspect({ abortSignal }))
-  return Driver === 'local' && Object.keys(Options ?? {}).length === 0
+  if (!ownHost || !isLocalVolume(inspected)) return null
+  return (await readdir(inspected.Mountpoint).catch(() => null)) === null ? null : inspected.Mountpoint
 }
 
 /** Reads the volume by the paths that it has when mounted at `destination`; null as for `findVolumeFolder`. */
@@ -71,44 +56,13 @@ export const openVolumeReader = async (engine: DockerEngine, volume: string, des
   const toHostPath = (containerPath: string) => join(folder, relative(destination, containerPath))
   return {
     listsAllNames: true,
-    text: (containerPath) => nullIfMissing(readFile(toHostPath(containerPath), 'utf8')),
-    names: (containerPath) => nullIfMissing(readdir(toHostPath(containerPath))),
+    text: (containerPath) => readFile(toHostPath(containerPath), 'utf8').catch(onCode(null, 'ENOENT')),
+    names: (containerPath) => readdir(toHostPath(containerPath)).catch(onCode(null, 'ENOENT')),
     space: async (containerPath) => {
       const by = `statfs of ${toHostPath(containerPath)}`
       const { bavail, blocks, bsize } = await statfs(toHostPath(containerPath))
       return { usable: known(bavail * bsize, by), total: known(blocks * bsize, by) }
     },
-  }
-}
-
-/** Entries of `path` inside the container, up to the first for which `enough` is true; null when there is no such path. */
-const readArchiveEntries = async (
-  engine: DockerEngine,
-  { id, name }: DockerContainer,
-  path: string,
-  signal: AbortSignal,
-  enough: (entry: TarEntry) => boolean,
-  options: TarReadOptions = {},
-): Promise<readonly TarEntry[] | null> => {
-  const controller = new AbortController()
-  const combinedSignal = AbortSignal.any([signal, controller.signal])
-  try {
-    return await engine.call(`read ${path} of ${name}`, signal, async () => {
-      const stream = await engine.docker.getContainer(id).getArchive({ path, abortSignal: combinedSignal })
-      // kdr ends the stream half-way on purpose: the engine's error about that does not matter.
-      stream.on('error', () => {})
-      const found: TarEntry[] = []
-      for await (const entry of readTarEntries(stream as AsyncIterable<Uint8Array> & NodeJS.ReadableStream, options)) {
-        found.push(entry)
-        if (enough(entry)) break
-      }
-      return found
-    })
-  } catch (error) {
-    if (getEngineStatus(error) === 404) return null
-    throw error
-  } finally {
-    controller.abort()
   }
 }
 
@@ -118,34 +72,47 @@ const DF_TIMEOUT_MS = seconds(3)
 /** `df -Pk` is POSIX: every image with a shell has it. Without an answer, the space is unknown. */
 const runDf = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolderSpace> => {
   const by = `df of ${path} in ${container.name}`
-  if (container.status !== 'running') return unknownSpace('df needs a running container', by)
+  if (container.status !== 'running') return unknownFolderSpace('df needs a running container', by)
   const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(DF_TIMEOUT_MS)])
   const { code, stdout } = await execInContainer(engine, container, ['df', '-Pk', path], timeoutSignal)
-  const [total, , usable] = /^\S.*?\s(\d+)\s+(\d+)\s+(\d+)\s+\d+%/m.exec(stdout)?.slice(1).map(Number) ?? []
-  if (code !== 0 || total === undefined || usable === undefined) return unknownSpace(`df ended with ${code}`, by)
-  return { usable: known(usable * 1024, by), total: known(total * 1024, by) }
+  return (code === 0 ? parseDfSpace(stdout, by) : null) ?? unknownFolderSpace(`df ended with ${code}`, by)
 }
 
 /** The checkpoint of a broker with many partitions is the longest text that kdr reads. */
-const MAX_TEXT_BYTES = 32 << 20
+const MAX_TEXT_BYTES = 32 * MIB
 
-const openArchiveReader = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): DirectoryReader => ({
-  listsAllNames: false,
-  text: async (path) => {
-    const [file] =
-      (await readArchiveEntries(engine, container, path, signal, () => true, {
-        gather: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null),
-      })) ?? []
-    return file === undefined || file.folder ? null : file.content.toString('utf8')
-  },
-  names: async (path, enough) => {
-    // Every entry's name begins with the folder's own name. Of a disk with data, kdr reads only the first entry.
-    const top = (entry: TarEntry) => entry.name.split('/')[1] ?? ''
-    const found = await readArchiveEntries(engine, container, path, signal, (entry) => top(entry) !== '' && enough(top(entry)))
-    return found === null ? null : found.map(top).filter((name) => name !== '')
-  },
-  space: (path) => runDf(engine, container, path, signal),
-})
+const openArchiveReader = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): DirectoryReader => {
+  /** Entries of `path` inside the container, up to the first for which `enough` is true; null when there is no such path. */
+  const readEntries = (path: string, enough: (entry: TarEntry) => boolean, options?: TarReadOptions): Promise<readonly TarEntry[] | null> => {
+    const controller = new AbortController()
+    const reading = engine.call(`read ${path} of ${container.name}`, signal, async () => {
+      const stream = await engine.docker.getContainer(container.id).getArchive({ path, abortSignal: AbortSignal.any([signal, controller.signal]) })
+      // kdr ends the stream half-way on purpose: the engine's error about that does not matter.
+      stream.on('error', () => {})
+      const found: TarEntry[] = []
+      for await (const entry of readTarEntries(stream as AsyncIterable<Uint8Array> & NodeJS.ReadableStream, options)) {
+        found.push(entry)
+        if (enough(entry)) break
+      }
+      return found
+    })
+    return reading.catch(onEngineStatus(404)).finally(() => controller.abort())
+  }
+  return {
+    listsAllNames: false,
+    text: async (path) => {
+      const [file] = (await readEntries(path, () => true, { gather: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null) })) ?? []
+      return file === undefined || file.folder ? null : file.content.toString('utf8')
+    },
+    names: async (path, enough) => {
+      // Every entry's name begins with the folder's own name. Of a disk with data, kdr reads only the first entry.
+      const top = (entry: TarEntry) => entry.name.split('/')[1] ?? ''
+      const found = await readEntries(path, (entry) => top(entry) !== '' && enough(top(entry)))
+      return found === null ? null : found.map(top).filter((name) => name !== '')
+    },
+    space: (path) => runDf(engine, container, path, signal),
+  }
+}
 
 /** Where a container's folder is on this machine. Throws `data-unreachable` where kdr can read it only through the engine. */
 export const resolveVolumeHostPath = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<string> => {
@@ -177,9 +144,8 @@ const listHostnameLogDirs = ({ roles, inspected }: DockerContainer): readonly st
 /** The configured folders; else the usual folders of the known images that have a mount. */
 export const listContainerDataPaths = (container: DockerContainer): readonly string[] => {
   const { configured, defaults } = listNodeDataPaths(container.env, container.roles)
-  return configured.length > 0
-    ? configured
-    : [...defaults, ...listHostnameLogDirs(container)].filter((path) => findContainerMount(container, path) !== undefined)
+  if (configured.length > 0) return configured
+  return [...defaults, ...listHostnameLogDirs(container)].filter((path) => findContainerMount(container, path) !== undefined)
 }
 
 const toBacking = (container: DockerContainer, path: string, node: string): VolumeBacking | null => {
@@ -194,7 +160,7 @@ const isDedicatedDisk = async (engine: DockerEngine, container: DockerContainer,
   const mount = findContainerMount(container, path)
   if (mount?.Type === 'bind') return false
   if (mount?.Type !== 'volume' || mount.Name === undefined) return true
-  return isLocalVolume(engine, mount.Name, signal).catch(() => {
+  return inspectVolume(engine, mount.Name, signal).then(isLocalVolume, () => {
     signal.throwIfAborted()
     return false
   })
@@ -203,52 +169,53 @@ const isDedicatedDisk = async (engine: DockerEngine, container: DockerContainer,
 /** A disk fills over minutes, and each measurement may start a process in the container. */
 const SPACE_CACHE_TTL_MS = seconds(30)
 
-export interface ContainerDisk {
+interface ContainerDisk {
   readonly id: Known<number>
   readonly volumes: readonly NodeVolume[]
 }
+
+export interface ComposeSnapshot {
+  readonly engine: DockerEngine
+  readonly engineInfo: Pick<DockerEngineInfo, 'name' | 'reachesContainers'>
+  readonly containers: readonly DockerContainer[]
+  /** As the compose files define them. */
+  readonly services: Known<readonly ComposeService[]>
+  readonly readDisk: ReturnType<typeof createContainerDiskReader>
+  /** How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes. */
+  readonly exits: Map<string, NodeExitStatus>
+}
+
+export const listServiceVolumes = (services: ComposeSnapshot['services']): readonly string[] =>
+  valueOr(services, []).flatMap(({ volumes }) => volumes.map(({ volume }) => volume))
 
 /** Reads disks. Caches for each start of a container what cannot change while it runs. */
 export const createContainerDiskReader = (engine: DockerEngine) => {
   const folders = new Map<string, DataFolder>()
   const spaces = new Map<string, { readonly at: number; readonly space: DataFolderSpace }>()
 
-  const readCachedFolder = async (
-    container: DockerContainer,
-    path: string,
-    openReader: () => Promise<DirectoryReader>,
-    signal: AbortSignal,
-  ): Promise<DataFolder> => {
+  const readCachedFolder = async (container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolder> => {
     const key = `${container.id}@${container.inspected.State.StartedAt}:${path}`
     const cached = container.status === 'running' ? folders.get(key) : undefined
     if (cached !== undefined) return cached
-    const folder = await readDataFolder(openReader(), container, { path, own: await isDedicatedDisk(engine, container, path, signal) }, signal)
+    const reader = openContainerReader(engine, container, path, signal)
+    const folder = await readDataFolder(reader, container, { path, own: await isDedicatedDisk(engine, container, path, signal) }, signal)
     // A running server keeps its identity file. A blank or odd disk may change at any time, so it is not cached.
     const [alone] = classifyDataFolders(container, [folder])
     if (container.status === 'running' && alone?.state.known === true && alone.state.value === 'intact') folders.set(key, folder)
     return folder
   }
 
-  const readCachedSpace = async (
-    container: DockerContainer,
-    path: string,
-    openReader: () => Promise<DirectoryReader>,
-    signal: AbortSignal,
-  ): Promise<DataFolderSpace> => {
+  const readCachedSpace = async (container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolderSpace> => {
     const key = `${container.id}:${path}`
     const cached = container.status === 'running' ? spaces.get(key) : undefined
     if (cached !== undefined && performance.now() - cached.at < SPACE_CACHE_TTL_MS) return cached.space
-    const space = await measureFolderSpace(await openReader(), path, container.name, signal)
+    const space = await measureFolderSpace(await openContainerReader(engine, container, path, signal), path, container.name, signal)
     if (space.usable.known) spaces.set(key, { at: performance.now(), space })
     return space
   }
 
   const readVolume = async (container: DockerContainer, path: string, node: string, signal: AbortSignal): Promise<NodeVolume & DataFolder> => {
-    const openReader = () => openContainerReader(engine, container, path, signal)
-    const [folder, { usable, total }] = await Promise.all([
-      readCachedFolder(container, path, openReader, signal),
-      readCachedSpace(container, path, openReader, signal),
-    ])
+    const [folder, { usable, total }] = await Promise.all([readCachedFolder(container, path, signal), readCachedSpace(container, path, signal)])
     const backing = toBacking(container, path, node)
     return { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
   }

@@ -1,8 +1,9 @@
 // Starts and stops services through systemd, and reads their logs. Each command first checks, on the host itself, that
 // the service has not restarted since the survey.
-import { KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { type NodeLogRange, refusedChangeError, toGraceSeconds } from '../system/platforms.ts'
 import { getInvocationId, type HostNode } from './nodes.ts'
 import type { SshClient } from './ssh.ts'
 
@@ -31,7 +32,7 @@ const START_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}systemctl reset-failed "$n" 2> /d
 if [ -n "$i" ]; then systemctl restart "$n"; else systemctl start "$n"; fi`
 
 export const hostNodeChangedError = (name: string): KdrError =>
-  new KdrError(`${name} has changed since kdr checked it`, { code: 'member-changed', exit: 'refused', hint: 'look again: kdr diagnose' })
+  refusedChangeError(`${name} has changed since kdr checked it`, 'look again: kdr diagnose', 'member-changed')
 
 /** `node` must be freshly read. The host itself checks that nothing has changed between that read and the command. */
 const runUnitScript = async (ssh: SshClient, node: HostNode, ref: NodeRef, script: string, args: readonly string[], signal: AbortSignal): Promise<void> => {
@@ -40,21 +41,19 @@ const runUnitScript = async (ssh: SshClient, node: HostNode, ref: NodeRef, scrip
   if (node.uid !== ref.uid) throw hostNodeChangedError(name)
   const { code, stderr } = await ssh.run(host, ['sh', '-c', script, 'kdr', unit.name, getInvocationId(unit), ...args], signal).catch((cause: unknown) => {
     signal.throwIfAborted()
-    if (!(cause instanceof KdrError && cause.code === 'host-unreachable')) throw cause
-    throw new KdrError(`kdr cannot tell whether ${host} has carried out the command: ${cause.message}`, { code: 'outcome-unknown', exit: 'unknown', cause })
+    if (!hasCode(cause, 'host-unreachable')) throw cause
+    const message = `kdr cannot tell whether ${host} has carried out the command: ${errorMessage(cause)}`
+    throw new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', cause })
   })
   if (code === 0) return
-  const message = stderr.trim()
   if (code === CHANGED_EXIT_CODE) throw hostNodeChangedError(name)
-  throw new KdrError(`systemd on ${host} refused it: ${message.split('\n').join(' ') || `exit ${code}`}`, {
-    code: 'start-failed',
-    hint: `ssh ${host} journalctl -u ${unit.name}`,
-  })
+  const why = stderr.trim().replaceAll('\n', ' ') || `exit ${code}`
+  throw new KdrError(`systemd on ${host} refused it: ${why}`, { code: 'start-failed', hint: `ssh ${host} journalctl -u ${unit.name}` })
 }
 
 /** A frozen broker gets SIGKILL at once: woken first, it would act for a moment as a leader that it no longer is. */
 export const stopSystemdUnit = (ssh: SshClient, node: HostNode, ref: NodeRef, grace: Millis, signal: AbortSignal): Promise<void> =>
-  runUnitScript(ssh, node, ref, STOP_SCRIPT, [String(Math.max(1, Math.ceil(grace / 1000))), node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM'], signal)
+  runUnitScript(ssh, node, ref, STOP_SCRIPT, [String(toGraceSeconds(grace)), node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM'], signal)
 
 export const startSystemdUnit = (ssh: SshClient, node: HostNode, ref: NodeRef, signal: AbortSignal): Promise<void> =>
   runUnitScript(ssh, node, ref, START_SCRIPT, [], signal)
@@ -85,18 +84,10 @@ const getLogFile = ({ unit }: HostNode): string => {
 }
 
 /** Throws `host-unreachable`. */
-export const readUnitLog = async (
-  ssh: SshClient,
-  node: HostNode,
-  { tail, previous }: { readonly tail: number; readonly previous: boolean },
-  signal: AbortSignal,
-): Promise<readonly string[]> => {
+export const readUnitLog = async (ssh: SshClient, node: HostNode, { tail, previous }: NodeLogRange, signal: AbortSignal): Promise<readonly string[]> => {
   if (tail <= 0 || node.unit === null) return []
-  const { stdout } = await ssh.run(
-    node.host,
-    ['sh', '-c', READ_LOG_SCRIPT, 'kdr', node.unit.name, String(tail), previous ? 'previous' : '', getLogFile(node)],
-    signal,
-  )
+  const args = [node.unit.name, String(tail), previous ? 'previous' : '', getLogFile(node)]
+  const { stdout } = await ssh.run(node.host, ['sh', '-c', READ_LOG_SCRIPT, 'kdr', ...args], signal)
   const lines = stdout.toString('utf8').split(/\r?\n/)
   while (lines.at(-1) === '') lines.pop()
   return lines.slice(-tail)

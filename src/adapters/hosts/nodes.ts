@@ -1,8 +1,9 @@
 // Describes the nodes on all hosts from systemd, /proc and their disks. A host that does not answer keeps its nodes in
 // the list, with an unknown state: a failure of ssh says nothing about Kafka.
+import { sumBy } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import type { ClusterNode, NodeExitStatus, NodePrecautions, NodeRole, NodeState } from '../../model/node.ts'
+import type { ClusterNode, NodeExitStatus, NodePrecautions, NodeRole, NodeState, NodeVolume } from '../../model/node.ts'
 import { type Millis, seconds } from '../../units.ts'
 import {
   type ConfiguredNode,
@@ -14,8 +15,9 @@ import {
   resolveNodeId,
   toNodeVolumes,
 } from '../nodes/data-folders.ts'
-import { detectNodeRoles, findZooKeeperConnect, listNodeAddresses, listNodeDataPaths, type NodeEnvironment, parseMaxHeapBytes } from '../nodes/environment.ts'
-import { type HostFacts, parseHostFacts, SCRIPT_EPILOGUE, SCRIPT_PROLOGUE, type SshClient } from './ssh.ts'
+import { detectNodeRoles, findZooKeeperConnect, listNodeAddresses, listNodeDataPaths, parseMaxHeapBytes } from '../nodes/environment.ts'
+import { compareNodeNames, keepsClusterData, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
+import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 import { getUnitSettings, type HostUnits, parseUnitProperties, readHostUnits, type SystemdUnit, toImageVariables } from './units.ts'
 
 // The data folders of one host, read with one script: names, identity files and free space.
@@ -24,8 +26,7 @@ import { getUnitSettings, type HostUnits, parseUnitProperties, readHostUnits, ty
  * For each folder: its names, or why they cannot be read; whether it is the root of a file system of its own; small files; space.
  * For root, `-w` is false only where the file system is read-only.
  */
-const READ_FOLDERS_SCRIPT = `${SCRIPT_PROLOGUE}
-i=0; u=$(id -u)
+const READ_FOLDERS_SCRIPT = `i=0; u=$(id -u)
 for d in "$@"; do
   if l=$(ls -A "$d" 2>&1); then echo "$l" | say "names:$i"; else echo "$l" | say "why:$i"; i=$((i + 1)); continue; fi
   [ "$(stat -Lc %d "$d")" = "$(stat -Lc %d "$d/..")" ] || echo yes | say "own:$i"
@@ -34,38 +35,30 @@ for d in "$@"; do
   s=$(df -Pk "$d") && echo "$s" | say "df:$i"
   [ "$u" != 0 ] || [ -w "$d" ] || echo yes | say "readonly:$i"
   i=$((i + 1))
-done
-${SCRIPT_EPILOGUE}`
+done`
 
 interface HostFolder {
-  readonly shelf: DirectoryReader
+  readonly reader: DirectoryReader
   /** An empty folder proves an empty disk only where it is the root of a file system of its own. */
   readonly own: boolean
 }
 
-const parseNames = (text: string): readonly string[] => text.split('\n').filter((name) => name !== '')
-
 const parseDf = (path: string, df: string | undefined, readOnly: boolean): DataFolderSpace => {
   const by = `df of ${path}`
-  const [total, , usable] =
-    /^\S.*?\s(\d+)\s+(\d+)\s+(\d+)\s+\d+%/m
-      .exec(df ?? '')
-      ?.slice(1)
-      .map(Number) ?? []
-  if (total === undefined || usable === undefined) return { usable: unknown('df gave no answer', by), total: unknown('df gave no answer', by) }
-  const size = { total: known(total * 1024, by) }
-  return readOnly ? { ...size, usable: known(0, `${by}: it is mounted read-only`), readOnly } : { ...size, usable: known(usable * 1024, by) }
+  const space = parseDfSpace(df ?? '', by)
+  if (space === null) return unknownFolderSpace('df gave no answer', by)
+  return readOnly ? { ...space, usable: known(0, `${by}: it is mounted read-only`), readOnly } : space
 }
 
 const parseFolder = (path: string, at: number, facts: HostFacts): HostFolder => {
   const fact = (key: string) => facts.get(`${key}:${at}`)
   const names = fact('names')
   const why = fact('why')
-  const all = names === undefined ? null : parseNames(names)
+  const all = names === undefined ? null : splitFactLines(names)
   // Only "No such file" proves that a folder is missing: a folder that this login may not enter is unknown.
   if (all === null && !/No such file or directory/.test(why ?? '')) {
     const refuse = () => Promise.reject(new Error(why?.trim().replace(/^ls: /, '') || `${path} was not read`))
-    return { own: false, shelf: { listsAllNames: true, text: refuse, names: refuse, space: refuse } }
+    return { own: false, reader: { listsAllNames: true, text: refuse, names: refuse, space: refuse } }
   }
   /** A file or folder below the folder; null if it does not exist. Throws if it cannot be read. */
   const readChild = (childPath: string): string | null => {
@@ -81,17 +74,17 @@ const parseFolder = (path: string, at: number, facts: HostFacts): HostFolder => 
     names: async (childPath) => {
       if (childPath === path) return all
       const text = readChild(childPath)
-      return text === null ? null : parseNames(text)
+      return text === null ? null : splitFactLines(text)
     },
     space: async () => parseDf(path, fact('df'), fact('readonly') !== undefined),
   }
-  return { shelf: reader, own: fact('own') !== undefined }
+  return { reader, own: fact('own') !== undefined }
 }
 
 /** By path. Throws `host-unreachable`, `answer-incomplete`. */
 const readHostFolders = async (ssh: SshClient, host: string, paths: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, HostFolder>> => {
   if (paths.length === 0) return new Map()
-  const facts = parseHostFacts(host, await ssh.run(host, ['sh', '-c', READ_FOLDERS_SCRIPT, 'kdr', ...paths], signal))
+  const facts = await readHostFacts(ssh, host, READ_FOLDERS_SCRIPT, paths, signal)
   return new Map(paths.map((path, at) => [path, parseFolder(path, at, facts)]))
 }
 
@@ -105,57 +98,55 @@ export interface HostNode extends ConfiguredNode {
   /** null: the host did not answer. */
   readonly unit: SystemdUnit | null
   readonly uid: string | null
-  readonly member: ClusterNode
+  readonly view: ClusterNode
 }
 
-const getUnitProperty = ({ properties }: SystemdUnit, key: string): string => properties.get(key) ?? ''
+const getProperty = ({ properties }: SystemdUnit, key: string): string => properties.get(key) ?? ''
+
+const isInactive = (unit: SystemdUnit): boolean => ['inactive', 'failed'].includes(getProperty(unit, 'ActiveState'))
 
 /** Identifies this start of the service; '' if systemd runs nothing. Before version 232, only the start time identifies it. */
 export const getInvocationId = (unit: SystemdUnit): string =>
-  ['inactive', 'failed'].includes(getUnitProperty(unit, 'ActiveState'))
-    ? ''
-    : getUnitProperty(unit, 'InvocationID') || `start${getUnitProperty(unit, 'ExecMainStartTimestampMonotonic')}`
+  isInactive(unit) ? '' : getProperty(unit, 'InvocationID') || `start${getProperty(unit, 'ExecMainStartTimestampMonotonic')}`
 
 const toNodeState = (unit: SystemdUnit): Known<NodeState> => {
-  const active = getUnitProperty(unit, 'ActiveState')
+  const active = getProperty(unit, 'ActiveState')
   if (unit.process?.state === 'T') return known('paused', `process ${unit.process.pid} is stopped (SIGSTOP)`)
   // Its Java process decides: a service may count as active without one (Type=oneshot, RemainAfterExit).
   if (unit.process !== null) return known('running', SYSTEMD_SOURCE)
   if (['activating', 'deactivating', 'reloading'].includes(active)) return known('pending', SYSTEMD_SOURCE)
   // A start script that has not come to Java yet, or a service whose processes have all ended.
   if (active === 'active')
-    return known(Number(getUnitProperty(unit, 'MainPID')) > 0 ? 'pending' : 'stopped', `${SYSTEMD_SOURCE}: active, but without a Java process`)
-  return ['inactive', 'failed'].includes(active) ? known('stopped', SYSTEMD_SOURCE) : unknown(`systemd calls it ${active || 'nothing'}`, SYSTEMD_SOURCE)
+    return known(Number(getProperty(unit, 'MainPID')) > 0 ? 'pending' : 'stopped', `${SYSTEMD_SOURCE}: active, but without a Java process`)
+  return isInactive(unit) ? known('stopped', SYSTEMD_SOURCE) : unknown(`systemd calls it ${active || 'nothing'}`, SYSTEMD_SOURCE)
 }
 
 const SIGNAL_NAMES: Readonly<Record<string, string>> = { '6': 'SIGABRT', '9': 'SIGKILL', '11': 'SIGSEGV', '15': 'SIGTERM' }
 
 /** ExecMainCode: 0 while it runs, 1 after an exit, 2 or 3 after a signal (CLD_EXITED, CLD_KILLED, CLD_DUMPED). */
 const getLastExit = (unit: SystemdUnit): Known<NodeExitStatus | null> => {
-  const [code, status] = [getUnitProperty(unit, 'ExecMainCode'), getUnitProperty(unit, 'ExecMainStatus')]
+  const [code, status] = [getProperty(unit, 'ExecMainCode'), getProperty(unit, 'ExecMainStatus')]
   if (unit.process !== null || code === '0' || code === '') {
-    return unit.process === null && getUnitProperty(unit, 'ExecMainStartTimestampMonotonic') === '0'
+    return unit.process === null && getProperty(unit, 'ExecMainStartTimestampMonotonic') === '0'
       ? known(null, `${SYSTEMD_SOURCE}: it was not started since the host booted`)
       : unknown('systemd remembers only the last end', SYSTEMD_SOURCE)
   }
-  const oomKilled = getUnitProperty(unit, 'Result') === 'oom-kill'
-  return known(
-    code === '1' ? { code: Number(status), signal: null, oomKilled } : { code: null, signal: SIGNAL_NAMES[status] ?? `signal ${status}`, oomKilled },
-    SYSTEMD_SOURCE,
-  )
+  const oomKilled = getProperty(unit, 'Result') === 'oom-kill'
+  if (code === '1') return known({ code: Number(status), signal: null, oomKilled }, SYSTEMD_SOURCE)
+  return known({ code: null, signal: SIGNAL_NAMES[status] ?? `signal ${status}`, oomKilled }, SYSTEMD_SOURCE)
 }
 
 const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
-  if (getUnitProperty(unit, 'LoadState') === 'masked')
+  if (getProperty(unit, 'LoadState') === 'masked')
     return known({ reason: 'Masked', message: `${unit.name} is masked, so that it cannot start: systemctl unmask ${unit.name}` }, SYSTEMD_SOURCE)
-  if (getUnitProperty(unit, 'SubState') === 'auto-restart')
-    return known({ reason: 'Restarting', message: `systemd restarts it; ${getUnitProperty(unit, 'NRestarts') || 'several'} restarts so far` }, SYSTEMD_SOURCE)
+  if (getProperty(unit, 'SubState') === 'auto-restart')
+    return known({ reason: 'Restarting', message: `systemd restarts it; ${getProperty(unit, 'NRestarts') || 'several'} restarts so far` }, SYSTEMD_SOURCE)
   return known(null, SYSTEMD_SOURCE)
 }
 
 const getStartTime = (unit: SystemdUnit, booted: number): ClusterNode['startedAt'] => {
   if (unit.process === null) return known(null, SYSTEMD_SOURCE)
-  const since = Number(getUnitProperty(unit, 'ExecMainStartTimestampMonotonic'))
+  const since = Number(getProperty(unit, 'ExecMainStartTimestampMonotonic'))
   return since > 0 && booted > 0 ? known(booted * 1000 + Math.round(since / 1000), SYSTEMD_SOURCE) : unknown('systemd does not say since when', SYSTEMD_SOURCE)
 }
 
@@ -174,7 +165,7 @@ const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, uni
   const paths = configured.length > 0 ? configured : named.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
   const folders = await readHostFolders(ssh, unit.host, paths, signal)
   const read = await Promise.all(
-    [...folders].map(async ([path, { shelf: reader, own }]): Promise<DataFolder & ClusterNode['volumes'][number]> => {
+    [...folders].map(async ([path, { reader, own }]): Promise<DataFolder & NodeVolume> => {
       const [folder, { usable, total, ...more }] = await Promise.all([
         readDataFolder(Promise.resolve(reader), named, { path, own }, signal),
         measureFolderSpace(reader, path, named.name, signal),
@@ -186,7 +177,8 @@ const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, uni
   const state = toNodeState(unit)
   const uid = state.known && state.value === 'stopped' ? null : getInvocationId(unit) || null
   const fromFile = resolveNodeId(named, read)
-  const member: ClusterNode = {
+  const restarts = getProperty(unit, 'NRestarts')
+  const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
     name: named.name,
     roles: named.roles,
@@ -194,12 +186,10 @@ const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, uni
     uid: known(uid, SYSTEMD_SOURCE),
     state,
     startedAt: getStartTime(unit, booted),
-    restarts: /^\d+$/.test(getUnitProperty(unit, 'NRestarts'))
-      ? known(Number(getUnitProperty(unit, 'NRestarts')), SYSTEMD_SOURCE)
-      : unknown('this systemd does not count them', SYSTEMD_SOURCE),
+    restarts: /^\d+$/.test(restarts) ? known(Number(restarts), SYSTEMD_SOURCE) : unknown('this systemd does not count them', SYSTEMD_SOURCE),
     lastExit: getLastExit(unit),
     waiting: getWaitingReason(unit),
-    revives: getUnitProperty(unit, 'Restart') === 'no' ? 'never' : 'crashes',
+    revives: getProperty(unit, 'Restart') === 'no' ? 'never' : 'crashes',
     node: known(hostname, 'hostname'),
     nodeTrouble: known(null, 'the host answers'),
     addresses: listNodeAddresses(env, named.roles, hostname),
@@ -207,21 +197,19 @@ const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, uni
     configured: getUnitSettings(unit, named.roles, properties),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
   }
-  return { ...named, host: unit.host, unit, uid, member }
+  return { ...named, host: unit.host, unit, uid, view }
 }
-
-const NO_SETTINGS: NodeEnvironment = new Map()
 
 /** For a host that does not answer: its services as configured, with the roles that they have on the other hosts. */
 const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRole[], why: string): HostNode => {
   const missing = unknown<never>(why, `ssh ${host}`)
   const name = formatNodeName(host, unit)
-  const member: ClusterNode = {
+  const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
     ...{ name, roles, id: missing, uid: missing, state: missing, startedAt: missing, restarts: missing, lastExit: missing, waiting: missing },
     ...{ revives: 'never', node: known(host, 'configuration'), nodeTrouble: missing, addresses: [], volumes: [], signals: missing },
   }
-  return { name, roles, env: NO_SETTINGS, host, unit: null, uid: null, member }
+  return { name, roles, env: new Map(), host, unit: null, uid: null, view }
 }
 
 /** A service that is no part of Kafka, such as an exporter, has no settings that kdr knows. */
@@ -236,19 +224,16 @@ export const listHostNodes = async (ssh: SshClient, hosts: readonly string[], na
         return { host, nodes: await Promise.all(all.units.map((unit) => readUnitNode(ssh, all, unit, signal))) }
       } catch (error) {
         signal.throwIfAborted()
-        return { host, thrown: error }
+        return { host, error }
       }
     }),
   )
   const reachable = results.flatMap(({ nodes }) => (nodes ?? []).filter((node) => named.length > 0 || isKafkaService(node)))
-  const failed = results.flatMap((result) => ('thrown' in result ? [result] : []))
-  const [first] = failed
-  if (first !== undefined && failed.length === hosts.length) throw first.thrown
+  const failed = results.filter((result) => 'error' in result)
+  if (failed.length > 0 && failed.length === hosts.length) throw failed[0]?.error
   const services = new Map(reachable.map(({ unit, roles }) => [unit?.name ?? '', roles]))
-  const unreachable = failed.flatMap(({ host, thrown: error }) =>
-    [...services].map(([unit, roles]) => buildUnreachableNode(host, unit, roles, errorMessage(error))),
-  )
-  return [...reachable, ...unreachable].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  const unreachable = failed.flatMap(({ host, error }) => [...services].map(([unit, roles]) => buildUnreachableNode(host, unit, roles, errorMessage(error))))
+  return [...reachable, ...unreachable].sort(compareNodeNames)
 }
 
 // How systemd runs the services that keep data: time to stop, memory limit, and whether it starts them again.
@@ -259,11 +244,9 @@ const SECONDS_PER_UNIT: Readonly<Record<string, number>> = { us: 0.000_001, ms: 
 export const parseSystemdTimespan = (text: string): Known<Millis | null> => {
   if (text === 'infinity') return known(null, SYSTEMD_SOURCE)
   const parts = text.split(' ').map((part) => /^(\d+(?:\.\d+)?)([a-z]+)$/.exec(part))
-  const lengths = parts.map((part) => Number(part?.[1]) * (SECONDS_PER_UNIT[part?.[2] ?? ''] ?? Number.NaN))
-  const sum = lengths.reduce((total, length) => total + length, 0)
-  return Number.isNaN(sum)
-    ? unknown(`systemd does not say how long it may take to stop${text === '' ? '' : `: ${text}`}`, SYSTEMD_SOURCE)
-    : known(seconds(sum), SYSTEMD_SOURCE)
+  const sum = sumBy(parts, (part) => Number(part?.[1]) * (SECONDS_PER_UNIT[part?.[2] ?? ''] ?? Number.NaN))
+  if (!Number.isNaN(sum)) return known(seconds(sum), SYSTEMD_SOURCE)
+  return unknown(`systemd does not say how long it may take to stop${text === '' ? '' : `: ${text}`}`, SYSTEMD_SOURCE)
 }
 
 /** Older versions of systemd print the largest number instead of infinity. */
@@ -274,28 +257,23 @@ const parseMemoryLimit = (text: string | undefined): number | null => {
 
 /** `formatSsh` formats the ssh command that runs these arguments on a host. */
 export const listHostPrecautions = (nodes: readonly HostNode[], formatSsh: (host: string, words: readonly string[]) => string): readonly NodePrecautions[] =>
-  nodes
-    .filter(({ roles, unit }) => unit !== null && roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper'))
-    .map(({ name, host, unit }): NodePrecautions => {
-      const properties = unit?.properties ?? new Map<string, string>()
-      const service = unit?.name ?? ''
-      const edit = (words: string) => ({
-        words: `${words} in the section [Service] of ${service}`,
-        commands: [formatSsh(host, ['sudo', 'systemctl', 'edit', service])],
-      })
-      return {
-        member: name,
-        grace: parseSystemdTimespan(properties.get('TimeoutStopUSec') ?? ''),
-        heap: known(parseMaxHeapBytes((unit?.process?.args ?? []).join(' ')), 'its command line'),
-        ...(/^(?:disabled|masked)/.test(properties.get('UnitFileState') ?? '') ? { boots: false } : {}),
-        memory: known(parseMemoryLimit(properties.get('MemoryMax')), SYSTEMD_SOURCE),
-        remedies: {
-          grace: edit('set TimeoutStopSec=120'),
-          memory: edit('raise MemoryMax'),
-          restart: {
-            ...edit('set Restart=on-failure'),
-            commands: [formatSsh(host, ['sudo', 'systemctl', 'enable', service]), formatSsh(host, ['sudo', 'systemctl', 'edit', service])],
-          },
-        },
-      }
+  nodes.filter(keepsClusterData).flatMap(({ name, host, unit }): readonly NodePrecautions[] => {
+    if (unit === null) return []
+    const toRemedy = (words: string, ...verbs: readonly string[]) => ({
+      words: `${words} in the section [Service] of ${unit.name}`,
+      commands: verbs.map((verb) => formatSsh(host, ['sudo', 'systemctl', verb, unit.name])),
     })
+    const precautions: NodePrecautions = {
+      member: name,
+      grace: parseSystemdTimespan(getProperty(unit, 'TimeoutStopUSec')),
+      heap: known(parseMaxHeapBytes((unit.process?.args ?? []).join(' ')), 'its command line'),
+      ...(/^(?:disabled|masked)/.test(getProperty(unit, 'UnitFileState')) ? { boots: false } : {}),
+      memory: known(parseMemoryLimit(unit.properties.get('MemoryMax')), SYSTEMD_SOURCE),
+      remedies: {
+        grace: toRemedy('set TimeoutStopSec=120', 'edit'),
+        memory: toRemedy('raise MemoryMax', 'edit'),
+        restart: toRemedy('set Restart=on-failure', 'enable', 'edit'),
+      },
+    }
+    return [precautions]
+  })

@@ -1,21 +1,19 @@
 // Runs scripts on hosts and opens tunnels through the operator's own ssh command, so that its known hosts, keys,
 // agents, jump hosts and ~/.ssh/config apply. kdr never asks for a password there: BatchMode refuses instead.
-import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { lstatSync, mkdirSync } from 'node:fs'
-import { connect, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
-import type { Millis } from '../../units.ts'
+import { MIB, type Millis } from '../../units.ts'
 import type { DiskShellOutput } from '../log-dir/shell.ts'
-import { createChildDuplex, createDeferredSocket, type SocketAddress } from '../system/streams.ts'
+import { getLastStderrLine, openProgramStream, type RunningProgram, runProgram, startProgram } from '../system/programs.ts'
+import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 
 /** ssh's own exit code for its own errors; a command that ends with 255 looks the same. */
 const SSH_ERROR_EXIT_CODE = 255
 /** kdr keeps no more of an answer in memory. */
-const MAX_OUTPUT_BYTES = 64 << 20
+const MAX_OUTPUT_BYTES = 64 * MIB
 /** sshd refuses some of more than ten connections that log in at once (MaxStartups). */
 const MAX_COMMANDS_PER_HOST = 4
 
@@ -38,21 +36,13 @@ const buildMultiplexOptions = (): readonly string[] => {
 }
 
 /** `--` ends the options: a host can never be one. */
-const buildSshArgs = (host: string, command: readonly string[], options: readonly string[]): readonly string[] => [
-  ...[...SSH_OPTIONS, ...buildMultiplexOptions()].flatMap((option) => ['-o', option]),
-  ...['-T', ...options, '--', host],
-  ...command,
-]
+const buildSshArgs = (host: string, command: readonly string[], options: readonly string[] = []): readonly string[] => {
+  const settings = [...SSH_OPTIONS, ...buildMultiplexOptions()].flatMap((option) => ['-o', option])
+  return [...settings, '-T', ...options, '--', host, ...command]
+}
 
 const hostUnreachableError = (host: string, why: string, cause?: unknown): KdrError =>
   new KdrError(`ssh ${host} failed: ${why}`, { code: 'host-unreachable', hint: `ssh ${shellQuote(host)} true has to work without a question`, cause })
-
-/** The last line of ssh's standard error gives the reason; banners and warnings come before it. */
-export const lastSshErrorLine = (text: string): string => text.trim().split('\n').at(-1)?.trim() ?? ''
-
-/** The signal kills the process. Throws nothing: errors arrive as events of the process. */
-const spawnSsh = (host: string, command: readonly string[], signal?: AbortSignal, options: readonly string[] = []): ChildProcessWithoutNullStreams =>
-  spawn('ssh', buildSshArgs(host, command, options), { stdio: ['pipe', 'pipe', 'pipe'], ...omitUndefined({ signal }) })
 
 /**
  * As root where this login may become root without a password: nodes' files often belong to a user of their own. The remote login
@@ -63,37 +53,26 @@ const wrapInSudo = (argv: readonly string[]): string => {
   return `[ "$(id -u)" = 0 ] || ! sudo -n true 2> /dev/null || exec sudo -n ${command}; exec ${command}`
 }
 
-/** Starts a command as root where that is possible. Without `input`, its text goes through standard input, so that it may have any length. */
-export const spawnSshAsRoot = (host: string, argv: readonly string[], signal: AbortSignal, input?: Buffer): ChildProcessWithoutNullStreams => {
+/** Without `input`, the command goes through standard input, so that it may have any length. */
+const buildRootCall = (host: string, argv: readonly string[], input?: Buffer) => {
   const text = wrapInSudo(argv)
-  const child = spawnSsh(host, input === undefined ? ['sh'] : ['sh', '-c', shellQuote(text)], signal)
-  // A command that ends before it has read everything is no error of its own.
-  child.stdin.on('error', () => {})
-  child.stdin.end(input ?? `${text}\n`)
-  return child
+  return { args: buildSshArgs(host, input === undefined ? ['sh'] : ['sh', '-c', shellQuote(text)]), input: input ?? `${text}\n` }
 }
 
-const runOverSsh = (host: string, argv: readonly string[], signal: AbortSignal, input?: Buffer): Promise<DiskShellOutput> =>
-  new Promise((resolve, reject) => {
-    const child = spawnSshAsRoot(host, argv, signal, input)
-    const chunks: Buffer[] = []
-    let [size, stderr] = [0, '']
-    child.stdout.on('data', (chunk: Buffer) => {
-      size += chunk.length
-      if (size <= MAX_OUTPUT_BYTES) chunks.push(chunk)
-      else child.kill()
-    })
-    child.stderr.on('data', (chunk: Buffer) => {
-      stderr = `${stderr}${chunk}`.slice(-4000)
-    })
-    child.once('error', (cause) => reject(signal.aborted ? signal.reason : hostUnreachableError(host, errorMessage(cause), cause)))
-    child.once('close', (code) => {
-      if (signal.aborted) reject(signal.reason)
-      else if (size > MAX_OUTPUT_BYTES) reject(new KdrError(`${host} answered with more than ${MAX_OUTPUT_BYTES >> 20} MiB`, { code: 'answer-too-long' }))
-      else if (code === null || code === SSH_ERROR_EXIT_CODE) reject(hostUnreachableError(host, lastSshErrorLine(stderr) || 'the connection ended'))
-      else resolve({ code, stdout: Buffer.concat(chunks), stderr })
-    })
-  })
+export const startOverSsh = (host: string, argv: readonly string[], signal: AbortSignal): Promise<RunningProgram> => {
+  const { args, input } = buildRootCall(host, argv)
+  return startProgram('ssh', args, { input, signal })
+}
+
+const runOverSsh = async (host: string, argv: readonly string[], signal: AbortSignal, data?: Buffer): Promise<DiskShellOutput> => {
+  const { args, input } = buildRootCall(host, argv, data)
+  const { code, error, stdout, stderr, overflowed } = await runProgram('ssh', args, { input, signal, maxOutputBytes: MAX_OUTPUT_BYTES })
+  signal.throwIfAborted()
+  if (error !== null) throw hostUnreachableError(host, errorMessage(error), error)
+  if (overflowed) throw new KdrError(`${host} answered with more than ${MAX_OUTPUT_BYTES / MIB} MiB`, { code: 'answer-too-long' })
+  if (code === null || code === SSH_ERROR_EXIT_CODE) throw hostUnreachableError(host, getLastStderrLine(stderr) || 'the connection ended')
+  return { code, stdout, stderr: stderr.slice(-4000) }
+}
 
 export interface SshClient {
   /** Throws `host-unreachable`, also if the connection broke while the command ran. */
@@ -125,13 +104,13 @@ export const openSsh = (): SshClient => {
 // fact.
 
 /** Defines `say KEY`, which sends standard input as the fact KEY. */
-export const SCRIPT_PROLOGUE = `say() { printf '%s ' "$1"; base64 | tr -d '\\n'; echo; }\n`
-export const SCRIPT_EPILOGUE = 'echo done\n'
+const SCRIPT_PROLOGUE = `say() { printf '%s ' "$1"; base64 | tr -d '\\n'; echo; }\n`
 
 export type HostFacts = ReadonlyMap<string, string>
 
-/** Throws `answer-incomplete` when the script did not get to its end. */
-export const parseHostFacts = (host: string, { stdout, stderr }: DiskShellOutput): HostFacts => {
+/** Throws `host-unreachable`, and `answer-incomplete` when the script did not get to its end. */
+export const readHostFacts = async (ssh: SshClient, host: string, script: string, args: readonly string[], signal: AbortSignal): Promise<HostFacts> => {
+  const { stdout, stderr } = await ssh.run(host, ['sh', '-c', `${SCRIPT_PROLOGUE}\n${script}\necho done\n`, 'kdr', ...args], signal)
   const lines = stdout.toString('latin1').trimEnd().split('\n')
   if (lines.pop() !== 'done')
     throw new KdrError(`${host} gave no complete answer: ${stderr.trim().split('\n').at(-1) || 'its shell ended early'}`, { code: 'answer-incomplete' })
@@ -143,6 +122,8 @@ export const parseHostFacts = (host: string, { stdout, stderr }: DiskShellOutput
   )
 }
 
+export const splitFactLines = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')
+
 // Connections to the nodes: directly where this machine reaches them, else through ssh to the node's host, as for a cluster behind
 // a jump host.
 
@@ -152,44 +133,17 @@ const DIRECT_CONNECT_TIMEOUT_MS: Millis = 1000
 const ROUTE_CACHE_TTL_MS: Millis = 60_000
 const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|::1)$/i
 
-const createSocketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
-
-/** null: this machine does not reach the address. */
-const tryDirectConnect = ({ host, port }: SocketAddress, signal: AbortSignal): Promise<Socket | null> =>
-  new Promise((resolve) => {
-    const socket = connect({ host, port, noDelay: true })
-    const end = (found: Socket | null) => {
-      socket.removeAllListeners()
-      signal.removeEventListener('abort', stop)
-      socket.setTimeout(0)
-      if (found === null) socket.on('error', () => {}).destroy()
-      resolve(found)
-    }
-    const stop = () => end(null)
-    signal.addEventListener('abort', stop, { once: true })
-    socket.setTimeout(DIRECT_CONNECT_TIMEOUT_MS, () => end(null))
-    socket.once('connect', () => end(socket)).once('error', () => end(null))
-  })
-
 /** `ssh -W`: the connection that sshd opens from its host, on ssh's own input and output. */
-const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex => {
-  const child = spawnSsh(sshHost, [], undefined, ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`])
-  const { stream, stderrTail } = createChildDuplex(child)
-  child.stdin.on('error', () => {})
-  child.once('error', (cause) => stream.destroy(cause))
-  child.once('close', (code) => {
-    if (code === 0 || stream.destroyed) return
+const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex =>
+  openProgramStream('ssh', buildSshArgs(sshHost, [], ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]), async ({ child, exit }, stream) => {
+    child.stdin.on('error', () => {})
+    const { code, error, stderr } = await exit
+    if (code === 0) return
     // ssh also prints "connection refused" when it cannot reach the host itself, which says nothing about the node.
-    const refused = /open failed: connect failed: connection refused/i.test(stderrTail())
-    stream.destroy(
-      createSocketError(
-        refused ? 'ECONNREFUSED' : 'EHOSTUNREACH',
-        `${host}:${port} through ssh ${sshHost}: ${lastSshErrorLine(stderrTail()) || 'the connection ended'}`,
-      ),
-    )
+    const refused = /open failed: connect failed: connection refused/i.test(stderr.slice(-1000))
+    const message = `${host}:${port} through ssh ${sshHost}: ${getLastStderrLine(stderr) || 'the connection ended'}`
+    stream.destroy(error ?? socketError(refused ? 'ECONNREFUSED' : 'EHOSTUNREACH', message))
   })
-  return stream
-}
 
 /** `findSshHost` returns the ssh host that an advertised name belongs to; null: none is known. */
 export const createHostsDialer = (findSshHost: (name: string) => string | null): ((host: string, port: number, intake?: ReceiveBuffer) => Duplex) => {
@@ -201,11 +155,9 @@ export const createHostsDialer = (findSshHost: (name: string) => string | null):
       const cachedDirect = route !== undefined && performance.now() - route.at < ROUTE_CACHE_TTL_MS ? route.direct : null
       if (cachedDirect === true || sshHost === null) return address
       // A loopback name means the node's own host, never this machine.
-      const socket = cachedDirect === false || LOOPBACK_PATTERN.test(host) ? null : await tryDirectConnect(address, signal)
-      routes.set(key, { at: performance.now(), direct: socket !== null })
-      if (socket === null) return openTunnel(sshHost, address)
+      const direct = cachedDirect === null && !LOOPBACK_PATTERN.test(host) && (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
+      routes.set(key, { at: performance.now(), direct })
       // The first connection only tested the route: a new one can read directly into the caller's buffer.
-      socket.destroy()
-      return address
+      return direct ? address : openTunnel(sshHost, address)
     }, intake)
 }

@@ -3,7 +3,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'
 import { parseServerProperties } from '../process/volumes.ts'
-import { type HostFacts, parseHostFacts, SCRIPT_EPILOGUE, SCRIPT_PROLOGUE, type SshClient } from './ssh.ts'
+import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 
 /** A service of systemd, with its file of settings. */
 export interface SystemdUnit {
@@ -50,8 +50,7 @@ const MAIN_CLASS_GLOBS = "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*S
  * first word of the command line that ends as one, without options such as -Dlog4j.configuration. Services that systemd has not loaded
  * are found by their files: list-unit-files takes seconds.
  */
-const READ_UNITS_SCRIPT = `${SCRIPT_PROLOGUE}
-hostname -f 2> /dev/null | say name; hostname | say name2
+const READ_UNITS_SCRIPT = `hostname -f 2> /dev/null | say name; hostname | say name2
 while read -r k v; do [ "$k" = btime ] && echo "$v" | say booted; done < /proc/stat
 [ $# -gt 0 ] || set -- $( { systemctl list-units --all --type=service --plain --no-legend --no-pager; ls /etc/systemd/system /usr/lib/systemd/system /lib/systemd/system 2> /dev/null; } |
   while read -r n _; do case $n in *@.service) ;; *.service) case $n in ${DEFAULT_UNIT_GLOBS}) echo "$n" ;; esac ;; esac; done | sort -u)
@@ -78,19 +77,16 @@ KDR
   case $f in '') continue ;; /*) ;; *) f=$w/$f ;; esac
   echo "$f" | say "file:$n"
   c=$(cat "$f") && echo "$c" | grep -E '^[[:space:]]*(${SETTING_KEYS_PATTERN})[[:space:]]*[=:]' | say "conf:$n"
-done
-${SCRIPT_EPILOGUE}`
-
-const splitLines = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')
+done`
 
 const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
-  const pairs = splitLines(facts.get(`show:${name}`)).map((line): [string, string] => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)])
+  const pairs = splitFactLines(facts.get(`show:${name}`)).map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const)
   const pid = Number(facts.get(`pid:${name}`) ?? 0)
   return {
     host,
     name,
     properties: new Map(pairs),
-    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitLines(facts.get(`args:${name}`)) },
+    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitFactLines(facts.get(`args:${name}`)) },
     file: facts.get(`file:${name}`)?.trim() || null,
     settings: facts.get(`conf:${name}`) ?? null,
   }
@@ -98,7 +94,7 @@ const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit =>
 
 /** `named`: the services to read; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`. */
 export const readHostUnits = async (ssh: SshClient, host: string, named: readonly string[], signal: AbortSignal): Promise<HostUnits> => {
-  const facts = parseHostFacts(host, await ssh.run(host, ['sh', '-c', READ_UNITS_SCRIPT, 'kdr', ...named], signal))
+  const facts = await readHostFacts(ssh, host, READ_UNITS_SCRIPT, named, signal)
   const names = [...facts.keys()].flatMap((key) => (key.startsWith('show:') ? key.slice(5) : []))
   return {
     hostname: (facts.get('name') ?? '').trim() || (facts.get('name2') ?? '').trim() || host,
@@ -127,17 +123,15 @@ const getVariablePrefix = (properties: ReadonlyMap<string, string>): string => {
   return properties.has('config.storage.topic') ? 'CONNECT' : 'KAFKA'
 }
 
-/** Where Kafka keeps its data, and listens, if the file does not say it. */
-const KAFKA_DEFAULTS = { KAFKA_LOG_DIRS: '/tmp/kafka-logs', KAFKA_LISTENERS: 'PLAINTEXT://:9092' }
-
 export const toImageVariables = (properties: ReadonlyMap<string, string>): NodeEnvironment => {
   if (properties.has('dataDir'))
     return new Map([...properties].flatMap(([key, value]) => (ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]])))
   const prefix = getVariablePrefix(properties)
   const variables = new Map([...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]))
   if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
-  const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: KAFKA_DEFAULTS.KAFKA_LOG_DIRS }
-  return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: KAFKA_DEFAULTS.KAFKA_LISTENERS }), ...variables])
+  // Where Kafka keeps its data, and listens, if the file does not say it.
+  const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: '/tmp/kafka-logs' }
+  return new Map([...Object.entries({ ...dirs, KAFKA_LISTENERS: 'PLAINTEXT://:9092' }), ...variables])
 }
 
 /** As the images have it in one variable: server.1=host:2888:3888 server.2=… */
@@ -147,8 +141,6 @@ const formatServerList = (properties: ReadonlyMap<string, string>): string | und
 export const getUnitSettings = ({ file, settings }: SystemdUnit, roles: readonly NodeRole[], properties: ReadonlyMap<string, string>): Known<NodeSettings> => {
   if (file === null) return unknown('neither its process nor its service names a settings file', 'systemctl show')
   if (settings === null) return unknown('this login may not read it', file)
-  return known(
-    collectNodeSettings(roles, (key) => (key === 'servers' ? formatServerList(properties) : properties.get(key))),
-    file,
-  )
+  const get = (key: string) => (key === 'servers' ? formatServerList(properties) : properties.get(key))
+  return known(collectNodeSettings(roles, get), file)
 }

@@ -4,9 +4,10 @@ import { request as httpRequest, type IncomingMessage, type RequestOptions } fro
 import { isIP, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { connect as connectTls } from 'node:tls'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { omitUndefined } from '../../collections.ts'
+import { errorCode, errorMessage, KdrError } from '../../errors.ts'
 import type { ServiceProbe } from '../../ports/services.ts'
-import { formatDuration, type Millis } from '../../units.ts'
+import { formatDuration, MIB, type Millis } from '../../units.ts'
 
 export interface HttpConnection {
   readonly dial: (host: string, port: number) => Duplex
@@ -24,31 +25,32 @@ interface HttpRequest {
   readonly body?: { readonly type: string; readonly json: unknown }
 }
 
-export interface HttpResponse {
+interface HttpResponse {
   readonly status: number
   readonly text: string
 }
 
+/** `undefined` if the text is no JSON: a proxy or another server may answer in the service's place. */
+export const parseResponseJson = (text: string): unknown => {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
 /** No real answer is larger. Without a limit, an endless answer would fill the memory. */
-const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
+const MAX_RESPONSE_BYTES = 64 * MIB
 
-const getPort = ({ port, protocol }: URL): number => (port === '' ? (protocol === 'https:' ? 443 : 80) : Number(port))
-
-/** On some platforms the stream is no net.Socket, but Node's HTTP client needs only what a Duplex has. */
-const asSocket = (stream: Duplex): Socket => stream as Socket
+const getPort = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80))
 
 /** Verifies TLS against the requested name, also if the connection goes through a tunnel. */
 const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
   const host = url.hostname.replace(/^\[|\]$/g, '')
   const stream = dial(host, getPort(url))
   if (url.protocol !== 'https:') return stream
-  const secure = connectTls({
-    socket: stream,
-    host,
-    ...(isIP(host) === 0 ? { servername: host } : {}),
-    ...(ca === null ? {} : { ca }),
-    rejectUnauthorized: true,
-  })
+  const servername = isIP(host) === 0 ? host : undefined
+  const secure = connectTls({ socket: stream, host, ...omitUndefined({ servername, ca: ca ?? undefined }), rejectUnauthorized: true })
   // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
   stream.on('error', (error) => secure.destroy(error))
   return secure
@@ -60,9 +62,6 @@ const buildHeaders = ({ accept, body }: HttpRequest, payload: Buffer | null, { a
   ...(payload === null || body === undefined ? {} : { 'content-type': body.type, 'content-length': payload.length }),
   ...(auth === null ? {} : { authorization: `Basic ${Buffer.from(`${auth.username}:${auth.password}`).toString('base64')}` }),
 })
-
-/** Only this proves that no program listens. An unknown name or a missing route says nothing about the service. */
-const REFUSED_PATTERN = /ECONNREFUSED/
 
 const readResponse = (url: URL, response: IncomingMessage, name: string, resetTimeout: () => void): Promise<HttpResponse> =>
   new Promise((resolve, reject) => {
@@ -82,11 +81,9 @@ const readResponse = (url: URL, response: IncomingMessage, name: string, resetTi
 
 const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => {
   if (cause instanceof KdrError) return cause
-  const text = `${cause instanceof Error && 'code' in cause ? String(cause.code) : ''} ${errorMessage(cause)}`
-  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, {
-    code: `${name}-${REFUSED_PATTERN.test(text) ? 'unreachable' : 'failed'}`,
-    cause,
-  })
+  // Only this proves that no program listens. An unknown name or a missing route says nothing about the service.
+  const refused = `${errorCode(cause)} ${errorMessage(cause)}`.includes('ECONNREFUSED')
+  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, { code: `${name}-${refused ? 'unreachable' : 'failed'}`, cause })
 }
 
 /**
@@ -115,7 +112,8 @@ export const sendHttpRequest = (
         stream = openStream(url, connection)
         // Errors after the end come from closing the connection and do not matter.
         stream.on('error', () => {})
-        return asSocket(stream)
+        // On some platforms the stream is no net.Socket, but Node's HTTP client needs only what a Duplex has.
+        return stream as Socket
       },
     }
     const request = httpRequest(options)
@@ -129,12 +127,8 @@ export const sendHttpRequest = (
     }
     const fail = (error: unknown) => end(() => reject(error))
     const abort = () => fail(signal.reason)
-    const onTimeout = () => fail(timeoutError)
-    let timer = setTimeout(onTimeout, connection.timeout)
-    const resetTimeout = () => {
-      clearTimeout(timer)
-      timer = setTimeout(onTimeout, connection.timeout)
-    }
+    const timer = setTimeout(() => fail(timeoutError), connection.timeout)
+    const resetTimeout = () => timer.refresh()
     signal.addEventListener('abort', abort, { once: true })
     request.on('error', (cause) => fail(toConnectionError(url, name, cause)))
     request.on('response', (response) => {

@@ -5,10 +5,9 @@ import { type RequestOptions, request as secure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
 import { errorMessage, KdrError, TransientError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
+import type { ProgramEnv } from '../system/programs.ts'
 
-type ProxyEnv = Readonly<Record<string, string | undefined>>
-
-const getVariable = (env: ProxyEnv, name: string): string | undefined => env[name] || env[name.toLowerCase()] || undefined
+const getVariable = (env: ProgramEnv, name: string): string | undefined => env[name] || env[name.toLowerCase()] || undefined
 
 const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|\[?::1\]?)$/i
 
@@ -30,15 +29,15 @@ const matchesNoProxyEntry = (entry: string, host: string, port: string): boolean
 }
 
 /** null: no proxy, connect directly. */
-export const resolveProxyUrl = (server: string, env: ProxyEnv): string | null => {
+export const resolveProxyUrl = (server: string, env: ProgramEnv): string | null => {
   const { protocol, hostname, port } = new URL(server)
   const host = hostname.replace(/^\[|\]$/g, '').toLowerCase()
   const proxy = getVariable(env, protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY')
   if (proxy === undefined || LOOPBACK_PATTERN.test(host)) return null
-  const except = (getVariable(env, 'NO_PROXY') ?? '')
-    .toLowerCase()
-    .split(/[\s,]+/)
-    .filter(Boolean)
+  const except =
+    getVariable(env, 'NO_PROXY')
+      ?.toLowerCase()
+      .match(/[^\s,]+/g) ?? []
   const at = port || (protocol === 'https:' ? '443' : '80')
   if (except.some((entry) => matchesNoProxyEntry(entry, host, at))) return null
   return /^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`
@@ -55,7 +54,7 @@ interface HttpPostRequest {
 }
 
 interface HttpPostOptions {
-  readonly env: Readonly<Record<string, string | undefined>>
+  readonly env: ProgramEnv
   readonly signal: AbortSignal
   /** The error code for all failures. */
   readonly code: string
@@ -64,7 +63,7 @@ interface HttpPostOptions {
 /** No such service answers with more. */
 const MAX_RESPONSE_CHARS = 1 << 20
 
-const withProxyAgent = async (url: URL, env: HttpPostOptions['env'], options: RequestOptions): Promise<RequestOptions> => {
+const withProxyAgent = async (url: URL, env: ProgramEnv, options: RequestOptions): Promise<RequestOptions> => {
   const proxy = resolveProxyUrl(url.href, env)
   if (proxy === null) return options
   const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
@@ -105,11 +104,8 @@ export const postViaProxy = async ({ url: at, headers, body, ca = null }: HttpPo
       response.on('end', () => {
         if (statusCode >= 200 && statusCode < 300) return resolve(responseText)
         const message = `${url.host} answered ${statusCode}${responseText.trim() === '' ? '' : `: ${responseText.trim().slice(0, 300)}`}`
-        reject(
-          isTransientStatus(statusCode)
-            ? new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) })
-            : new KdrError(message, { code }),
-        )
+        if (!isTransientStatus(statusCode)) return reject(new KdrError(message, { code }))
+        reject(new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) }))
       })
     })
     request.on('error', (cause) => reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${errorMessage(cause)}`, cause)))

@@ -1,5 +1,4 @@
 // Loads the kubeconfig and logs in to the API server, as kubectl does.
-import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import type { RequestOptions } from 'node:https'
 import path from 'node:path'
@@ -8,6 +7,7 @@ import { parse } from 'yaml'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
+import { runProgram } from '../system/programs.ts'
 import { isRunningInPod, type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
 // Gets credentials from a login program that the kubeconfig names (EKS, GKE, AKS, OIDC), as client-go
@@ -67,31 +67,21 @@ const parseExecCredential = (entry: ExecPluginConfig, stdout: string): KubeCrede
 }
 
 /** The program's questions and device codes go to the terminal; kdr reads only its standard output. */
-const runExecPlugin = (entry: ExecPluginConfig, context: ExecPluginContext): Promise<KubeCredentials> =>
-  new Promise((resolve, reject) => {
-    const { command, args, env, interactiveMode = 'IfAvailable' } = entry
-    const interactive = interactiveMode !== 'Never' && context.atTerminal
-    if (interactiveMode === 'Always' && !interactive) return reject(execPluginError(entry, 'needs a terminal, and there is none'))
-    const program = command.includes('/') ? path.resolve(context.base, command) : command
-    const own = Object.fromEntries((env ?? []).map(({ name, value }) => [name, value]))
-    const child = spawn(program, [...(args ?? [])], {
-      env: { ...context.env, ...own, KUBERNETES_EXEC_INFO: buildExecInfo(entry, interactive, context) },
-      stdio: [interactive ? 'inherit' : 'ignore', 'pipe', 'inherit'],
-    })
-    let stdout = ''
-    child.stdout.setEncoding('utf8').on('data', (text: string) => {
-      stdout += text
-    })
-    child.on('error', (cause) => reject(execPluginError(entry, `cannot be started: ${errorMessage(cause)}`, cause)))
-    child.on('close', (code, signal) => {
-      if (code !== 0) return reject(execPluginError(entry, `ended with ${signal ?? `exit code ${code}`}`))
-      try {
-        resolve(parseExecCredential(entry, stdout))
-      } catch (error) {
-        reject(error)
-      }
-    })
+const runExecPlugin = async (entry: ExecPluginConfig, context: ExecPluginContext): Promise<KubeCredentials> => {
+  const { command, args, env, interactiveMode = 'IfAvailable' } = entry
+  const interactive = interactiveMode !== 'Never' && context.atTerminal
+  if (interactiveMode === 'Always' && !interactive) throw execPluginError(entry, 'needs a terminal, and there is none')
+  const program = command.includes('/') ? path.resolve(context.base, command) : command
+  const own = Object.fromEntries((env ?? []).map(({ name, value }) => [name, value]))
+  const { code, signal, error, stdout } = await runProgram(program, args ?? [], {
+    env: { ...context.env, ...own, KUBERNETES_EXEC_INFO: buildExecInfo(entry, interactive, context) },
+    stdin: interactive ? 'inherit' : 'ignore',
+    stderr: 'inherit',
   })
+  if (error !== null) throw execPluginError(entry, `cannot be started: ${errorMessage(error)}`, error)
+  if (code !== 0) throw execPluginError(entry, `ended with ${signal ?? `exit code ${code}`}`)
+  return parseExecCredential(entry, stdout.toString('utf8'))
+}
 
 // Two logins of a kubeconfig that the library lacks or handles differently from kubectl: `tokenFile`,
 // which is read again and again because projected tokens change, and `exec`.

@@ -2,11 +2,12 @@
 // Leftovers are the files that Kafka deletes itself when it starts. kdr deletes only those.
 // Foreign files are searched in the directory and beside it, up to the root of its file system. du measures them,
 // because a folder may hold millions of files.
-import { execFile } from 'node:child_process'
 import { lstat, readdir, realpath, rm, stat, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BrokerDiskUsage, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
+import { KIB, MIB } from '../../units.ts'
+import { runProgram } from '../system/programs.ts'
 import { parsePartitionDirName } from './replicas.ts'
 
 /** Folders of replicas that Kafka deletes or copies, and its own small files. Replicas that it keeps as `-stray` are left out: Kafka no longer uses them. */
@@ -30,13 +31,10 @@ const DEFAULT_RATIOS: DiskUsageRatios = { minUsed: 0.7, minReported: 0.01 }
 const MAX_FOREIGN_FILES = 5
 
 /** Output that du printed before the timeout still counts. */
-const runDu = (paths: readonly string[], signal: AbortSignal): Promise<readonly PathSize[]> =>
-  new Promise((resolve) => {
-    execFile('du', ['-skx', ...paths], { signal, maxBuffer: 1 << 24 }, (_, stdout) => {
-      const lines = stdout.split('\n').map((line) => /^(\d+)\s+(.+)$/.exec(line))
-      resolve(lines.flatMap((found) => (found?.[2] === undefined ? [] : [{ path: found[2], bytes: Number(found[1]) * 1024 }])))
-    })
-  })
+const runDu = async (paths: readonly string[], signal: AbortSignal): Promise<readonly PathSize[]> => {
+  const { stdout } = await runProgram('du', ['-skx', ...paths], { signal, maxOutputBytes: 16 * MIB })
+  return [...stdout.toString('utf8').matchAll(/^(\d+)[ \t]+(.+)$/gm)].map(([, size, path = '']) => ({ path, bytes: Number(size) * KIB }))
+}
 
 const listEntries = async (folder: string): Promise<readonly string[]> => (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
 

@@ -1,16 +1,17 @@
 // Sends pages through the channels of the configuration: Slack, PagerDuty, Opsgenie, a webhook, email or a command.
 import { compact } from '../../collections.ts'
-import { errorMessage, KdrError, TransientError } from '../../errors.ts'
+import { errorCode, errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
 import type { Notifier } from '../../ports/services.ts'
-import type { Millis } from '../../units.ts'
+import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
+import { type ProgramEnv, runProgram } from '../system/programs.ts'
 
 // The request that each service expects. A message to a pager opens one alert, or resolves one.
 
 interface PageRequest {
   readonly url: string
-  readonly headers: Readonly<Record<string, string>>
+  readonly headers?: Readonly<Record<string, string>>
   readonly json: unknown
 }
 
@@ -50,7 +51,6 @@ const escapeSlack = (text: string): string => text.replaceAll('&', '&amp;').repl
 
 const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
   url,
-  headers: {},
   json: { text: escapeSlack(`*${formatSubject(page)}*\n${formatBody(page)}`) },
 })
 
@@ -58,11 +58,8 @@ const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
 const buildPagerDutyRequest = (url: string, key: string, page: PageMessage): PageRequest => {
   const event = { routing_key: key, dedup_key: getAlertKey(page) }
   const payload = { summary: page.text.slice(0, 1024), source: page.cluster, severity: getSeverity(page), timestamp: page.at, custom_details: page }
-  return {
-    url: `${url}/v2/enqueue`,
-    headers: {},
-    json: page.alert === null ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload },
-  }
+  const json = page.alert === null ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload }
+  return { url: `${url}/v2/enqueue`, json }
 }
 
 const OPSGENIE_PRIORITIES = { info: 'P5', warning: 'P3', error: 'P2', critical: 'P1' } as const
@@ -72,17 +69,10 @@ const buildOpsgenieRequest = (url: string, key: string, page: PageMessage): Page
   const headers = { authorization: `GenieKey ${key}` }
   if (page.alert === null)
     return { url: `${url}/v2/alerts/${encodeURIComponent(alias)}/close?identifierType=alias`, headers, json: { source: 'kdr', note: page.text } }
-  const json = {
-    message: formatSubject(page).slice(0, 130),
-    alias,
-    description: formatBody(page),
-    priority: OPSGENIE_PRIORITIES[getSeverity(page)],
-    source: 'kdr',
-  }
+  const priority = OPSGENIE_PRIORITIES[getSeverity(page)]
+  const json = { message: formatSubject(page).slice(0, 130), alias, description: formatBody(page), priority, source: 'kdr' }
   return { url: `${url}/v2/alerts`, headers, json }
 }
-
-const buildWebhookRequest = (url: string, page: PageMessage): PageRequest => ({ url, headers: {}, json: page })
 
 // Channels that are programs of this machine: sendmail, or the operator's own command, which reads the page as JSON.
 
@@ -92,15 +82,14 @@ const SENDMAIL_FOLDERS = ['/usr/sbin', '/usr/lib']
 /** The exit code with which a program asks for a retry (sysexits.h). */
 const EX_TEMPFAIL = 75
 
-const runProgram = async (file: string, args: readonly string[], input: string, signal: AbortSignal): Promise<void> => {
-  const { execa } = await import('execa')
-  const env = { PATH: [process.env['PATH'], ...SENDMAIL_FOLDERS].filter(Boolean).join(':') }
-  const { failed, exitCode, code, stderr } = await execa(file, args, { input, env, reject: false, cancelSignal: signal, forceKillAfterDelay: 1000 })
-  if (!failed) return
+const pipeToProgram = async ([file = '', ...args]: readonly string[], input: string, signal: AbortSignal): Promise<void> => {
+  const env = { ...process.env, PATH: [process.env['PATH'], ...SENDMAIL_FOLDERS].filter(Boolean).join(':') }
+  const { code, error, stderr } = await runProgram(file, args, { input, env, signal, forceKillAfter: seconds(1) })
+  if (code === 0 && !signal.aborted) return
   signal.throwIfAborted()
-  const why =
-    code === 'ENOENT' ? 'there is no such program' : `it ended with ${exitCode ?? code}${stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`}`
-  throw new (exitCode === EX_TEMPFAIL ? TransientError : KdrError)(`${file}: ${why}`, { code: 'page-failed' })
+  const output = stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`
+  const why = hasCode(error, 'ENOENT') ? 'there is no such program' : `it ended with ${code ?? errorCode(error)}${output}`
+  throw new (code === EX_TEMPFAIL ? TransientError : KdrError)(`${file}: ${why}`, { code: 'page-failed' })
 }
 
 /** A header has one line; other letters than ASCII are encoded (RFC 2047). */
@@ -125,11 +114,8 @@ const sendMail = (to: readonly string[], page: PageMessage, signal: AbortSignal)
     '',
     text,
   ]
-  return runProgram('sendmail', ['-i', '--', ...to], `${lines.join('\r\n')}\r\n`, signal)
+  return pipeToProgram(['sendmail', '-i', '--', ...to], `${lines.join('\r\n')}\r\n`, signal)
 }
-
-const sendToCommand = ([file = '', ...args]: readonly string[], page: PageMessage, signal: AbortSignal): Promise<void> =>
-  runProgram(file, args, `${JSON.stringify(page)}\n`, signal)
 
 /** Secrets are functions: each is read when its message leaves, so that a missing one never stops a recovery. */
 export type NotifierChannel =
@@ -151,16 +137,15 @@ const describeChannel = (channel: NotifierChannel): string => {
 }
 
 type HttpChannel = Exclude<NotifierChannel, { readonly kind: 'email' | 'command' }>
-type NotifierEnv = Readonly<Record<string, string | undefined>>
 
 const buildRequest = (channel: HttpChannel, page: PageMessage): PageRequest => {
   if ('key' in channel) return (channel.kind === 'pagerduty' ? buildPagerDutyRequest : buildOpsgenieRequest)(channel.url, channel.key(), page)
-  return (channel.kind === 'slack' ? buildSlackRequest : buildWebhookRequest)(channel.url(), page)
+  return channel.kind === 'slack' ? buildSlackRequest(channel.url(), page) : { url: channel.url(), json: page }
 }
 
 const HTML_PATTERN = /^\s*<(?:!doctype html|html)/i
 
-const postToChannel = async (channel: HttpChannel, page: PageMessage, env: NotifierEnv, signal: AbortSignal): Promise<void> => {
+const postToChannel = async (channel: HttpChannel, page: PageMessage, env: ProgramEnv, signal: AbortSignal): Promise<void> => {
   const code = 'page-failed'
   const { url, json, headers } = buildRequest(channel, page)
   const request = { url, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(json) }
@@ -173,7 +158,7 @@ const postToChannel = async (channel: HttpChannel, page: PageMessage, env: Notif
     throw new KdrError(`${new URL(url).host} answered with a web page, which ${CHANNEL_NAMES[channel.kind]} does not do`, { code })
 }
 
-export const openChannelNotifier = ({ patience: answerTimeout, levels }: NotifierSettings, env: NotifierEnv): Notifier => {
+export const openChannelNotifier = ({ patience: answerTimeout, levels }: NotifierSettings, env: ProgramEnv): Notifier => {
   const getChannel = (level: number, index: number): NotifierChannel => {
     const channel = levels[level]?.channels[index]
     if (channel === undefined) throw new RangeError(`level ${level} has no channel ${index}`)
@@ -186,7 +171,7 @@ export const openChannelNotifier = ({ patience: answerTimeout, levels }: Notifie
     send: async (level, index, page, signal) => {
       const channel = getChannel(level, index)
       if (channel.kind === 'email') await sendMail(channel.to, page, signal)
-      else if (channel.kind === 'command') await sendToCommand(channel.command, page, signal)
+      else if (channel.kind === 'command') await pipeToProgram(channel.command, `${JSON.stringify(page)}\n`, signal)
       else await postToChannel(channel, page, env, signal)
     },
   }

@@ -6,6 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
+import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication } from '../system/platforms.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 import { readNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { isPortListening } from './nodes.ts'
@@ -16,8 +17,6 @@ import type { ProcessNode, ProcessState } from './state-file.ts'
 const PROCESS_TABLE_SOURCE = 'process table'
 /** Kubernetes' default for a pod. */
 const STOP_GRACE_MS: Millis = seconds(30)
-/** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
-const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
 
 const getHeldFile = (node: ProcessNode): string => join(node.home, 'held')
 
@@ -43,11 +42,11 @@ const countReady = async (node: ProcessNode, running: NodeProcess | null): Promi
   return known(answers.every(Boolean) ? 1 : 0, node.listeners.join(', ') || PROCESS_TABLE_SOURCE)
 }
 
-const APPLICATION_ROLES = { 'schema-registry': 'schema-registry', service: 'application' } as const
-
 /** null: the node is part of the cluster. */
-const getApplicationRole = ({ roles: [role] }: ProcessNode): KafkaApplication['role'] | null =>
-  role === 'schema-registry' || role === 'service' ? APPLICATION_ROLES[role] : null
+const getApplicationRole = ({ roles: [role] }: ProcessNode): KafkaApplication['role'] | null => {
+  if (role === 'service') return 'application'
+  return role === 'schema-registry' ? role : null
+}
 
 const readApplication = async (state: ProcessState, node: ProcessNode, role: KafkaApplication['role']): Promise<KafkaApplication> => {
   const running = await readNodeProcess(node)
@@ -74,25 +73,17 @@ export const listProcessApplications = async (state: ProcessState, named: readon
   return (await Promise.all(all)).flat()
 }
 
-type ProcessAppRef = Pick<KafkaApplication, 'name' | 'version'>
-
-const recheckApplication = async (
-  state: ProcessState,
-  { name, version }: ProcessAppRef,
-): Promise<{ readonly node: ProcessNode; readonly running: NodeProcess | null }> => {
+const recheckApplication = async (state: ProcessState, application: SurveyedApplication) => {
+  const { name } = application
   const node = state.nodes.find((each) => each.name === name && getApplicationRole(each) !== null)
   if (node === undefined) throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
   const running = await readNodeProcess(node)
-  if (getVersion(running) === version) return { node, running }
-  throw new KdrError(`${name} has changed since kdr checked it: it was ${version} and is ${getVersion(running)}`, {
-    code: 'application-changed',
-    exit: 'refused',
-    hint: 'Look again: run the same command',
-  })
+  requireSameAppVersion(application, getVersion(running))
+  return { node, running }
 }
 
 /** Writes the file first: if kdr is killed before the stop, the program still runs, and the next run stops it. */
-export const holdProcessApplication = async (state: ProcessState, application: ProcessAppRef, signal: AbortSignal): Promise<void> => {
+export const holdProcessApplication = async (state: ProcessState, application: SurveyedApplication, signal: AbortSignal): Promise<void> => {
   const { node, running } = await recheckApplication(state, application)
   if (running === null && !(await shouldRun(node))) return
   replaceFileAtomically(getHeldFile(node), '1\n')
@@ -100,7 +91,12 @@ export const holdProcessApplication = async (state: ProcessState, application: P
 }
 
 /** A process has one instance: any number above 0 starts it. */
-export const releaseProcessApplication = async (state: ProcessState, application: ProcessAppRef, replicas: number, signal: AbortSignal): Promise<void> => {
+export const releaseProcessApplication = async (
+  state: ProcessState,
+  application: SurveyedApplication,
+  replicas: number,
+  signal: AbortSignal,
+): Promise<void> => {
   const { node, running } = await recheckApplication(state, application)
   if (replicas > 0 && running === null) await startNodeProcess(node, { name: node.name, uid: null }, signal)
   rmSync(getHeldFile(node), { force: true })

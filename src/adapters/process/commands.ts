@@ -1,28 +1,15 @@
 // The shell commands that a person would type. Process ids change, so the commands find processes by their properties file.
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
+import { pipeToolInput } from '../../model/kafka-tools.ts'
 import type { NodeRef, PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { addServerArgs, toGraceSeconds } from '../system/platforms.ts'
 import { getStartScriptPath } from './process-table.ts'
 import { NODE_LOG_FILE } from './start-script.ts'
-import type { ProcessNode, ProcessState } from './state-file.ts'
+import { getMainClass, listRoleAddresses, type ProcessNode, type ProcessState } from './state-file.ts'
 
 /** The end of the command line as pkill's extended pattern. The end mark excludes a shell that runs this very command. */
-const buildPkillPattern = (node: ProcessNode): string => {
-  const main = node.argv[node.argv.indexOf(node.file) - 1] ?? ''
-  return shellQuote(`${`${main} ${node.file}`.replace(/[.[\]()*+?{}|^$\\]/g, '\\$&')}$`)
-}
-
-const joinAddresses = (state: ProcessState, role: ProcessNode['roles'][number]): string =>
-  state.nodes.flatMap((node) => (node.roles.includes(role) ? node.listeners.slice(0, 1) : [])).join(',')
-
-const buildToolArgs = (state: ProcessState, tool: string, args: readonly string[]): readonly string[] => {
-  if (tool === 'zookeeper-shell') return /:\d+/.test(args[0] ?? '') ? args : [joinAddresses(state, 'zookeeper'), ...args]
-  return addBootstrapArgs(tool, args, joinAddresses(state, 'broker'))
-}
-
-/** Seconds to wait with `timeout`, at least one. */
-const toWholeSeconds = (grace: Millis): number => Math.max(1, Math.ceil(grace / 1000))
+const buildPkillPattern = (node: ProcessNode): string => shellQuote(`${`${getMainClass(node)} ${node.file}`.replace(/[.[\]()*+?{}|^$\\]/g, '\\$&')}$`)
 
 export const buildProcessCommands = (state: ProcessState): PlatformCommands => {
   const findNode = (nodeName: NodeRef['name']): ProcessNode | undefined => state.nodes.find((node) => node.name === nodeName)
@@ -31,8 +18,9 @@ export const buildProcessCommands = (state: ProcessState): PlatformCommands => {
     return node === undefined ? `# ${nodeName} is not a node of ${state.cluster}` : command(node)
   }
   const stop = (node: ProcessNode, grace: Millis): string =>
-    `pkill -TERM -f ${buildPkillPattern(node)}; timeout ${toWholeSeconds(grace)} sh -c ${shellQuote(`while pgrep -f ${buildPkillPattern(node)} > /dev/null; do sleep 1; done`)} || pkill -KILL -f ${buildPkillPattern(node)}`
+    `pkill -TERM -f ${buildPkillPattern(node)}; timeout ${toGraceSeconds(grace)} sh -c ${shellQuote(`while pgrep -f ${buildPkillPattern(node)} > /dev/null; do sleep 1; done`)} || pkill -KILL -f ${buildPkillPattern(node)}`
   const start = (node: ProcessNode): string => `nohup sh ${shellQuote(getStartScriptPath(node))} > /dev/null 2>&1 &`
+  const [brokers, zookeeper] = [listRoleAddresses(state, 'broker').join(','), listRoleAddresses(state, 'zookeeper').join(',')]
   return {
     list: () => `pgrep -af ${shellQuote(`[-]Dkdr.lab=${state.id}`)}`,
     logs: (nodeName) => withNode(nodeName, (node) => `tail -n 200 ${shellQuote(`${node.home}/${NODE_LOG_FILE}`)}`),
@@ -45,6 +33,6 @@ export const buildProcessCommands = (state: ProcessState): PlatformCommands => {
       findNode(nodeName)?.roles.includes('broker')
         ? null
         : withNode(nodeName, (node) => [`${state.tools}/kafka-storage`, 'format', '-t', clusterId, '-c', node.file].map(shellQuote).join(' ')),
-    kafka: (tool, args, input) => pipeToolInput([`${state.tools}/${tool}`, ...buildToolArgs(state, tool, args)].map(shellQuote).join(' '), input),
+    kafka: (tool, args, input) => pipeToolInput([`${state.tools}/${tool}`, ...addServerArgs(tool, args, brokers, zookeeper)].map(shellQuote).join(' '), input),
   }
 }

@@ -1,20 +1,20 @@
 // Stops and starts the processes of nodes, and waits until they serve. Before every signal, kdr checks that the process
 // id still belongs to that node's own process.
-import { spawn } from 'node:child_process'
-import { closeSync, openSync, statSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { NodeRef } from '../../ports/platform.ts'
+import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Millis } from '../../units.ts'
+import { pollUntilTrue, systemClock } from '../system/clock.ts'
+import { nodeUidChangedError, SIGKILL_TIMEOUT_MS } from '../system/platforms.ts'
+import { startDetachedProgram } from '../system/programs.ts'
 import { findNodeProcess, getStartScriptPath, type NodeProcess, readProcessTable } from './process-table.ts'
 import { GUARDED_START_ARG, getStateFileFormat, NODE_LOG_FILE, readFileTail, type StorageFormat, writeStartScript } from './start-script.ts'
 import type { ProcessNode } from './state-file.ts'
 
 const POLL_INTERVAL_MS: Millis = 100
-/** From SIGKILL to the end of the process: the kernel needs longer only where a disk hangs. */
-const KILL_TIMEOUT_MS: Millis = 30_000
 /** For a blank broker, a JVM formats the disk first, perhaps on a busy laptop. */
 const START_TIMEOUT_MS: Millis = 120_000
 
@@ -25,39 +25,23 @@ const sendSignal = (pid: number, signal: NodeJS.Signals): boolean => {
   try {
     return process.kill(pid, signal)
   } catch (cause) {
-    if (cause instanceof Error && 'code' in cause && cause.code === 'ESRCH') return false
+    if (hasCode(cause, 'ESRCH')) return false
     throw new KdrError(`cannot send ${signal} to process ${pid}: ${errorMessage(cause)}`, { code: 'signal-refused', cause })
   }
 }
 
-const nodeChangedError = (ref: NodeRef, now: string | null): KdrError =>
-  new KdrError(`${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`, {
-    code: 'member-changed',
-    exit: 'refused',
-    hint: 'Look again: kdr diagnose',
-  })
-
 /** Throws `member-changed` if the node has stopped, started or restarted since the survey. */
-export const recheckNodeProcess = async (node: ProcessNode, ref: NodeRef): Promise<void> => {
-  const now = (await readNodeProcess(node))?.uid ?? null
-  if (now !== ref.uid) throw nodeChangedError(ref, now)
+export const recheckNodeProcess = async (node: ProcessNode, ref: NodeRef): Promise<NodeProcess | null> => {
+  const running = await readNodeProcess(node)
+  if ((running?.uid ?? null) !== ref.uid) throw nodeUidChangedError(ref, running?.uid ?? null)
+  return running
 }
 
 /** True when the process is gone, and its supervising shell with it: by then the shell has written the exit code. */
-const waitForExit = async (
-  node: ProcessNode,
-  uid: string,
-  timeout: Millis,
-  signal: AbortSignal,
-  shouldGiveUp?: (running: NodeProcess) => boolean,
-): Promise<boolean> => {
-  const deadline = performance.now() + timeout
-  for (;;) {
-    const running = await readNodeProcess(node)
-    if (running === null || (!running.shell && running.uid !== uid)) return true
-    if (shouldGiveUp?.(running) === true || performance.now() >= deadline) return false
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
-  }
+const waitForExit = async (node: ProcessNode, uid: string, timeout: Millis, signal: AbortSignal, { unlessPaused = false } = {}): Promise<boolean> => {
+  const isGone = (running: NodeProcess | null) => running === null || (!running.shell && running.uid !== uid)
+  const until = (running: NodeProcess | null) => isGone(running) || (unlessPaused && running?.paused === true)
+  return isGone(await poll(systemClock, () => readNodeProcess(node), { until, every: POLL_INTERVAL_MS, timeout, signal }))
 }
 
 /** Sends SIGKILL and waits for the end of the process; with `uid`, only if it is still that process. Throws `not-stopped`. */
@@ -65,8 +49,8 @@ export const killNodeProcess = async (node: ProcessNode, signal: AbortSignal, ui
   const running = await readNodeProcess(node)
   if (running === null || (uid !== null && running.uid !== uid)) return
   sendSignal(running.pid, 'SIGKILL')
-  if (await waitForExit(node, running.uid, KILL_TIMEOUT_MS, signal)) return
-  throw new KdrError(`${node.name} (process ${running.pid}) still runs ${formatDuration(KILL_TIMEOUT_MS)} after SIGKILL`, {
+  if (await waitForExit(node, running.uid, SIGKILL_TIMEOUT_MS, signal)) return
+  throw new KdrError(`${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`, {
     code: 'not-stopped',
     hint: 'The process hangs in the kernel, most likely on its disk: look at dmesg',
   })
@@ -78,11 +62,10 @@ export const killNodeProcess = async (node: ProcessNode, signal: AbortSignal, ui
  * a leader that it no longer is. Throws `member-changed`, `signal-refused`, `not-stopped`.
  */
 export const stopNodeProcess = async (node: ProcessNode, ref: NodeRef, grace: Millis, signal: AbortSignal): Promise<void> => {
-  const running = await readNodeProcess(node)
-  if ((running?.uid ?? null) !== ref.uid) throw nodeChangedError(ref, running?.uid ?? null)
+  const running = await recheckNodeProcess(node, ref)
   if (running === null) return
   const graceful = !running.paused && !running.shell && sendSignal(running.pid, 'SIGTERM')
-  if (graceful && (await waitForExit(node, running.uid, grace, signal, (current) => current.paused))) return
+  if (graceful && (await waitForExit(node, running.uid, grace, signal, { unlessPaused: true }))) return
   await killNodeProcess(node, signal, running.uid)
 }
 
@@ -91,16 +74,8 @@ const spawnStartScript = async (node: ProcessNode, format: StorageFormat | null)
   const { PATH, HOME, TMPDIR } = process.env
   // A small, fixed environment: JMX_PORT or KAFKA_OPTS of the operator's shell must not reach a broker.
   const env = { PATH: PATH ?? '/usr/bin:/bin', LC_ALL: 'C', ...(HOME ? { HOME } : {}), ...(TMPDIR ? { TMPDIR } : {}) }
-  const devNull = openSync('/dev/null', 'r+')
-  const child = spawn('/bin/sh', [getStartScriptPath(node), GUARDED_START_ARG], { detached: true, stdio: [devNull, devNull, devNull], env, cwd: node.home })
-  closeSync(devNull)
-  return new Promise((resolve, reject) => {
-    child.once('error', (cause) => reject(new KdrError(`cannot start ${node.name}: ${errorMessage(cause)}`, { code: 'start-failed', cause })))
-    child.once('spawn', () => {
-      child.unref()
-      resolve()
-    })
-  })
+  const cause = await startDetachedProgram('/bin/sh', [getStartScriptPath(node), GUARDED_START_ARG], { env, cwd: node.home })
+  if (cause !== null) throw new KdrError(`cannot start ${node.name}: ${errorMessage(cause)}`, { code: 'start-failed', cause })
 }
 
 /** The error for a failed start: it names the node and ends with the last lines of its log. */
@@ -119,15 +94,14 @@ const readExitFileTime = (node: ProcessNode): number | null => statSync(join(nod
  * the exit file of the previous shell, which stays for a moment while the new shell has no command line yet.
  */
 const waitForProcess = async (node: ProcessNode, signal: AbortSignal, previousExitTime: number | null = null): Promise<boolean> => {
-  const deadline = performance.now() + START_TIMEOUT_MS
-  for (;;) {
+  const readOutcome = async () => {
     const running = await readNodeProcess(node)
-    if (running !== null && !running.shell) return true
-    const ended = running === null ? readExitFileTime(node) : null
-    if (ended !== null && ended !== previousExitTime) return false
-    if (performance.now() >= deadline) throw await buildStartError(node, `was not running ${formatDuration(START_TIMEOUT_MS)} after it was started`)
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
+    if (running !== null) return running.shell ? 'starting' : 'running'
+    return [null, previousExitTime].includes(readExitFileTime(node)) ? 'starting' : 'ended'
   }
+  const outcome = await poll(systemClock, readOutcome, { until: (now) => now !== 'starting', every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
+  if (outcome === 'starting') throw await buildStartError(node, `was not running ${formatDuration(START_TIMEOUT_MS)} after it was started`)
+  return outcome === 'running'
 }
 
 /**
@@ -139,7 +113,7 @@ export const startNodeProcess = async (node: ProcessNode, ref: NodeRef, signal: 
   if (running?.shell) {
     // If the shell ends and no process has appeared, it belonged to the previous start.
     if (await waitForProcess(node, signal)) return
-  } else if (running !== null || ref.uid !== null) throw nodeChangedError(ref, running?.uid ?? null)
+  } else if (running !== null || ref.uid !== null) throw nodeUidChangedError(ref, running?.uid ?? null)
   signal.throwIfAborted()
   const previousExitTime = readExitFileTime(node)
   await spawnStartScript(node, format)
@@ -151,39 +125,37 @@ export const startNodeProcess = async (node: ProcessNode, ref: NodeRef, signal: 
 /** A busy laptop with two cores takes 1 min; three times that is a failure. */
 const READY_TIMEOUT_MS = 180_000
 
-/** Runs all tasks at once. The first failure aborts the others, and is thrown after they have ended. */
-export const runAllFailFast = async (signal: AbortSignal, tasks: readonly ((signal: AbortSignal) => Promise<void>)[]): Promise<void> => {
+/** Runs the task for all nodes at once. The first failure aborts the others, and is thrown after they have ended. */
+export const runAllFailFast = async (nodes: readonly ProcessNode[], signal: AbortSignal, task: (node: ProcessNode, signal: AbortSignal) => Promise<void>) => {
   const controller = new AbortController()
   const taskSignal = AbortSignal.any([signal, controller.signal])
-  let first: { thrown: unknown } | null = null
-  await Promise.all(
-    tasks.map((task) =>
-      task(taskSignal).catch((error) => {
-        first ??= { thrown: error }
-        controller.abort()
-      }),
-    ),
-  )
+  const errors: unknown[] = []
+  const fail = (error: unknown) => {
+    errors.push(error)
+    controller.abort()
+  }
+  await Promise.all(nodes.map((node) => task(node, taskSignal).catch(fail)))
   signal.throwIfAborted()
-  if (first !== null) throw (first as { thrown: unknown }).thrown
+  if (errors.length > 0) throw errors[0]
 }
 
 /** Polls until `serves` is true. Throws when the node ends before that, or takes too long. */
 export const waitForNodeServing = async (node: ProcessNode, serves: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
-  const deadline = performance.now() + READY_TIMEOUT_MS
-  while (!(await serves())) {
+  const isServing = async () => {
+    if (await serves()) return true
     if ((await readNodeProcess(node)) === null) throw await buildStartError(node, 'ended while it was starting')
-    if (performance.now() > deadline) throw await buildStartError(node, `does not serve ${formatDuration(READY_TIMEOUT_MS)} after its start`)
-    await sleep(200, undefined, { signal })
+    return false
   }
+  if (await pollUntilTrue(isServing, { every: 200, timeout: READY_TIMEOUT_MS, signal })) return
+  throw await buildStartError(node, `does not serve ${formatDuration(READY_TIMEOUT_MS)} after its start`)
 }
 
 /** Waits until all brokers are registered. Throws when a broker exits. It has no timeout of its own: only Kafka knows a running broker's progress. */
 export const waitForProcessBrokers = async (brokers: readonly ProcessNode[], registered: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
-  for (;;) {
+  const areRegistered = async () => {
     const all = await registered()
     for (const node of brokers) if ((await readNodeProcess(node)) === null) throw await buildStartError(node, 'ended before every broker was registered')
-    if (all) return
-    await sleep(500, undefined, { signal })
+    return all
   }
+  await pollUntilTrue(areRegistered, { every: 500, signal })
 }

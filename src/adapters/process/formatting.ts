@@ -2,12 +2,11 @@
 // only be unmounted.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { compact } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { usageError } from '../../errors.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
 import type { StorageFormat } from './start-script.ts'
 import { hasFolderDisks, type ProcessNode, type ProcessState } from './state-file.ts'
-import { parseServerProperties, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs } from './volumes.ts'
+import { getMyidPath, parseServerProperties, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs, WILDCARD_LISTENER_HOSTS } from './volumes.ts'
 
 const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 
@@ -19,13 +18,17 @@ const readSharedClusterId = async (state: ProcessState): Promise<string | null> 
   return others.length > 0 ? null : (id ?? null)
 }
 
+const isDynamicVoter = (node: ProcessNode, properties: ReadonlyMap<string, string>): boolean =>
+  node.roles.includes('controller') && !properties.get('controller.quorum.voters')
+
+const ignoringFormatted = (argv: readonly string[]): readonly string[] => (argv.includes(IGNORE_FORMATTED_FLAG) ? argv : [...argv, IGNORE_FORMATTED_FLAG])
+
 /** In a dynamic quorum (KIP-853), a voter also needs a flag so that it does not bootstrap a new quorum. */
 const buildJoinFormatArgv = async (state: ProcessState, node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<readonly string[] | null> => {
   const id = await readSharedClusterId(state)
   if (id === null) return null
-  const dynamic = node.roles.includes('controller') && !properties.get('controller.quorum.voters')
   const tool = [join(state.tools, 'kafka-storage'), 'format', IGNORE_FORMATTED_FLAG, '--cluster-id', id, '--config', node.file]
-  return dynamic ? [...tool, '--no-initial-controllers'] : tool
+  return isDynamicVoter(node, properties) ? [...tool, '--no-initial-controllers'] : tool
 }
 
 /** null: the start formats nothing. Brokers with ZooKeeper need no formatting, and a person formats controllers. */
@@ -36,20 +39,13 @@ export const planStartFormat = async (state: ProcessState, node: ProcessNode): P
   const { paths } = resolveLogDirs(properties, node)
   const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
   if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.includes('meta.properties') !== true)) return null
-  const argv =
-    node.format === null
-      ? await buildJoinFormatArgv(state, node, properties)
-      : node.format.includes(IGNORE_FORMATTED_FLAG)
-        ? node.format
-        : [...node.format, IGNORE_FORMATTED_FLAG]
+  const argv = node.format === null ? await buildJoinFormatArgv(state, node, properties) : ignoringFormatted(node.format)
   // `guarded`, because the start script stays on disk: a person who runs it after a reboot would format
   // a mount point without its disk.
   return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !folders }
 }
 
 // The first start of a new cluster: KRaft directories get one new cluster id, and ZooKeeper servers get their ids.
-
-const WILDCARD_HOSTS = ['', '0.0.0.0', '[::]']
 
 /** The same format command for another cluster id. */
 export const replaceClusterIdArg = (argv: readonly string[], id: string): string[] =>
@@ -61,7 +57,7 @@ const formatInitialVoter = (properties: ReadonlyMap<string, string>, clusterId: 
   const named = ['advertised.listeners', 'listeners'].flatMap((key) => (properties.get(key) ?? '').split(',').map((each) => each.trim()))
   const [host = '', port = ''] = /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ?? []
   const id = properties.get('node.id') ?? ''
-  return `${id}@${WILDCARD_HOSTS.includes(host) ? 'localhost' : host}:${port}:${deriveKafkaUuid(`${clusterId} ${id}`)}`
+  return `${id}@${WILDCARD_LISTENER_HOSTS.has(host) ? 'localhost' : host}:${port}:${deriveKafkaUuid(`${clusterId} ${id}`)}`
 }
 
 const formatInitialVoters = async (state: ProcessState, clusterId: string): Promise<string> => {
@@ -73,12 +69,10 @@ const formatInitialVoters = async (state: ProcessState, clusterId: string): Prom
 export const planNewClusterFormat = async (state: ProcessState, node: ProcessNode, clusterId: string): Promise<StorageFormat | null> => {
   if (state.mode === 'zookeeper') return null
   const properties = await readNodeProperties(node)
-  const dynamic = node.roles.includes('controller') && !properties.get('controller.quorum.voters')
   const tool = [join(state.tools, 'kafka-storage'), 'format', '--cluster-id', clusterId, '--config', node.file]
   const base = node.format === null ? tool : replaceClusterIdArg(node.format, clusterId)
-  const voters = dynamic ? ['--initial-controllers', await formatInitialVoters(state, clusterId)] : []
-  const argv = compact([...base, !base.includes(IGNORE_FORMATTED_FLAG) && IGNORE_FORMATTED_FLAG, ...voters])
-  return { argv, dirs: resolveLogDirs(properties, node).paths, guarded: true }
+  const voters = isDynamicVoter(node, properties) ? ['--initial-controllers', await formatInitialVoters(state, clusterId)] : []
+  return { argv: [...ignoringFormatted(base), ...voters], dirs: resolveLogDirs(properties, node).paths, guarded: true }
 }
 
 /** Ids of `server.N`, its dynamic configuration included; empty: a single server. */
@@ -90,30 +84,22 @@ const readServerIds = async (node: ProcessNode): Promise<readonly string[]> => {
   return [...new Set([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))]
 }
 
-const getMyidPath = (node: ProcessNode): string => join(node.dataDirs[0] ?? node.home, 'myid')
-
 /**
  * Writes the ids that were lost with their disks. On one machine any server can take any id of the ensemble, if
  * no two are the same: each takes the number in its name, else a free one. Throws `no-deployment`, exit usage.
  */
 export const assignZooKeeperIds = async (ensemble: readonly ProcessNode[]): Promise<void> => {
-  const existing = ensemble.flatMap((node) => (existsSync(getMyidPath(node)) ? [readFileSync(getMyidPath(node), 'utf8').trim()] : []))
-  const without = ensemble.filter((node) => !existsSync(getMyidPath(node)))
-  const taken = new Set(existing)
-  for (const node of without) {
+  const hasMyid = (node: ProcessNode) => existsSync(getMyidPath(node))
+  const taken = new Set(ensemble.filter(hasMyid).map((node) => readFileSync(getMyidPath(node), 'utf8').trim()))
+  for (const node of ensemble.filter((each) => !hasMyid(each))) {
     const servers = await readServerIds(node)
     if (servers.length === 0) continue
     const free = servers.filter((id) => !taken.has(id))
     const id =
       free.find((each) => node.name.endsWith(each) && !/\d$/.test(node.name.slice(0, -each.length))) ??
       (servers.length === ensemble.length ? free[0] : undefined)
-    if (id === undefined) {
-      throw new KdrError(`${node.name} lost its ZooKeeper server id with its disk`, {
-        code: 'no-deployment',
-        exit: 'usage',
-        hint: `Write the N of its server.N line to ${getMyidPath(node)}`,
-      })
-    }
+    if (id === undefined)
+      throw usageError(`${node.name} lost its ZooKeeper server id with its disk`, `Write the N of its server.N line to ${getMyidPath(node)}`, 'no-deployment')
     taken.add(id)
     mkdirSync(join(getMyidPath(node), '..'), { recursive: true })
     writeFileSync(getMyidPath(node), `${id}\n`)

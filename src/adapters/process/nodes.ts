@@ -1,15 +1,23 @@
 // Describes the nodes of a state file, from the process table and their disks.
 import { readFile, stat } from 'node:fs/promises'
-import { connect } from 'node:net'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Millis } from '../../units.ts'
+import { canConnect } from '../system/streams.ts'
 import { findNodeProcess, type NodeProcess, readProcessTable } from './process-table.ts'
 import { readProcessLastExit } from './start-script.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
-import { findUnwritableReason, readNodeProperties, readProcessNodeId, readProcessSettings, readProcessVolumes, resolveLogDirs } from './volumes.ts'
+import {
+  findUnwritableReason,
+  readNodeProperties,
+  readProcessNodeId,
+  readProcessSettings,
+  readProcessVolumes,
+  resolveLogDirs,
+  WILDCARD_LISTENER_HOSTS,
+} from './volumes.ts'
 
 // Finds what would end a broker's start at once, measured on this machine: a port in use, a directory that another
 // process uses or that this user cannot write. The last log is no proof: its causes may have been repaired since.
@@ -18,13 +26,12 @@ type ProcessStartBlocker = { readonly reason: string; readonly message: string }
 
 /** This machine answers at once, or not at all. */
 const CONNECT_TIMEOUT_MS: Millis = 500
-const WILDCARD_HOSTS = new Set(['', '0.0.0.0', '[::]'])
 
 /** Every address that the node binds, its controller listener included. */
 const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, string>): readonly string[] => {
   const named = (properties.get('listeners') ?? '').split(',').flatMap((each) => {
     const [, host, port] = /^\s*[^:]+:\/\/(.*):(\d+)\s*$/.exec(each) ?? []
-    return host === undefined || port === undefined || port === '0' ? [] : [`${WILDCARD_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
+    return host === undefined || port === undefined || port === '0' ? [] : [`${WILDCARD_LISTENER_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
   })
   return [...new Set(named.length > 0 ? named : node.listeners)]
 }
@@ -32,15 +39,7 @@ const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, s
 /** Whether something on this machine accepts connections at `host:port`. */
 export const isPortListening = (address: string): Promise<boolean> => {
   const at = address.lastIndexOf(':')
-  return new Promise((resolve) => {
-    const socket = connect({ host: address.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(address.slice(at + 1)) })
-    const end = (answer: boolean) => {
-      socket.destroy()
-      resolve(answer)
-    }
-    socket.setTimeout(CONNECT_TIMEOUT_MS, () => end(false))
-    socket.once('connect', () => end(true)).once('error', () => end(false))
-  })
+  return canConnect({ host: address.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(address.slice(at + 1)) }, CONNECT_TIMEOUT_MS)
 }
 
 const findBusyPort = async (node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<ProcessStartBlocker | null> => {
@@ -74,21 +73,16 @@ const findUnusableDirectory = async (paths: readonly string[]): Promise<ProcessS
   const reasons = await Promise.all(paths.map(findUnwritableReason))
   // A broker starts with one writable directory, and runs without the others.
   if (paths.length === 0 || reasons.includes(null)) return null
-  const pathList = paths.join(', ')
-  return reasons.includes('forbidden')
-    ? { reason: 'NoPermission', message: `this user may not write ${pathList}` }
-    : { reason: 'ReadOnly', message: `${pathList} is mounted read-only` }
+  if (reasons.includes('forbidden')) return { reason: 'NoPermission', message: `this user may not write ${paths.join(', ')}` }
+  return { reason: 'ReadOnly', message: `${paths.join(', ')} is mounted read-only` }
 }
-
-/** For a broker that does not run; null where nothing blocks its start. */
-const findStartBlocker = async (node: ProcessNode, properties: ReadonlyMap<string, string>, paths: readonly string[]): Promise<ProcessStartBlocker | null> =>
-  (await findUnusableDirectory(paths)) ?? (await findBusyPort(node, properties))
 
 const PROCESS_TABLE_SOURCE = 'process table'
 
 /** null, too, when the node has started meanwhile: then it holds its ports and directories itself. */
 const getWaitingReason = async (node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<ClusterNode['waiting']> => {
-  const blocker = node.roles.includes('broker') ? await findStartBlocker(node, properties, resolveLogDirs(properties, node).paths) : null
+  if (!node.roles.includes('broker')) return known(null, 'this machine')
+  const blocker = (await findUnusableDirectory(resolveLogDirs(properties, node).paths)) ?? (await findBusyPort(node, properties))
   return known(blocker === null || findNodeProcess(await readProcessTable(), node) !== null ? null : blocker, 'this machine')
 }
 

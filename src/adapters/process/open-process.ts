@@ -1,15 +1,16 @@
 // The platform port over local Java processes, as in a lab.
-import { spawn } from 'node:child_process'
 import { realpathSync } from 'node:fs'
 import { connect, Socket } from 'node:net'
-import { basename, dirname, join } from 'node:path'
+import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
-import { KdrError } from '../../errors.ts'
+import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import type { DataDirArchive, PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
+import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
 import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
-import { buildOnReadOptions, streamTarOutput } from '../system/streams.ts'
+import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
+import { startProgram } from '../system/programs.ts'
+import { buildOnReadOptions } from '../system/streams.ts'
 import { installZkData } from '../zookeeper/install-data.ts'
 import { holdProcessApplication, listProcessApplications, releaseProcessApplication } from './applications.ts'
 import { buildProcessCommands } from './commands.ts'
@@ -24,20 +25,13 @@ import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir } from './volumes
 /** Refuses a cluster that is still being set up: some of its nodes are missing. */
 const requireCompleteSetup = (state: ProcessState, file: string): ProcessState => {
   if (state.settingUp === null) return state
-  throw new KdrError(`${state.cluster} is still being set up, or its setup was interrupted`, {
-    code: 'lab-incomplete',
-    exit: 'usage',
-    hint: `Wait until it is ready, or remove it: kdr lab down --name ${shellQuote(state.cluster)} (${file})`,
-  })
+  const hint = `Wait until it is ready, or remove it: kdr lab down --name ${shellQuote(state.cluster)} (${file})`
+  throw usageError(`${state.cluster} is still being set up, or its setup was interrupted`, hint, 'lab-incomplete')
 }
-
-const unsupportedError = (message: string): KdrError => new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' })
 
 const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
   try {
-    const socket = connect({ host, port, ...buildOnReadOptions(intake) })
-    socket.setNoDelay(true)
-    return socket
+    return connect({ host, port, ...buildOnReadOptions(intake) }).setNoDelay(true)
   } catch (cause) {
     // For a port out of range, connect throws at once, but callers listen for `error`.
     const socket = new Socket()
@@ -55,11 +49,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
   const getNode = (name: string): ProcessNode => {
     const node = state.nodes.find((each) => each.name === name)
     if (node !== undefined) return node
-    throw new KdrError(`${state.cluster} has no node ${name}`, {
-      code: 'no-such-member',
-      exit: 'usage',
-      hint: `Its nodes: ${state.nodes.map((each) => each.name).join(', ')}`,
-    })
+    throw unknownNodeNameError(state.cluster, name, state.nodes)
   }
   const rebuildContext: ProcessRebuildContext = {
     stateFile,
@@ -83,7 +73,8 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     },
     archiveDataDirs: async (nodeName, signal) => {
       signal.throwIfAborted()
-      return copyProcessData(await listNodeDataDirs(getNode(nodeName)), signal)
+      const start = (args: readonly string[]) => startProgram('tar', args, { signal })
+      return archiveFoldersByTar(await listNodeDataDirs(getNode(nodeName)), { start, where: '', summarizeStderr: (stderr) => stderr.trim() }, signal)
     },
     replicas: async (nodeName, signal) => {
       signal.throwIfAborted()
@@ -98,15 +89,9 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     close: async () => {},
     stop: async (ref, { grace }, signal) => stopNodeProcess(getNode(ref.name), ref, grace, signal),
     start: async (ref, signal) => startNodeProcess(getNode(ref.name), ref, signal, await planStartFormat(state, getNode(ref.name))),
-    reconnect: async ({ name }) => {
-      throw unsupportedError(`${getNode(name).name} is a process of this machine, without a network of its own`)
-    },
-    exec: async ({ name }) => {
-      throw unsupportedError(`${getNode(name).name} is a process of this machine: there is no container to run a command in`)
-    },
-    inspect: async ({ name }) => {
-      throw unsupportedError(`no need to mount the disk of ${getNode(name).name}: it is a folder of this machine`)
-    },
+    reconnect: async ({ name }) => rejectUnsupported(`${getNode(name).name} is a process of this machine, without a network of its own`),
+    exec: async ({ name }) => rejectUnsupported(`${getNode(name).name} is a process of this machine: there is no container to run a command in`),
+    inspect: async ({ name }) => rejectUnsupported(`no need to mount the disk of ${getNode(name).name}: it is a folder of this machine`),
     installZooKeeperData: async (ref, files, signal) => {
       const node = getNode(ref.name)
       await recheckNodeProcess(node, ref)
@@ -125,9 +110,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
         await recheckNodeProcess(node, { name: nodeName, uid: null })
         return deleteLogDirLeftovers(await listNodeDataDirs(node), signal)
       },
-      grow: async () => {
-        throw unsupportedError('a folder of this machine has no volume claim')
-      },
+      grow: () => rejectUnsupported('a folder of this machine has no volume claim'),
     },
     workloads: null,
     rebuild: {
@@ -151,11 +134,3 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     },
   }
 }
-
-/** Throws `data-unreachable`. */
-const copyProcessData = (paths: readonly string[], signal: AbortSignal): readonly DataDirArchive[] =>
-  paths.map((path) => {
-    const start = () => spawn('tar', ['-czf', '-', '-C', dirname(path), basename(path)], { stdio: ['ignore', 'pipe', 'pipe'], signal })
-    const createError = (why: string) => new KdrError(`${path} cannot be copied: ${why}`, { code: 'data-unreachable' })
-    return { path, tar: streamTarOutput({ start, createError, summarizeStderr: (stderr) => stderr.trim() }, signal) }
-  })

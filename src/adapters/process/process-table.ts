@@ -1,13 +1,13 @@
 // Finds a node's process by its command line, never by a stored process id: where pid_max is 32768, ids
 // are reused within minutes, and kill(2) accepts thread ids, too.
-import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { basename } from 'node:path'
-import { promisify } from 'node:util'
 import { errorMessage, KdrError } from '../../errors.ts'
-import type { Instant } from '../../units.ts'
-import type { ProcessNode } from './state-file.ts'
+import { type Instant, MIB } from '../../units.ts'
+import { readProcStatFields } from '../system/actor.ts'
+import { runProgramOrThrow } from '../system/programs.ts'
+import { getMainClass, type ProcessNode } from './state-file.ts'
 
 export interface NodeProcess {
   readonly pid: number
@@ -39,16 +39,13 @@ const readBootSeconds = (): Promise<number> => {
   return cachedBootSeconds
 }
 
-/** Fields of /proc/PID/stat after the process name, which may itself hold spaces and brackets. */
-const parseStatFields = (text: string): readonly string[] => text.slice(text.lastIndexOf(')') + 2).split(' ')
-
 /** Synchronous: /proc is in memory, and a thread for each file of each process costs many times the reading. */
 const readProcRow = (pid: number, boot: number): ProcessTableRow | null => {
   try {
     const cmdline = readFileSync(`/proc/${pid}/cmdline`, 'utf8')
     // Kernel threads and zombies have no command line.
     if (cmdline === '') return null
-    const fields = parseStatFields(readFileSync(`/proc/${pid}/stat`, 'utf8'))
+    const fields = readProcStatFields(pid)
     const start = fields[19] ?? '0'
     const args = cmdline.replace(/\0$/, '').split('\0')
     return { pid, start, startedAt: Math.round((boot + Number(start) / TICKS_PER_SECOND) * 1000), state: fields[0] ?? '?', args, command: args.join(' ') }
@@ -59,10 +56,7 @@ const readProcRow = (pid: number, boot: number): ProcessTableRow | null => {
 
 const readTableFromProc = async (names: readonly string[]): Promise<readonly ProcessTableRow[]> => {
   const boot = await readBootSeconds()
-  return names
-    .filter((name) => /^\d+$/.test(name))
-    .map((name) => readProcRow(Number(name), boot))
-    .filter((row) => row !== null)
+  return names.filter((name) => /^\d+$/.test(name)).flatMap((name) => readProcRow(Number(name), boot) ?? [])
 }
 
 const PS_LINE_PATTERN = /^\s*(\d+)\s+(\S+\s+\S+\s+\d+\s+[\d:]+\s+\d+)\s+(\S+)\s+(.*)$/
@@ -78,10 +72,8 @@ export const parsePsLine = (line: string): ProcessTableRow | null => {
 const readTableFromPs = async (): Promise<readonly ProcessTableRow[]> => {
   try {
     // LC_ALL keeps the month's name readable to Date.parse.
-    const { stdout } = await promisify(execFile)('ps', ['-axo', 'pid=,lstart=,state=,command='], {
-      env: { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' },
-      maxBuffer: 64 << 20,
-    })
+    const env = { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' }
+    const stdout = await runProgramOrThrow('ps', ['-axo', 'pid=,lstart=,state=,command='], { env, maxOutputBytes: 64 * MIB })
     return stdout.split('\n').flatMap((line) => parsePsLine(line) ?? [])
   } catch (cause) {
     throw new KdrError(`cannot read the process table: ${errorMessage(cause)}`, { code: 'process-table-unreadable', cause })
@@ -108,10 +100,8 @@ const getProgramName = (row: ProcessTableRow): string => basename(row.args?.[0] 
  * The node's own program, with its main class and its own properties file right after that. An editor or
  * a formatter that has the file open does not match.
  */
-export const isNodeProcess = (row: ProcessTableRow, node: ProcessNode): boolean => {
-  const main = node.argv[node.argv.indexOf(node.file) - 1] ?? ''
-  return getProgramName(row) === basename(node.argv[0] ?? '') && hasArgs(row, [main, node.file])
-}
+export const isNodeProcess = (row: ProcessTableRow, node: ProcessNode): boolean =>
+  getProgramName(row) === basename(node.argv[0] ?? '') && hasArgs(row, [getMainClass(node), node.file])
 
 export const getStartScriptPath = (node: ProcessNode): string => `${node.home}/start.sh`
 

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
-import { KdrError } from '../../errors.ts'
+import { type KdrError, usageError } from '../../errors.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
@@ -13,10 +13,18 @@ import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
 import { seconds } from '../../units.ts'
 import { generateClusterId } from '../system/cluster-id.ts'
+import {
+  deploymentChangedError,
+  isTopicPartitionFolder,
+  isVolumeProvenEmpty,
+  keepsClusterData,
+  namesQuorumLeader,
+  refusedChangeError,
+} from '../system/platforms.ts'
 import { buildProcessCommands } from './commands.ts'
 import { readNodeProcess, runAllFailFast, startNodeProcess, waitForNodeServing, waitForProcessBrokers } from './control.ts'
 import { assignZooKeeperIds, planNewClusterFormat, replaceClusterIdArg } from './formatting.ts'
-import { getDiskFolders, isDataNode, type ProcessNode, type ProcessState } from './state-file.ts'
+import { getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 import { readNodeProperties, readProcessVolumes, resolveLogDirs } from './volumes.ts'
 
 // The disks of a cluster that is rebuilt: which are new, and which may hold the old cluster's data.
@@ -25,37 +33,35 @@ interface ProcessDisk {
   readonly node: ProcessNode
   readonly volume: NodeVolume
   /** The disk holds partitions of topics: then its cluster was once complete, whatever its state is now. */
-  readonly used: boolean
+  readonly hasPartitions: boolean
   /** A broker has written there, if only its lock file: the disk was mounted and readable. */
-  readonly touched: boolean
+  readonly wasWritten: boolean
 }
 
-/** A partition's folder. The quorum's own log does not count: it exists from the first start on. */
-const isPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && name !== METADATA_LOG_DIR
+const listDataNodes = (state: ProcessState): readonly ProcessNode[] => state.nodes.filter(keepsClusterData)
 
 const readDisk = async (node: ProcessNode, volume: NodeVolume): Promise<ProcessDisk> => {
   const names: readonly string[] = node.roles.includes('broker') ? await readdir(volume.path).catch(() => []) : []
-  return { node, volume, used: names.some(isPartitionFolder), touched: names.some(isDataFileName) }
+  return { node, volume, hasPartitions: names.some(isTopicPartitionFolder), wasWritten: names.some(isDataFileName) }
 }
 
 const readDisks = async (state: ProcessState): Promise<readonly ProcessDisk[]> => {
   const folders = getDiskFolders(state)
-  const all = state.nodes.filter(isDataNode).map(async (node) => Promise.all((await readProcessVolumes(node, folders)).map((volume) => readDisk(node, volume))))
+  const all = listDataNodes(state).map(async (node) => Promise.all((await readProcessVolumes(node, folders)).map((volume) => readDisk(node, volume))))
   return (await Promise.all(all)).flat()
 }
 
 const getDiskClusterId = ({ volume }: ProcessDisk): string | null => valueOr(volume.clusterId, null)
 
-/** Proven empty: kdr creates or formats only such directories. */
-const isProvenEmpty = ({ volume }: ProcessDisk): boolean => volume.state.known && volume.state.value !== 'intact'
+const isProvenEmpty = ({ volume }: ProcessDisk): boolean => isVolumeProvenEmpty(volume)
 
 /**
  * Written since this rebuild began, when every disk was proven empty. With ZooKeeper, the disks' cluster id proves nothing,
  * because ZooKeeper gives it to the brokers. A broker that ended at its first start has left a lock file and no meta.properties.
  */
 const isFromThisRebuild = (disk: ProcessDisk, { rebuilding, mode }: ProcessState): boolean => {
-  if (rebuilding === undefined || disk.used) return false
-  return mode === 'zookeeper' ? disk.volume.state.known || disk.touched : getDiskClusterId(disk) === rebuilding
+  if (rebuilding === undefined || disk.hasPartitions) return false
+  return mode === 'zookeeper' ? disk.volume.state.known || disk.wasWritten : getDiskClusterId(disk) === rebuilding
 }
 
 /** kdr still has to create or format it. */
@@ -67,7 +73,7 @@ const isRebuildInterrupted = (disks: readonly ProcessDisk[], state: ProcessState
   state.rebuilding !== undefined && disks.every((disk) => isProvenEmpty(disk) || isFromThisRebuild(disk, state))
 
 const oldDataError = ({ node, volume }: ProcessDisk, why: string, hint: string): KdrError =>
-  new KdrError(`${volume.path} of ${node.name} ${why}`, { code: 'old-data', exit: 'refused', hint })
+  refusedChangeError(`${volume.path} of ${node.name} ${why}`, hint, 'old-data')
 
 /** Throws `old-data`, exit refused: data of the old cluster must never meet a new one. */
 const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void => {
@@ -87,18 +93,15 @@ const refuseSurvivors = async (disks: readonly ProcessDisk[], state: ProcessStat
   if (state.rebuilding !== undefined) return
   for (const { node, volume } of disks.filter(isProvenEmpty)) {
     if ((await readNodeProcess(node)) === null) continue
-    throw new KdrError(`${node.name} still runs, though its disk is lost: ${volume.path}`, {
-      code: 'still-running',
-      exit: 'refused',
-      hint: `Stop it first: ${buildProcessCommands(state).stop(node.name, seconds(30))}`,
-    })
+    const hint = `Stop it first: ${buildProcessCommands(state).stop(node.name, seconds(30))}`
+    throw refusedChangeError(`${node.name} still runs, though its disk is lost: ${volume.path}`, hint, 'still-running')
   }
 }
 
 /** An interrupted rebuild keeps its id. A new one gets a new id, so that Kafka refuses an old disk that turns up later. */
 const chooseClusterId = async (disks: readonly ProcessDisk[], { rebuilding, nodes }: ProcessState): Promise<string> => {
   if (rebuilding === undefined) return generateClusterId()
-  const running = await Promise.all(nodes.filter(isDataNode).map(readNodeProcess))
+  const running = await Promise.all(nodes.filter(keepsClusterData).map(readNodeProcess))
   return running.some((each) => each !== null) || disks.some((disk) => getDiskClusterId(disk) === rebuilding) ? rebuilding : generateClusterId()
 }
 
@@ -116,23 +119,17 @@ const checkDeploymentFiles = (files: readonly string[], stateFile: string): void
   const own = [stateFile, dirname(stateFile)].map((path) => realpathSync(path))
   const other = files.find((file) => !existsSync(file) || !own.includes(realpathSync(file)))
   if (other === undefined) return
-  throw new KdrError(`${other} does not describe this cluster: its processes are started as ${stateFile} says`, {
-    code: 'bad-deployment',
-    exit: 'usage',
-    hint: 'Run the command without --deployment',
-  })
+  throw usageError(
+    `${other} does not describe this cluster: its processes are started as ${stateFile} says`,
+    'Run the command without --deployment',
+    'bad-deployment',
+  )
 }
 
 const readPropertiesText = (node: ProcessNode): string => {
   if (existsSync(node.file)) return readFileSync(node.file, 'utf8')
-  throw new KdrError(`the properties file of ${node.name} is gone: ${node.file}`, {
-    code: 'no-deployment',
-    exit: 'usage',
-    hint: 'Restore the file from its backup or repository',
-  })
+  throw usageError(`the properties file of ${node.name} is gone: ${node.file}`, 'Restore the file from its backup or repository', 'no-deployment')
 }
-
-const listDataNodes = (state: ProcessState): readonly ProcessNode[] => state.nodes.filter(isDataNode)
 
 /** The same before, during and after a rebuild: it covers the nodes' definitions, not the progress of the rebuild. */
 const computeDigest = (state: ProcessState): string => {
@@ -183,20 +180,16 @@ const hasJoinedEnsemble = async (node: ProcessNode, isStandalone: boolean): Prom
   return existsSync(epoch) && Number(readFileSync(epoch, 'utf8')) > 0 && statSync(epoch).mtimeMs >= (running?.startedAt ?? Number.POSITIVE_INFINITY)
 }
 
-/** Every voter stores the leader it follows (QuorumStateStore); -1: none yet. */
 const hasLeader = async (node: ProcessNode): Promise<boolean> => {
   const { paths, metadata } = resolveLogDirs(await readNodeProperties(node), node)
   const file = join(metadata ?? paths[0] ?? node.home, METADATA_LOG_DIR, 'quorum-state')
-  return existsSync(file) && /"leaderId":\d/.test(readFileSync(file, 'utf8'))
+  return existsSync(file) && namesQuorumLeader(readFileSync(file, 'utf8'))
 }
 
 /** Without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */
 const waitForQuorumLeader = (quorum: readonly ProcessNode[], signal: AbortSignal): Promise<void> => {
   const elected = (node: ProcessNode) => (node.roles.includes('zookeeper') ? hasJoinedEnsemble(node, quorum.length === 1) : hasLeader(node))
-  return runAllFailFast(
-    signal,
-    quorum.map((node) => (taskSignal) => waitForNodeServing(node, () => elected(node), taskSignal)),
-  )
+  return runAllFailFast(quorum, signal, (node, taskSignal) => waitForNodeServing(node, () => elected(node), taskSignal))
 }
 
 /** Throws `old-data`, `still-running`, both exit refused. From here on, data on the disks is known to be the new cluster's. */
@@ -221,31 +214,27 @@ const beginRebuild = async ({ state, save }: ProcessRebuildContext, lost: readon
 export const deployProcessCluster = async (
   context: ProcessRebuildContext,
   files: readonly string[],
-  { digest, lost = [], registered }: DeployRequest,
+  request: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
+  const { digest, lost = [], registered } = request
   const plan = await planProcessDeployment(context.state(), context.stateFile, files)
-  if (plan.digest !== digest) {
-    throw new KdrError(`the properties or start commands of ${context.state().cluster} have changed since kdr showed them`, {
-      code: 'deployment-changed',
-      exit: 'refused',
-      hint: 'Run the same command again',
-    })
-  }
+  if (plan.digest !== digest) throw deploymentChangedError(`the properties or start commands of ${context.state().cluster} have changed since kdr showed them`)
   signal.throwIfAborted()
   const clusterId = await beginRebuild(context, lost)
   const state = context.state()
-  const start = (node: ProcessNode) => async (taskSignal: AbortSignal) => {
+  const start = async (node: ProcessNode, taskSignal: AbortSignal) => {
     const running = await readNodeProcess(node)
     if (running === null || running.shell)
       await startNodeProcess(node, { name: node.name, uid: null }, taskSignal, await planNewClusterFormat(state, node, clusterId))
   }
   const quorum = state.nodes.filter(({ roles }) => roles.includes('zookeeper') || roles.includes('controller'))
   await assignZooKeeperIds(quorum.filter(({ roles }) => roles.includes('zookeeper')))
-  await runAllFailFast(signal, quorum.map(start))
+  await runAllFailFast(quorum, signal, start)
   await waitForQuorumLeader(quorum, signal)
   const brokers = state.nodes.filter(({ roles }) => roles.includes('broker'))
-  await runAllFailFast(signal, brokers.filter((node) => !quorum.includes(node)).map(start))
+  const plainBrokers = brokers.filter((node) => !quorum.includes(node))
+  await runAllFailFast(plainBrokers, signal, start)
   if (registered !== undefined) await waitForProcessBrokers(brokers, registered, signal)
   const { rebuilding: _, lost: __, ...finished } = state
   if (state.rebuilding !== undefined) context.save(finished)

@@ -1,14 +1,15 @@
 // The script that runs a node, started by kdr or by a person, and the files that it writes. It formats new directories
 // of a KRaft broker, begins a new log for each start, and writes the exit code after the process has ended.
-import { renameSync, writeFileSync } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
-import { constants } from 'node:os'
 import { join } from 'node:path'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { NON_DATA_FILES } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
+import { KIB, MIB } from '../../units.ts'
+import { toNodeExitStatus } from '../system/platforms.ts'
+import { replaceFileAtomically } from '../system/state-folder.ts'
 import { getStartScriptPath } from './process-table.ts'
 import type { ProcessNode } from './state-file.ts'
 
@@ -16,15 +17,15 @@ export const NODE_LOG_FILE = 'out.log'
 /** How many logs of earlier starts are kept: `out.1.log` is the one before the current. */
 const ROTATED_LOG_COUNT = 3
 
-const CHUNK_BYTES = 64 << 10
+const CHUNK_BYTES = 64 * KIB
 /** A log that was truncated while a process wrote it begins with a hole: perhaps gigabytes of zeros without a line. */
-const MAX_TAIL_BYTES = 8 << 20
+const MAX_TAIL_BYTES = 8 * MIB
 
 /** The last `count` lines of a file, oldest first; reads no more than needed, 8 MiB at most. Empty when there is no such file. */
 export const readFileTail = async (path: string, count: number): Promise<readonly string[]> => {
   if (count <= 0) return []
   const file = await open(path, 'r').catch((cause) => {
-    if (cause.code === 'ENOENT') return null
+    if (hasCode(cause, 'ENOENT')) return null
     throw new KdrError(`cannot read ${path}: ${errorMessage(cause)}`, { code: 'log-unreadable', cause })
   })
   if (file === null) return []
@@ -52,16 +53,6 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
   }
 }
 
-const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
-
-/** A shell reports a death by signal n as 128+n; Java exits with the same code after a graceful stop (143). */
-const toExitStatus = (code: number, log: readonly string[]): NodeExitStatus => ({
-  code,
-  signal: code > 128 ? (SIGNAL_NAMES.get(code - 128) ?? null) : null,
-  // With -XX:+ExitOnOutOfMemoryError, Java's last line says so, and it exits with 3.
-  oomKilled: log.some((line) => line.includes('Terminating due to java.lang.OutOfMemoryError')),
-})
-
 /**
  * How the node's last run ended, as `start.sh` wrote it; for a running node, the run before. Unknown
  * when that shell was killed, too, or the machine went down.
@@ -70,7 +61,9 @@ export const readProcessLastExit = async (node: ProcessNode, running: boolean): 
   const path = join(node.home, running ? 'exit.1' : 'exit')
   const text = await readFile(path, 'utf8').catch(() => null)
   const log = await readFileTail(join(node.home, running ? 'out.1.log' : NODE_LOG_FILE), 20)
-  if (text !== null && /^\d+\s*$/.test(text)) return known(toExitStatus(Number(text), log), path)
+  // With -XX:+ExitOnOutOfMemoryError, Java's last line says so, and it exits with 3.
+  const oomKilled = log.some((line) => line.includes('Terminating due to java.lang.OutOfMemoryError'))
+  if (text !== null && /^\d+\s*$/.test(text)) return known(toNodeExitStatus(Number(text), oomKilled), path)
   return log.length === 0 ? known(null, `${node.home}: there is no earlier run`) : unknown('its exit was not recorded', path)
 }
 
@@ -131,8 +124,5 @@ const renderStartScript = (node: ProcessNode, format: StorageFormat | null): str
   ].join('\n')
 
 /** Replaces the file in one step: a shell reads its script while it runs, so a running shell must keep the old file. */
-export const writeStartScript = (node: ProcessNode, format: StorageFormat | null = getStateFileFormat(node)): void => {
-  const temporary = `${getStartScriptPath(node)}.${process.pid}`
-  writeFileSync(temporary, renderStartScript(node, format), { mode: 0o755 })
-  renameSync(temporary, getStartScriptPath(node))
-}
+export const writeStartScript = (node: ProcessNode, format: StorageFormat | null = getStateFileFormat(node)): void =>
+  replaceFileAtomically(getStartScriptPath(node), renderStartScript(node, format), 0o755)

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as v from 'valibot'
 import { errorMessage, KdrError } from '../../errors.ts'
-import type { NodeRole } from '../../model/node.ts'
+import { keepsClusterData } from '../system/platforms.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 
 /** Which directories count as disks, as in a lab: all, none, or the listed ones. */
@@ -12,10 +12,6 @@ export type DiskFolders = boolean | readonly string[]
 
 const TextSchema = v.pipe(v.string(), v.minLength(1))
 const AbsolutePathSchema = v.pipe(TextSchema, v.startsWith('/', 'must be an absolute path'))
-
-/** Brokers, controllers and ZooKeeper servers: a complete loss is about their disks. */
-export const isDataNode = ({ roles }: { readonly roles: readonly NodeRole[] }): boolean =>
-  roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
 const ProcessNodeSchema = v.pipe(
   v.object({
@@ -42,7 +38,7 @@ const ProcessNodeSchema = v.pipe(
     /** Formats blank data directories before the start, like container entrypoints do: KRaft brokers, never controllers. */
     format: v.nullable(v.pipe(v.array(TextSchema), v.minLength(1))),
   }),
-  v.check((node) => node.dataDirs.length > 0 || !isDataNode(node), 'dataDirs must not be empty'),
+  v.check((node) => node.dataDirs.length > 0 || !keepsClusterData(node), 'dataDirs must not be empty'),
   v.check(({ roles }) => roles.length === 1 || !roles.includes('service'), 'a service has no other role'),
   v.check((node) => node.argv.indexOf(node.file) > 1, 'argv must hold the properties file, right after the main class'),
 )
@@ -77,6 +73,12 @@ const ProcessStateSchema = v.pipe(
 
 export type ProcessNode = v.InferOutput<typeof ProcessNodeSchema>
 export type ProcessState = v.InferOutput<typeof ProcessStateSchema>
+
+export const getMainClass = ({ argv, file }: ProcessNode): string => argv[argv.indexOf(file) - 1] ?? ''
+
+/** The first listener of every node with this role. */
+export const listRoleAddresses = ({ nodes }: ProcessState, role: ProcessNode['roles'][number]): readonly string[] =>
+  nodes.flatMap(({ roles, listeners }) => (roles.includes(role) ? listeners.slice(0, 1) : []))
 
 const readStateText = (file: string): string => {
   try {

@@ -3,7 +3,7 @@
 import { access, constants, readdir, readFile, realpath, stat, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { compact } from '../../collections.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import {
   classifyKafkaDirs,
   classifyUnusedZooKeeperDir,
@@ -19,11 +19,17 @@ import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeSettings, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
-import { type DiskFolders, getDiskFolders, isDataNode, type ProcessNode, type ProcessState } from './state-file.ts'
+import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
+import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 
 // Where a node keeps its data: by its own properties file, which Kafka itself reads, else by the state file.
 
-const getErrnoCode = (error: unknown): string => (error instanceof Error && 'code' in error ? String(error.code) : '')
+/** Hosts of a listener that binds every address. */
+export const WILDCARD_LISTENER_HOSTS = new Set(['', '0.0.0.0', '[::]'])
+
+export const getMyidPath = (node: ProcessNode): string => join(node.dataDirs[0] ?? node.home, 'myid')
+
+const readOrEmpty = (file: string): Promise<string> => readFile(file, 'utf8').catch(() => '')
 
 interface ProcessLogDirs {
   /** In the order of log.dirs; metadata.log.dir is among them. */
@@ -40,7 +46,7 @@ export const resolveLogDirs = (properties: ReadonlyMap<string, string>, node: Pi
 }
 
 /** Whether the path is the root of its own file system. Such a directory is an empty disk when empty, not an unmounted one. */
-const isMountRoot = async (path: string): Promise<boolean> => {
+export const isMountRoot = async (path: string): Promise<boolean> => {
   const real = await realpath(path)
   return (await stat(real)).dev !== (await stat(dirname(real))).dev
 }
@@ -50,7 +56,7 @@ export const readKafkaDir = async (path: string, folders: DiskFolders): Promise<
   try {
     return { path, names: await readdir(path), own: isDisk || (await isMountRoot(path)) }
   } catch (error) {
-    return getErrnoCode(error) === 'ENOENT' ? { path, names: null, own: isDisk } : { path, names: null, own: false, unread: errorMessage(error) }
+    return hasCode(error, 'ENOENT') ? { path, names: null, own: isDisk } : { path, names: null, own: false, unread: errorMessage(error) }
   }
 }
 
@@ -60,8 +66,8 @@ export const findUnwritableReason = async (path: string): Promise<'read-only' | 
     await access(path, constants.R_OK | constants.W_OK | constants.X_OK)
     return null
   } catch (error) {
-    const code = getErrnoCode(error)
-    return code === 'EROFS' ? 'read-only' : code === 'EACCES' || code === 'EPERM' ? 'forbidden' : null
+    if (hasCode(error, 'EROFS')) return 'read-only'
+    return hasCode(error, 'EACCES', 'EPERM') ? 'forbidden' : null
   }
 }
 
@@ -74,15 +80,16 @@ export const parseServerProperties = (text: string): ReadonlyMap<string, string>
   return new Map(pairs)
 }
 
+const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, string>> => parseServerProperties(await readFile(file, 'utf8'))
+
 /** The node's own properties; empty where the file cannot be read. */
-export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> =>
-  parseServerProperties(await readFile(node.file, 'utf8').catch(() => ''))
+export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> => parseServerProperties(await readOrEmpty(node.file))
 
 const isZooKeeper = (node: ProcessNode): boolean => node.roles.includes('zookeeper')
 
 /** Every directory that holds the node's data. */
 export const listNodeDataDirs = async (node: ProcessNode): Promise<readonly string[]> =>
-  isZooKeeper(node) || !isDataNode(node) ? node.dataDirs : resolveLogDirs(await readNodeProperties(node), node).paths
+  isZooKeeper(node) || !keepsClusterData(node) ? node.dataDirs : resolveLogDirs(await readNodeProperties(node), node).paths
 
 interface ProcessDirState extends DataDirStatus, Pick<NodeVolume, 'zxid'> {
   readonly path: string
@@ -96,29 +103,24 @@ const readKafkaDirStates = async (node: ProcessNode, folders: DiskFolders): Prom
 }
 
 /** `state` is null where there are transactions or snapshots: then `names` decide. */
-const readZooKeeperFolder = async (
-  path: string,
-  folders: DiskFolders,
-): Promise<{ readonly state: DataDirStatus['state'] | null; readonly names: readonly string[] | null }> => {
+const readZooKeeperFolder = async (path: string, folders: DiskFolders) => {
   const dir = await readKafkaDir(path, folders)
-  if (dir.names?.includes('version-2')) return { state: null, names: await readdir(join(path, 'version-2')) }
-  return { state: classifyUnusedZooKeeperDir(dir, `listing of ${path}`), names: null }
+  if (dir.names?.includes('version-2')) return { path, state: null, names: await readdir(join(path, 'version-2')) }
+  return { path, state: classifyUnusedZooKeeperDir(dir, `listing of ${path}`), names: null }
 }
 
 /** Logs and snapshots may be in separate folders, so each is judged together with the other. */
 const readZooKeeperDirStates = async (node: ProcessNode, folders: DiskFolders): Promise<readonly ProcessDirState[]> => {
   const all = await Promise.all(node.dataDirs.map((path) => readZooKeeperFolder(path, folders)))
   const contents = all.map(({ names }): ZooKeeperContent => classifyZooKeeperFiles(names))
-  return all.map(({ state, names }, at) => {
-    const path = node.dataDirs[at] ?? node.home
+  return all.map(({ path, state, names }, at) => {
     const zxid = findLastZxid(names ?? [])
     const by = `listing of ${join(path, 'version-2')}`
     return { path, state: state ?? computeZooKeeperDiskState(contents[at] ?? 'nothing', contents, by), ...(zxid === null ? {} : { zxid }) }
   })
 }
 
-export const readMetaProperties = async (path: string): Promise<ReadonlyMap<string, string>> =>
-  parseServerProperties(await readFile(join(path, 'meta.properties'), 'utf8'))
+export const readMetaProperties = (path: string): Promise<ReadonlyMap<string, string>> => readPropertiesFile(join(path, 'meta.properties'))
 
 const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState): Promise<Known<string | null>> => {
   const by = join(path, 'meta.properties')
@@ -129,7 +131,7 @@ const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState
     return id === undefined ? unknown('it holds no cluster.id', by) : known(id, by)
   } catch (error) {
     if (!state.known) return unknown(state.why, by)
-    return state.value !== 'intact' && getErrnoCode(error) === 'ENOENT' ? known(null, state.by) : unknown(errorMessage(error), by)
+    return state.value !== 'intact' && hasCode(error, 'ENOENT') ? known(null, state.by) : unknown(errorMessage(error), by)
   }
 }
 
@@ -149,7 +151,7 @@ const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' |
 
 /** `folders` says which folders count as disks, so that an empty or missing one is a lost disk. */
 export const readProcessVolumes = async (node: ProcessNode, folders: DiskFolders = false): Promise<readonly NodeVolume[]> => {
-  if (!isDataNode(node)) return []
+  if (!keepsClusterData(node)) return []
   const dirStates = isZooKeeper(node) ? await readZooKeeperDirStates(node, folders) : await readKafkaDirStates(node, folders)
   return Promise.all(
     dirStates.map(async (dirState, at) => {
@@ -165,7 +167,7 @@ const parseNodeId = (text: string | undefined, by: string): Known<number> =>
 /** Without an id (missing or -1), ZooKeeper gives a broker one above reserved.broker.max.id. Only its disk has that id. */
 const readConfiguredId = async (node: ProcessNode): Promise<Known<number>> => {
   const by = `${node.file}, as no meta.properties was found`
-  const properties = parseServerProperties(await readFile(node.file, 'utf8'))
+  const properties = await readPropertiesFile(node.file)
   const id = parseNodeId(properties.get('node.id') ?? properties.get('broker.id'), by)
   return id.known ? id : unknown('its id was generated, and only its disk has it', by)
 }
@@ -173,11 +175,9 @@ const readConfiguredId = async (node: ProcessNode): Promise<Known<number>> => {
 /** The settings of its own properties file that judgement needs. */
 export const readProcessSettings = async (node: ProcessNode): Promise<Known<NodeSettings>> => {
   try {
-    const properties = parseServerProperties(await readFile(node.file, 'utf8'))
-    return known(
-      collectNodeSettings(node.roles, (key) => properties.get(key)),
-      node.file,
-    )
+    const properties = await readPropertiesFile(node.file)
+    const settings = collectNodeSettings(node.roles, (key) => properties.get(key))
+    return known(settings, node.file)
   } catch (error) {
     return unknown(errorMessage(error), node.file)
   }
@@ -185,19 +185,15 @@ export const readProcessSettings = async (node: ProcessNode): Promise<Known<Node
 
 /** The id of `meta.properties`, or a ZooKeeper server's myid; from the properties file only where no directory has one. */
 export const readProcessNodeId = async (node: ProcessNode, volumes: readonly NodeVolume[]): Promise<Known<number>> => {
-  if (!isDataNode(node)) return unknown(`a ${node.roles.includes('service') ? 'service' : 'Schema Registry'} has no id`, node.file)
+  if (!keepsClusterData(node)) return unknown(`a ${node.roles.includes('service') ? 'service' : 'Schema Registry'} has no id`, node.file)
   try {
-    if (isZooKeeper(node)) {
-      const myid = join(node.dataDirs[0] ?? node.home, 'myid')
-      return parseNodeId(await readFile(myid, 'utf8'), myid)
-    }
+    if (isZooKeeper(node)) return parseNodeId(await readFile(getMyidPath(node), 'utf8'), getMyidPath(node))
     const ids = await Promise.all(volumes.map(({ path }) => readDiskNodeId(path)))
     const [first, ...others] = ids.filter((id) => id !== null)
     if (first === undefined) return await readConfiguredId(node)
     const other = others.find((id) => id.known && first.known && id.value !== first.value)
-    return other?.known && first.known
-      ? unknown(`its directories belong to broker ${first.value} and broker ${other.value}`, `${first.by}, ${other.by}`)
-      : first
+    if (!other?.known || !first.known) return first
+    return unknown(`its directories belong to broker ${first.value} and broker ${other.value}`, `${first.by}, ${other.by}`)
   } catch (error) {
     return unknown(errorMessage(error), node.home)
   }
@@ -213,30 +209,26 @@ const readDiskNodeId = async (path: string): Promise<Known<number> | null> => {
 // but the data still exists.
 
 /** The second field of each line of fstab and /proc/self/mounts; there, a blank is written as \040 (fstab(5)). */
-const parseMountPoints = (text: string): readonly string[] =>
+export const parseMountPoints = (text: string): readonly string[] =>
   text.split('\n').flatMap((line) => {
     const [device = '#', point] = line.trim().split(/\s+/)
     return device.startsWith('#') || !point?.startsWith('/') ? [] : [point.replace(/\\(\d{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))]
   })
 
-const isUnderMountPoint = (point: string, path: string): boolean => path === point || path.startsWith(point.endsWith('/') ? point : `${point}/`)
-
 /** Mounts the nearest unmounted file system above the path that fstab lists; without one, a person must fill in the disk. */
 export const formatMountCommand = (path: string, fstab: string, mounts: string): string => {
   const mounted = parseMountPoints(mounts)
   const [missing] = parseMountPoints(fstab)
-    .filter((point) => isUnderMountPoint(point, path) && !mounted.includes(point))
+    .filter((point) => isInsideFolder(path, point) && !mounted.includes(point))
     .sort((a, b) => b.length - a.length)
   return missing === undefined ? `mount /dev/______ ${shellQuote(path)}` : `mount ${shellQuote(missing)}`
 }
-
-const readOrEmpty = (file: string): Promise<string> => readFile(file, 'utf8').catch(() => '')
 
 /** In a lab, folders are the disks, so none can be unmounted. */
 export const findUnmountedDataDirs = async (state: ProcessState): Promise<readonly UnusedVolume[]> => {
   const folders = getDiskFolders(state)
   const [fstab, mounts] = await Promise.all([readOrEmpty('/etc/fstab'), readOrEmpty('/proc/self/mounts')])
-  const found = state.nodes.filter(isDataNode).map(async (node) => {
+  const found = state.nodes.filter(keepsClusterData).map(async (node) => {
     const loose = (await readProcessVolumes(node, folders)).filter((volume) => mayBeUnmounted(volume.state))
     return loose.map((volume): UnusedVolume => {
       const what = `data directory of ${node.name}, empty or missing, and not a mounted file system`

@@ -2,7 +2,7 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import type { MetricsReader } from '../../ports/services.ts'
-import { type HttpConnection, sendHttpRequest } from '../http/client.ts'
+import { type HttpConnection, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 
 const SampleSchema = v.tuple([v.number(), v.string()])
 const QueryResponseSchema = v.variant('status', [
@@ -22,13 +22,7 @@ const quoteLabelValue = (value: string): string => `"${value.replaceAll('\\', '\
 const parseQueryResponse = (url: string, status: number, text: string): v.InferOutput<typeof QueryResponseSchema> => {
   if (status === 401 || status === 403)
     throw new KdrError(`${url} requires a login (HTTP ${status})`, { code: 'prometheus-forbidden', hint: 'set prometheus.auth of the cluster' })
-  let json: unknown = null
-  try {
-    json = JSON.parse(text)
-  } catch {
-    // A proxy or another server answers with text.
-  }
-  const parsed = v.safeParse(QueryResponseSchema, json)
+  const parsed = v.safeParse(QueryResponseSchema, parseResponseJson(text))
   if (!parsed.success) throw new KdrError(`${url} does not answer like Prometheus (HTTP ${status})`, { code: 'prometheus-odd-answer' })
   return parsed.output
 }

@@ -1,7 +1,7 @@
 // The user and host of this kdr, and how to identify a process although process ids are reused.
-import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import os from 'node:os'
+import { runProgramSync } from './programs.ts'
 
 const getUserName = (): string => {
   try {
@@ -17,15 +17,20 @@ export const getLocalActor = (): { readonly user: string; readonly host: string;
   pid: process.pid,
 })
 
-const readStartFromProc = (pid: number): string | null => {
+/** Fields of /proc/PID/stat after the process name, which may itself hold spaces and brackets. The first is the state, the 20th the start. */
+export const readProcStatFields = (pid: number): readonly string[] => {
   const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8')
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+}
+
+const readStartFromProc = (pid: number): string | null => {
+  const fields = readProcStatFields(pid)
   if (fields[0] === 'Z' || fields[0] === 'X') return null
   return `${fs.readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()}/${fields[19]}`
 }
 
 const readStartFromPs = (pid: number): string | null =>
-  execFileSync('ps', ['-o', 'lstart=', '-p', String(pid)], { encoding: 'utf8', env: { ...process.env, LC_ALL: 'C' } }).trim() || null
+  runProgramSync('ps', ['-o', 'lstart=', '-p', String(pid)], { ...process.env, LC_ALL: 'C' }).trim() || null
 
 /** Identifies one process among all with the same id: boot and start time. null when no such process runs. */
 export const readProcessStart = (pid: number): string | null => {

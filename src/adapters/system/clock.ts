@@ -2,10 +2,13 @@
 import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { Clock } from '../../ports/clock.ts'
+import { type PollOptions, poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
 
 /** Node's longest timer; a longer one would fire immediately. */
 const MAX_TIMER_MS: Millis = 2_147_483_647
+
+const clampDelay = (duration: Millis): Millis => Math.min(Math.max(duration, 0), MAX_TIMER_MS)
 
 const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
   new Promise((resolve, reject) => {
@@ -14,13 +17,10 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
       clearTimeout(timer)
       reject(signal?.reason)
     }
-    const timer = setTimeout(
-      () => {
-        signal?.removeEventListener('abort', onAbort)
-        resolve()
-      },
-      Math.min(Math.max(duration, 0), MAX_TIMER_MS),
-    )
+    const timer = setTimeout(() => {
+      signal?.removeEventListener('abort', onAbort)
+      resolve()
+    }, clampDelay(duration))
     signal?.addEventListener('abort', onAbort, { once: true })
   })
 
@@ -37,13 +37,10 @@ const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSign
     clearTimeout(timer)
     controller.abort(parent?.reason)
   }
-  const timer = setTimeout(
-    () => {
-      parent?.removeEventListener('abort', onParentAbort)
-      controller.abort(new DOMException(`no answer within ${Math.round(duration)} ms`, 'TimeoutError'))
-    },
-    Math.min(Math.max(duration, 0), MAX_TIMER_MS),
-  )
+  const timer = setTimeout(() => {
+    parent?.removeEventListener('abort', onParentAbort)
+    controller.abort(new DOMException(`no answer within ${Math.round(duration)} ms`, 'TimeoutError'))
+  }, clampDelay(duration))
   timer.unref()
   parent?.addEventListener('abort', onParentAbort, { once: true })
   return controller.signal
@@ -56,3 +53,7 @@ export const systemClock: Clock = {
   randomHex: (bytes) => randomBytes(bytes).toString('hex'),
   deadline: createDeadlineSignal,
 }
+
+/** `poll` on the machine's clock for a plain condition. False: a limit was reached first. */
+export const pollUntilTrue = (condition: () => Promise<boolean>, options: Omit<PollOptions<boolean>, 'until'>): Promise<boolean> =>
+  poll(systemClock, condition, { ...options, until: Boolean })

@@ -4,10 +4,10 @@ import { createReadStream } from 'node:fs'
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createGunzip } from 'node:zlib'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, KdrError, onCode, usageError } from '../../errors.ts'
 import { MAX_ZK_COPY_BYTES, MAX_ZK_SNAPSHOT_BYTES, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { InputFileReader } from '../../ports/world.ts'
-import { formatBytes } from '../../units.ts'
+import { formatBytes, MIB } from '../../units.ts'
 import { type ChunkCollector, readTarEntries } from './tar.ts'
 
 // Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB of zeros.
@@ -17,23 +17,14 @@ interface CopyMemoryBudget {
   left: number
 }
 
-/** The caller may try again with fewer files. */
-class CopyTooLargeError extends KdrError {
-  constructor() {
-    super(`the copy is larger than ${formatBytes(MAX_ZK_COPY_BYTES)}, too much to keep in memory`, {
-      code: 'copy-too-large',
-      exit: 'usage',
-      hint: 'copy the newest snapshot and all later logs into a folder, and name that folder',
-    })
-  }
-}
-
 const chargeBudget = (budget: CopyMemoryBudget, bytes: number): void => {
   budget.left -= bytes
-  if (budget.left < 0) throw new CopyTooLargeError()
+  if (budget.left >= 0) return
+  const hint = 'copy the newest snapshot and all later logs into a folder, and name that folder'
+  throw usageError(`the copy is larger than ${formatBytes(MAX_ZK_COPY_BYTES)}, too much to keep in memory`, hint, 'copy-too-large')
 }
 
-const ZEROS = Buffer.alloc(1 << 20)
+const ZEROS = Buffer.alloc(MIB)
 
 /** Leaves out the zeros at the end: the last entry ends with a byte that is not zero (`EOR`, 0x42). */
 const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
@@ -72,10 +63,6 @@ const createSnapshotCollector = (name: string, size: number, budget: CopyMemoryB
   return { add, finish: () => content.subarray(0, at) }
 }
 
-/** `name` as the server named the file, `size` as announced. Throws `copy-too-large`. */
-const createFileCollector = (name: string, size: number, budget: CopyMemoryBudget): ChunkCollector =>
-  name.startsWith('log.') ? createLogCollector(budget) : createSnapshotCollector(name, size, budget)
-
 // Reads copies of a ZooKeeper server's data directory into memory, because a run compares and places them as a whole.
 
 const unreadableFileError = (path: string, cause: unknown): KdrError =>
@@ -88,7 +75,7 @@ const ZOOKEEPER_FILE_PATTERN = /^(?:(?:snapshot\.([0-9a-f]+)(?:\.(?:gz|snappy))?
 type ChooseCollector = (name: string, size: number) => ChunkCollector | null
 
 const readIntoCollector = async (file: FileHandle, collector: ChunkCollector): Promise<Buffer> => {
-  const buffer = Buffer.allocUnsafe(1 << 20)
+  const buffer = Buffer.allocUnsafe(MIB)
   for (;;) {
     const { bytesRead } = await file.read(buffer, 0, buffer.length, null)
     if (bytesRead === 0) return collector.finish()
@@ -153,30 +140,23 @@ const selectNeededFiles = (names: readonly string[]): ReadonlySet<string> => {
   return new Set([...kept.map(({ name }) => name), 'acceptedEpoch', 'currentEpoch'])
 }
 
-/** All files; of a directory that is too large, only what a server needs. Throws `file-unreadable`, `copy-too-large`. */
-const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly ZooKeeperFile[]> => {
-  const withinBudget =
-    (budget: CopyMemoryBudget, isWanted: (name: string) => boolean): ChooseCollector =>
-    (name, size) =>
-      isWanted(name) ? createFileCollector(name, size, budget) : null
-  try {
-    return await readAllFiles(
-      paths,
-      withinBudget({ left: MAX_ZK_COPY_BYTES }, () => true),
-    )
-  } catch (error) {
-    if (!(error instanceof CopyTooLargeError)) throw error
-  }
-  const needed = selectNeededFiles((await readAllFiles(paths, () => null)).map(({ name }) => name))
-  return (
-    await readAllFiles(
-      paths,
-      withinBudget({ left: MAX_ZK_COPY_BYTES }, (name) => needed.has(name)),
-    )
-  ).filter(({ name }) => needed.has(name))
+/** Throws `file-unreadable`, `copy-too-large`. */
+const readWantedFiles = async (paths: readonly string[], isWanted: (name: string) => boolean): Promise<readonly ZooKeeperFile[]> => {
+  const budget = { left: MAX_ZK_COPY_BYTES }
+  const files = await readAllFiles(paths, (name, size) => {
+    if (!isWanted(name)) return null
+    return name.startsWith('log.') ? createLogCollector(budget) : createSnapshotCollector(name, size, budget)
+  })
+  return files.filter(({ name }) => isWanted(name))
 }
 
-const hashSha256 = (text: string): string => createHash('sha256').update(text).digest('hex')
+/** All files; of a directory that is too large, only what a server needs. */
+const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly ZooKeeperFile[]> => {
+  const all = await readWantedFiles(paths, () => true).catch(onCode(null, 'copy-too-large'))
+  if (all !== null) return all
+  const needed = selectNeededFiles((await readAllFiles(paths, () => null)).map(({ name }) => name))
+  return readWantedFiles(paths, (name) => needed.has(name))
+}
 
 const findDuplicateName = (files: readonly ZooKeeperFile[]): string | undefined => {
   const seen = new Set<string>()
@@ -187,11 +167,7 @@ export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (p
   const files = await readZooKeeperFiles(paths)
   const duplicate = findDuplicateName(files)
   if (duplicate !== undefined)
-    throw new KdrError(`${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`, {
-      code: 'bad-snapshot',
-      exit: 'usage',
-      hint: "name only one node's copy, the newest",
-    })
+    throw usageError(`${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`, "name only one node's copy, the newest", 'bad-snapshot')
   const sorted = [...files].sort((a, b) => (a.name < b.name ? -1 : 1))
   const hash = createHash('sha256')
   for (const { name, content } of sorted) hash.update(`${name} ${content.length}\n`).update(content)
@@ -199,21 +175,16 @@ export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (p
 }
 
 /** V8's limit for a string. */
-const MAX_FILE_BYTES = (512 << 20) - 24
+const MAX_FILE_BYTES = 512 * MIB - 24
 const fileTooLargeError = (): RangeError => new RangeError(`it has more than ${formatBytes(MAX_FILE_BYTES)}`)
 
 /** A device or pipe has no size, so this also stops reading at the limit. Throws `file-unreadable`. */
 const readFileBytes = async (path: string): Promise<Buffer> => {
   try {
     if ((await stat(path)).size > MAX_FILE_BYTES) throw fileTooLargeError()
-    const parts: Buffer[] = []
-    let length = 0
-    for await (const part of createReadStream(path, { end: MAX_FILE_BYTES }) as AsyncIterable<Buffer>) {
-      parts.push(part)
-      length += part.length
-    }
-    if (length > MAX_FILE_BYTES) throw fileTooLargeError()
-    return Buffer.concat(parts)
+    const bytes = Buffer.concat(await createReadStream(path, { end: MAX_FILE_BYTES }).toArray())
+    if (bytes.length > MAX_FILE_BYTES) throw fileTooLargeError()
+    return bytes
   } catch (cause) {
     throw unreadableFileError(path, cause)
   }
@@ -232,6 +203,6 @@ const readFileText = async (path: string): Promise<string> => {
 export const createFileReader = (): InputFileReader & { readonly bytes: typeof readFileBytes } => ({
   bytes: readFileBytes,
   read: readFileText,
-  digest: async (text) => hashSha256(text),
+  digest: async (text) => createHash('sha256').update(text).digest('hex'),
   readZooKeeperFiles: readZooKeeperCopy,
 })

@@ -3,7 +3,7 @@
 // each one.
 import fs from 'node:fs'
 import { basename, dirname, join, normalize, sep } from 'node:path'
-import { KdrError } from '../../errors.ts'
+import { hasCode, KdrError, usageError } from '../../errors.ts'
 import type { JournalFile, RunFolder, RunStore } from '../../ports/run-store.ts'
 import { describeUnwritable, probeJournalSpace, requireJournalReserve, stateFolderError } from './state-folder.ts'
 
@@ -23,7 +23,7 @@ const makeFolderDurably = (path: string): void => {
   try {
     fs.mkdirSync(path, { mode: 0o700 })
   } catch (error) {
-    if (!(error instanceof Error && 'code' in error && error.code === 'EEXIST')) throw error
+    if (!hasCode(error, 'EEXIST')) throw error
   }
   syncFolder(dirname(path))
 }
@@ -32,22 +32,18 @@ const writeAll = (handle: number, bytes: Buffer): void => {
   for (let at = 0; at < bytes.length; ) at += fs.writeSync(handle, bytes, at, bytes.length - at)
 }
 
-/** `name`, or `name-2` and so on if it is taken: kdr never overwrites evidence. */
-const findFreeName = (folder: string, name: string): string => {
-  const [, stem = name, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(name) ?? []
-  let candidate = name
+/** Relative to the run's folder: `name`, or `name-2` and so on if it is taken. kdr never overwrites evidence. */
+const chooseEvidencePath = (folder: string, name: string): string => {
+  const plain = normalize(name)
+  if (plain.startsWith('..') || plain.startsWith(sep)) throw new KdrError(`evidence ${name} would leave the run's folder`, { code: 'bad-evidence-name' })
+  let candidate = join('evidence', plain)
+  const [, stem = candidate, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(candidate) ?? []
   for (let count = 2; fs.existsSync(join(folder, candidate)); count += 1) candidate = `${stem}-${count}${extension}`
   return candidate
 }
 
-const normalizeEvidenceName = (name: string): string => {
-  const plain = normalize(name)
-  if (plain.startsWith('..') || plain.startsWith(sep)) throw new KdrError(`evidence ${name} would leave the run's folder`, { code: 'bad-evidence-name' })
-  return plain
-}
-
 const writeEvidence = (folder: string, name: string, content: string): string => {
-  const relative = findFreeName(folder, join('evidence', normalizeEvidenceName(name)))
+  const relative = chooseEvidencePath(folder, name)
   const path = join(folder, relative)
   const bytes = Buffer.from(content)
   requireJournalReserve(folder, bytes.length)
@@ -73,7 +69,7 @@ const toEvidenceError = (root: string, error: unknown): unknown =>
 
 /** Writes to a temporary name and renames the file when it is complete, because half a copy is useless. */
 const streamEvidence = async (folder: string, name: string, source: AsyncIterable<Uint8Array>): Promise<string> => {
-  const relative = findFreeName(folder, join('evidence', normalizeEvidenceName(name)))
+  const relative = chooseEvidencePath(folder, name)
   const path = join(folder, relative)
   makeFolderDurably(dirname(path))
   const part = `${path}.part`
@@ -138,13 +134,7 @@ const truncatePartialLine = (handle: number, size: number): void => {
 const readJournalLines = (path: string): { readonly lines: readonly string[]; readonly torn: boolean } => {
   const bytes = fs.readFileSync(path)
   const completeBytes = measureCompleteLines(bytes)
-  const lines =
-    completeBytes === 0
-      ? []
-      : bytes
-          .subarray(0, completeBytes - 1)
-          .toString('utf8')
-          .split('\n')
+  const lines = bytes.toString('utf8', 0, completeBytes).split('\n').slice(0, -1)
   return { lines, torn: completeBytes < bytes.length }
 }
 
@@ -188,21 +178,15 @@ const createRunFolder = (root: string, runs: string, id: string): RunFolder => {
 /** Runs under `<root>/runs/<run>/`; `root` is usually $XDG_STATE_HOME/kdr. Files 0600, folders 0700. */
 export const createFileRunStore = (root: string): RunStore => {
   const runs = join(root, 'runs')
+  const hasJournal = (id: string) => fs.existsSync(join(runs, id, JOURNAL_FILE))
   return {
     create: (id) => createRunFolder(root, runs, id),
     find: (id) => {
       // Accepts copies and renamed folders, but no name that leads out of the folder.
-      if (basename(id) === id && id !== '..' && fs.existsSync(join(runs, id, JOURNAL_FILE))) return openRunFolder(root, id, join(runs, id))
-      throw new KdrError(`there is no run ${id}`, { code: 'run-not-found', exit: 'usage', hint: 'kdr runs list' })
+      if (basename(id) === id && id !== '..' && hasJournal(id)) return openRunFolder(root, id, join(runs, id))
+      throw usageError(`there is no run ${id}`, 'kdr runs list', 'run-not-found')
     },
     // Run ids begin with their time, so their order is the runs' order.
-    list: () =>
-      fs.existsSync(runs)
-        ? fs
-            .readdirSync(runs)
-            .filter((id) => fs.existsSync(join(runs, id, JOURNAL_FILE)))
-            .sort()
-            .reverse()
-        : [],
+    list: () => (fs.existsSync(runs) ? fs.readdirSync(runs).filter(hasJournal).sort().reverse() : []),
   }
 }

@@ -3,8 +3,8 @@
 import fs, { closeSync, fsyncSync, openSync, renameSync, writeSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
-import { errorMessage, KdrError } from '../../errors.ts'
-import { formatBytes } from '../../units.ts'
+import { errorCode, errorMessage, KdrError } from '../../errors.ts'
+import { formatBytes, KIB, MIB } from '../../units.ts'
 
 const UNWRITABLE_REASONS: Readonly<Record<string, string>> = {
   ENOSPC: 'is full',
@@ -14,10 +14,8 @@ const UNWRITABLE_REASONS: Readonly<Record<string, string>> = {
   EPERM: 'is not writable for this user',
 }
 
-const getErrnoCode = (error: unknown): string => (error instanceof Error && 'code' in error ? String(error.code) : '')
-
 /** For example `is full`; null for errors that are not about space or permission. */
-export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_REASONS[getErrnoCode(error)] ?? null
+export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_REASONS[errorCode(error) ?? ''] ?? null
 
 const findExistingAncestor = (path: string): string => (fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path)))
 
@@ -33,7 +31,7 @@ export const isOnMemoryFileSystem = (path: string): boolean => {
   }
 }
 
-const MIN_FREE_BYTES = 64 * 1024 ** 2
+const MIN_FREE_BYTES = 64 * MIB
 
 /** A durable folder with free space on another file system than `root`; null where there is none. */
 const findOtherDisk = (root: string): string | null => {
@@ -67,13 +65,13 @@ export const stateFolderError = (root: string, what: string, code: string, error
 }
 
 /** The recovery of a single broker writes this much. */
-const JOURNAL_RESERVE_BYTES = 16 * 1024
+const JOURNAL_RESERVE_BYTES = 16 * KIB
 
 /** Writes and syncs as many bytes as a journal may need, then removes them. Throws the file system's error. */
-export const probeJournalSpace = (path: string, bytes = JOURNAL_RESERVE_BYTES): void => {
+export const probeJournalSpace = (path: string): void => {
   const handle = fs.openSync(path, 'a', 0o600)
   try {
-    for (let at = 0; at < bytes; ) at += fs.writeSync(handle, Buffer.alloc(bytes - at))
+    for (let at = 0; at < JOURNAL_RESERVE_BYTES; ) at += fs.writeSync(handle, Buffer.alloc(JOURNAL_RESERVE_BYTES - at))
     fs.fsyncSync(handle)
   } finally {
     try {
@@ -106,11 +104,10 @@ export const checkStateFolderWritable = (root: string): KdrError | null => {
   }
 }
 
-// Replaces a small file of kdr's own durably and in one step: a reader sees the old file or the new one, never half of it.
-
-export const replaceFileAtomically = (file: string, text: string): void => {
+/** Replaces a small file of kdr's own in one step: a reader sees the old file or the new one, never half of it. */
+export const replaceFileAtomically = (file: string, text: string, mode = 0o600): void => {
   const temporary = join(dirname(file), `.${basename(file)}.${process.pid}`)
-  const handle = openSync(temporary, 'w', 0o600)
+  const handle = openSync(temporary, 'w', mode)
   try {
     writeSync(handle, text)
     fsyncSync(handle)

@@ -1,9 +1,7 @@
-// Streams that the platforms share: a socket that resolves its address after it is returned, and the input and output
-// of a child process.
-import type { ChildProcessByStdio, ChildProcessWithoutNullStreams } from 'node:child_process'
+// Sockets for the platforms: one that resolves its address after it is returned, and a test of whether a port answers.
 import { connect, type OnReadOpts, Socket } from 'node:net'
-import { Duplex, type Readable, type Writable } from 'node:stream'
-import type { KdrError } from '../../errors.ts'
+import { Duplex } from 'node:stream'
+import { omitUndefined } from '../../collections.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 
@@ -116,58 +114,16 @@ class DeferredSocket extends Duplex {
 export const createDeferredSocket = (resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>, intake?: ReceiveBuffer): Duplex =>
   new DeferredSocket(resolveTarget, intake)
 
-interface ChildDuplex {
-  readonly stream: Duplex
-  /** The end of its standard error so far. */
-  readonly stderrTail: () => string
-}
+export const socketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
 
-/**
- * Writes go to the child's standard input, reads come from its standard output. The caller listens for errors of the process and of its input, and destroys the
- * stream with a reason of its own.
- */
-export const createChildDuplex = (child: ChildProcessWithoutNullStreams): ChildDuplex => {
-  let stderr = ''
-  child.stderr.on('data', (chunk: Buffer) => {
-    stderr = `${stderr}${chunk}`.slice(-1000)
+/** Whether this machine can connect to the address within `timeout`. */
+export const canConnect = ({ host, port }: SocketAddress, timeout: Millis, signal?: AbortSignal): Promise<boolean> =>
+  new Promise((resolve) => {
+    const socket = connect({ host, port, timeout, ...omitUndefined({ signal }) })
+    const end = (connected: boolean) => {
+      socket.destroy()
+      resolve(connected)
+    }
+    socket.once('connect', () => end(true))
+    socket.once('timeout', () => end(false)).on('error', () => end(false))
   })
-  const stream = new Duplex({
-    read: () => child.stdout.resume(),
-    write: (chunk: Buffer, _, done) => child.stdin.write(chunk, done),
-    final: (done) => child.stdin.end(done),
-    destroy: (error, done) => {
-      child.kill()
-      done(error)
-    },
-  })
-  child.stdout.on('data', (chunk: Buffer) => {
-    if (!stream.push(chunk)) child.stdout.pause()
-  })
-  child.stdout.once('end', () => stream.push(null))
-  return { stream, stderrTail: () => stderr }
-}
-
-interface TarCommand {
-  /** Runs tar with the archive on its standard output; called when the archive is read. */
-  readonly start: () => ChildProcessByStdio<Writable | null, Readable, Readable>
-  readonly createError: (why: string) => KdrError
-  /** Picks the relevant part of its standard error. */
-  readonly summarizeStderr: (stderr: string) => string
-}
-
-/** Throws unless tar has read everything. A file that grew meanwhile is not complete, either. */
-export async function* streamTarOutput({ start, createError, summarizeStderr }: TarCommand, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  const child = start()
-  let stderr = ''
-  child.stderr.on('data', (chunk: Buffer) => {
-    stderr = `${stderr}${chunk}`.slice(-1000)
-  })
-  const ended = new Promise<string | null>((resolve) => {
-    child.once('error', (error) => resolve(error.message))
-    child.once('close', (code) => resolve(code === 0 ? null : `tar ended with ${code}: ${summarizeStderr(stderr)}`))
-  })
-  for await (const chunk of child.stdout) yield chunk as Uint8Array
-  const why = await ended
-  signal.throwIfAborted()
-  if (why !== null) throw createError(why)
-}

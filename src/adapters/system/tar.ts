@@ -1,5 +1,6 @@
 // Just enough of tar to read one small file, or the names at the top of a folder, from a container
 // without reading all of it: a broker's disk may hold terabytes.
+import { KIB } from '../../units.ts'
 
 const BLOCK_BYTES = 512
 
@@ -14,7 +15,7 @@ export interface TarEntry {
 }
 
 /** Identity files and file names are all smaller. */
-const SMALL_FILE_BYTES = 64 << 10
+const SMALL_FILE_BYTES = 64 * KIB
 
 /** Receives the content of one file as it arrives. */
 export interface ChunkCollector {

@@ -1,17 +1,17 @@
 // Chooses the images of a Docker lab: those that the environment names, else Confluent's if the engine has them, else
 // one that kdr builds from this machine's Java, shell tools and Maven's jars (deploy/lab-image), so that it need not
 // pull any. The image for registry and application holds this machine's Node and kdr itself (deploy/registry-image).
-import { execFile, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
-import { type DockerEngine, getEngineStatus } from '../../adapters/docker/engine.ts'
+import { type DockerEngine, onEngineStatus } from '../../adapters/docker/engine.ts'
+import { runProgram, runProgramOrThrow, startProgram } from '../../adapters/system/programs.ts'
 import { KdrError } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { INSTALL_PATHS } from '../installed.ts'
 import { ensureKafkaJars, type LabTask, requireJava } from '../kafka-runtime.ts'
+import type { LabUpOptions } from '../setup-claims.ts'
 import type { KafkaRelease } from '../versions.ts'
 
 // Builds an image from the folder that a recipe fills: packs it, imports it, and labels it with the recipe's checksum.
@@ -20,27 +20,8 @@ const RECIPE_LABEL = 'kdr.recipe'
 
 /** null when the engine has no such image. */
 const readImageLabels = async ({ docker, call }: DockerEngine, image: string, signal: AbortSignal): Promise<Readonly<Record<string, string>> | null> => {
-  try {
-    const { Config } = await call(`look at image ${image}`, signal, (abortSignal) => docker.getImage(image).inspect({ abortSignal } as object))
-    return Config?.Labels ?? {}
-  } catch (error) {
-    if (getEngineStatus(error) === 404) return null
-    throw error
-  }
-}
-
-const runBuildScript = async (program: string, args: readonly string[], what: string, signal: AbortSignal): Promise<void> => {
-  const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], signal })
-  let stderr = ''
-  child.stderr.on('data', (chunk: Buffer) => {
-    stderr = `${stderr}${chunk}`.slice(-400)
-  })
-  const ended = await new Promise<number | string | null>((resolve) => {
-    child.once('error', (error) => resolve(error.message))
-    child.once('close', resolve)
-  })
-  signal.throwIfAborted()
-  if (ended !== 0) throw new KdrError(`${what} failed: ${stderr.trim() || ended}`, { code: 'image-not-built' })
+  const inspecting = call(`look at image ${image}`, signal, (abortSignal) => docker.getImage(image).inspect({ abortSignal } as object))
+  return inspecting.then(({ Config }) => Config?.Labels ?? {}, onEngineStatus(404))
 }
 
 const importRootFolder = async ({ docker, call }: DockerEngine, root: string, image: string, recipe: string, signal: AbortSignal): Promise<void> => {
@@ -52,14 +33,10 @@ const importRootFolder = async ({ docker, call }: DockerEngine, root: string, im
     'ENTRYPOINT ["/usr/bin/run"]',
     `LABEL ${RECIPE_LABEL}=${recipe}`,
   ]
-  const tar = spawn('tar', ['-C', root, '--owner=0', '--group=0', '--numeric-owner', '-c', '.'], { stdio: ['ignore', 'pipe', 'ignore'], signal })
-  const ended = new Promise<number | null>((resolve) => {
-    tar.once('error', () => resolve(null))
-    tar.once('close', resolve)
-  })
-  const response = await call(`import ${image}`, signal, (abortSignal) => docker.importImage(tar.stdout, { repo, tag, changes, abortSignal } as object))
+  const { child, exit } = await startProgram('tar', ['-C', root, '--owner=0', '--group=0', '--numeric-owner', '-c', '.'], { signal })
+  const response = await call(`import ${image}`, signal, (abortSignal) => docker.importImage(child.stdout, { repo, tag, changes, abortSignal } as object))
   await new Promise<void>((resolve, reject) => response.resume().once('end', resolve).once('error', reject))
-  if ((await ended) !== 0) throw new KdrError(`cannot pack the files of ${image}`, { code: 'image-not-built' })
+  if ((await exit).code !== 0) throw new KdrError(`cannot pack the files of ${image}`, { code: 'image-not-built' })
 }
 
 interface ImageRecipe {
@@ -68,23 +45,23 @@ interface ImageRecipe {
   readonly folder: string
   /** Changes with every file of the recipe. */
   readonly stamp: string
+  /** The image's sources, for the progress line. */
+  readonly from: string
 }
 
 /** Whether the engine has the image, from this very recipe. */
 const isImageCurrent = async (engine: DockerEngine, { image, stamp }: ImageRecipe, signal: AbortSignal): Promise<boolean> =>
   (await readImageLabels(engine, image, signal))?.[RECIPE_LABEL] === stamp
 
-/** `from` describes the image's sources, for the progress line. Throws `image-not-built`. */
-const buildImage = async (
-  engine: DockerEngine,
-  { image, folder, stamp }: ImageRecipe,
-  { from, args }: { readonly from: string; readonly args: (root: string) => readonly string[] },
-  { progress, signal }: LabTask,
-): Promise<void> => {
+/** `args` are those of `rootfs`. Throws `image-not-built`. */
+const buildImage = async (engine: DockerEngine, recipe: ImageRecipe, args: (root: string) => readonly string[], { progress, signal }: LabTask) => {
+  const { image, folder, stamp, from } = recipe
   const root = mkdtempSync(join(tmpdir(), 'kdr-image-'))
   try {
     progress(`building ${image} from ${from} (once)`)
-    await runBuildScript(join(folder, 'rootfs'), args(root), `building ${image}`, signal)
+    const { code, error, stderr } = await runProgram(join(folder, 'rootfs'), args(root), { signal })
+    signal.throwIfAborted()
+    if (code !== 0) throw new KdrError(`building ${image} failed: ${stderr.slice(-400).trim() || (error?.message ?? code)}`, { code: 'image-not-built' })
     await importRootFolder(engine, root, image, stamp, signal)
   } finally {
     rmSync(root, { recursive: true, force: true })
@@ -98,11 +75,8 @@ const PROGRAMS_RECIPE_FOLDER = join(INSTALL_PATHS.deploy, 'registry-image')
 /** The Confluent Platform version with the same Kafka, as in the compose files. */
 const CONFLUENT_VERSIONS: Readonly<Record<LabVersion, string>> = { '3.5': '7.5.3', '3.9': '7.9.0', '4': '8.1.0' }
 
-interface LabImageRequest extends LabTask {
-  readonly kafka: LabVersion
+interface LabImageRequest extends Pick<LabUpOptions, 'kafka' | 'cache' | 'kafkaHome'>, LabTask {
   readonly release: KafkaRelease
-  readonly cache: string
-  readonly kafkaHome: string | null
   readonly with: readonly LabService[]
 }
 
@@ -117,23 +91,24 @@ const imageMissingError = (what: string, hint: string): KdrError => new KdrError
 
 const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
-  const recipe = { image: `kdr-lab/kafka:${release.version}`, folder: KAFKA_RECIPE_FOLDER, stamp: computeRecipeChecksum(release) }
+  const stamp = computeRecipeChecksum(release)
+  const recipe = { image: `kdr-lab/kafka:${release.version}`, folder: KAFKA_RECIPE_FOLDER, stamp, from: "this machine's Java and tools" }
   if (await isImageCurrent(engine, recipe, signal)) return recipe.image
   const hint = `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}; or name one in KDR_KAFKA_IMAGE`
   if (process.platform !== 'linux') throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
   await requireJava()
   const jars = await ensureKafkaJars(release, request.cache, request.kafkaHome, request)
-  await buildImage(engine, recipe, { from: "this machine's Java and tools", args: (root) => [release.version, jars, root] }, request)
+  await buildImage(engine, recipe, (root) => [release.version, jars, root], request)
   return recipe.image
 }
 
 const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { signal } = request
   // The recipe's own script computes a checksum of all files that it uses.
-  const { stdout } = await promisify(execFile)(process.execPath, [join(PROGRAMS_RECIPE_FOLDER, 'packages.mjs'), INSTALL_PATHS.root, 'stamp'], { signal })
-  const recipe = { image: 'kdr-lab/schema-registry:1', folder: PROGRAMS_RECIPE_FOLDER, stamp: stdout.trim() }
+  const stamp = await runProgramOrThrow(process.execPath, [join(PROGRAMS_RECIPE_FOLDER, 'packages.mjs'), INSTALL_PATHS.root, 'stamp'], { signal })
+  const recipe = { image: 'kdr-lab/schema-registry:1', folder: PROGRAMS_RECIPE_FOLDER, stamp: stamp.trim(), from: "this machine's Node and kdr" }
   if (await isImageCurrent(engine, recipe, signal)) return recipe.image
-  await buildImage(engine, recipe, { from: "this machine's Node and kdr", args: (root) => [INSTALL_PATHS.root, root, process.execPath] }, request)
+  await buildImage(engine, recipe, (root) => [INSTALL_PATHS.root, root, process.execPath], request)
   return recipe.image
 }
 

@@ -1,8 +1,9 @@
 // `lab.json` of a lab in Docker: its project, its engine, and where its compose file is. It holds no
 // container ids, because kdr finds containers by compose's labels.
-import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import * as v from 'valibot'
 import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
+import { replaceFileAtomically } from '../../adapters/system/state-folder.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 
 /** The compose service of a lab's application. */
@@ -50,19 +51,13 @@ export const readDockerLab = (stateFile: string): DockerLabFile => {
   try {
     return v.parse(DockerLabFileSchema, JSON.parse(readFileSync(stateFile, 'utf8')))
   } catch (cause) {
-    throw new KdrError(`${stateFile} does not describe a lab in Docker: ${errorMessage(cause)}`, {
-      code: 'state-file-invalid',
-      exit: 'usage',
-      hint: 'Remove the lab: kdr lab down --name NAME',
-      cause,
-    })
+    const hint = 'Remove the lab: kdr lab down --name NAME'
+    throw new KdrError(`${stateFile} does not describe a lab in Docker: ${errorMessage(cause)}`, { code: 'state-file-invalid', exit: 'usage', hint, cause })
   }
 }
 
-export const writeDockerLab = (stateFile: string, lab: Omit<DockerLabFile, 'schema'>): void => {
-  writeFileSync(`${stateFile}.new`, `${JSON.stringify({ schema: LAB_FILE_VERSION, ...lab }, null, 2)}\n`, { mode: 0o600 })
-  renameSync(`${stateFile}.new`, stateFile)
-}
+export const writeDockerLab = (stateFile: string, lab: Omit<DockerLabFile, 'schema'>): void =>
+  replaceFileAtomically(stateFile, `${JSON.stringify({ schema: LAB_FILE_VERSION, ...lab }, null, 2)}\n`)
 
 /** Compose allows lower case only; the prefix tells a lab's project from others. */
 export const toLabProjectName = (name: string): string => `kdr-${name.toLowerCase().replaceAll('.', '-')}`

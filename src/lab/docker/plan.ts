@@ -107,14 +107,19 @@ const buildZooKeeperOverride = () => ({
 /** Confluent's image takes the same variables, except the one for min ISR. */
 const REGISTRY_OVERRIDE = { environment: { SCHEMA_REGISTRY_KAFKASTORE_TIMEOUT_MS: 5000, SCHEMA_REGISTRY_HEAP_OPTS: '-Xms64M -Xmx256M' }, mem_limit: '512m' }
 
-/** A second registry like the one in the compose file, which has only one. */
-const buildSecondRegistry = ({ base, bind, images }: DockerLabInput, prefix: string) => ({
-  image: images['KDR_SCHEMA_REGISTRY_IMAGE'],
-  container_name: `${prefix}schema-registry-2`,
-  hostname: 'schema-registry-2',
+/** The fields of a service that the override adds. */
+const buildAddedService = ({ base, bind }: DockerLabInput, prefix: string, service: 'schema-registry-2' | typeof DOCKER_APP_SERVICE, port: number) => ({
+  container_name: `${prefix}${service}`,
+  hostname: service,
   networks: ['kafka-network'],
   restart: 'unless-stopped',
-  ports: [`${bind}:${getPublishedPorts(base)['schema-registry-2']}:8081`],
+  ports: [`${bind}:${getPublishedPorts(base)[service]}:${port}`],
+})
+
+/** A second registry like the one in the compose file, which has only one. */
+const buildSecondRegistry = (input: DockerLabInput, prefix: string) => ({
+  image: input.images['KDR_SCHEMA_REGISTRY_IMAGE'],
+  ...buildAddedService(input, prefix, 'schema-registry-2', 8081),
   ...REGISTRY_OVERRIDE,
   environment: {
     ...REGISTRY_OVERRIDE.environment,
@@ -125,14 +130,10 @@ const buildSecondRegistry = ({ base, bind, images }: DockerLabInput, prefix: str
   },
 })
 
-const buildApplicationService = ({ base, bind, images }: DockerLabInput, prefix: string) => ({
-  image: images['KDR_APPLICATION_IMAGE'],
+const buildApplicationService = (input: DockerLabInput, prefix: string) => ({
+  image: input.images['KDR_APPLICATION_IMAGE'],
   command: ['application'],
-  container_name: `${prefix}${DOCKER_APP_SERVICE}`,
-  hostname: DOCKER_APP_SERVICE,
-  networks: ['kafka-network'],
-  restart: 'unless-stopped',
-  ports: [`${bind}:${getPublishedPorts(base)[DOCKER_APP_SERVICE]}:8080`],
+  ...buildAddedService(input, prefix, DOCKER_APP_SERVICE, 8080),
   mem_limit: '256m',
   environment: {
     APPLICATION_LISTENERS: 'http://0.0.0.0:8080',

@@ -3,13 +3,15 @@
 // compose and without the compose file.
 import { rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { COMPOSE_PROJECT_LABEL } from '../../adapters/docker/containers.ts'
 import { resolveDockerEndpoint } from '../../adapters/docker/endpoint.ts'
-import { type DockerEngine, getEngineStatus, openDockerEngine } from '../../adapters/docker/engine.ts'
+import { type DockerEngine, getEngineStatus, onEngineStatus, openDockerEngine } from '../../adapters/docker/engine.ts'
 import { openDocker } from '../../adapters/docker/open-docker.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { inspectVolume } from '../../adapters/docker/volumes.ts'
+import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { ClusterNode } from '../../model/node.ts'
+import { retry } from '../../ports/retry.ts'
 import { seconds } from '../../units.ts'
 import { unmountLabDisks } from '../disk-faults.ts'
 import { releaseLabPorts } from '../setup-claims.ts'
@@ -51,22 +53,14 @@ export const listProjectResources = async ({ docker, call }: DockerEngine, proje
 }
 
 /** 404: already removed. 409 and 403: being removed, or still in use by a container that is. */
-const retryRemove = async (remove: () => Promise<unknown>): Promise<void> => {
-  for (let left = MAX_REMOVE_RETRIES; ; left -= 1) {
-    try {
-      await remove()
-      return
-    } catch (error) {
-      if (getEngineStatus(error) === 404) return
-      if (left === 0 || (getEngineStatus(error) !== 409 && getEngineStatus(error) !== 403)) throw error
-      await sleep(100)
-    }
-  }
+const retryRemove = (remove: () => Promise<unknown>): Promise<unknown> => {
+  const when = (error: unknown) => getEngineStatus(error) === 409 || getEngineStatus(error) === 403
+  return retry(systemClock, remove, { when, every: 100, attempts: MAX_REMOVE_RETRIES + 1 }).catch(onEngineStatus(404))
 }
 
 /** Docker cannot remove a volume with a file system of its own on it. */
 export const unmountLabVolume = async (engine: DockerEngine, volume: string, signal: AbortSignal): Promise<void> => {
-  const { Mountpoint } = await engine.call(`look at volume ${volume}`, signal, (abortSignal) => engine.docker.getVolume(volume).inspect({ abortSignal }))
+  const { Mountpoint } = await inspectVolume(engine, volume, signal)
   if (engine.endpoint.kind === 'socket') await unmountLabDisks(Mountpoint)
 }
 
@@ -89,17 +83,14 @@ const QUIET_PERIOD = { polls: 6, every: 500 } as const
 const removeProject = async (location: DockerLabLocation): Promise<void> => {
   const engine = openLabEngine(location)
   const signal = AbortSignal.timeout(REMOVE_TIMEOUT_MS)
-  try {
-    for (let emptyPolls = 0; emptyPolls < QUIET_PERIOD.polls; ) {
-      const resources = await listProjectResources(engine, location.project, signal)
-      const isEmpty = Object.values(resources).every((ids) => ids.length === 0)
-      emptyPolls = isEmpty ? emptyPolls + 1 : 0
-      if (isEmpty) await sleep(QUIET_PERIOD.every, undefined, { signal })
-      else await removeResources(engine, resources, signal)
-    }
-  } finally {
-    engine.close()
+  let emptyPolls = 0
+  const isQuiet = async () => {
+    const resources = await listProjectResources(engine, location.project, signal)
+    emptyPolls = Object.values(resources).every((ids) => ids.length === 0) ? emptyPolls + 1 : 0
+    await removeResources(engine, resources, signal)
+    return emptyPolls > QUIET_PERIOD.polls
   }
+  await pollUntilTrue(isQuiet, { every: () => (emptyPolls === 0 ? 0 : QUIET_PERIOD.every), signal }).finally(() => engine.close())
 }
 
 /** If the file is damaged, the folder's name still gives the project. */
@@ -113,16 +104,11 @@ const readLabLocation = (folder: string): DockerLabLocation => {
 
 /** Removes containers, networks, volumes, folder and ports of a lab. Throws `docker-unreachable` and then keeps the folder. */
 export const removeDockerLab = async (folder: string): Promise<void> => {
-  try {
-    await removeProject(readLabLocation(folder))
-  } catch (cause) {
-    if (!(cause instanceof KdrError) || cause.code !== 'docker-unreachable') throw cause
-    throw new KdrError(`${basename(folder)} cannot be taken down: ${errorMessage(cause)}`, {
-      code: cause.code,
-      hint: `start the engine and try again. If the engine is gone for good, the lab is, too: remove ${folder}`,
-      cause,
-    })
-  }
+  await removeProject(readLabLocation(folder)).catch((cause: unknown) => {
+    if (!hasCode(cause, 'docker-unreachable')) throw cause
+    const hint = `start the engine and try again. If the engine is gone for good, the lab is, too: remove ${folder}`
+    throw new KdrError(`${basename(folder)} cannot be taken down: ${errorMessage(cause)}`, { code: 'docker-unreachable', hint, cause })
+  })
   rmSync(folder, { recursive: true, force: true })
   releaseLabPorts(folder)
 }

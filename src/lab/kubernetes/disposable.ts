@@ -1,38 +1,31 @@
 // Protects clusters: kdr breaks a namespace, or deploys a drill into a cluster, only if it is marked disposable.
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
+import { refusedChangeError } from '../../adapters/system/platforms.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 
 export const DISPOSABLE_LABEL = 'kdr.dev/disposable'
 
+export const readNamespaceMetadata = async ({ core, call }: KubeClient, name: string, signal: AbortSignal) =>
+  (await call(signal, { verb: 'get', resource: 'namespaces', name }, (options) => core.readNamespace({ name }, options))).metadata
+
 /** Needs the label or the annotation on the namespace itself. Throws `not-disposable` (exit refused). */
-export const requireDisposableNamespace = async (
-  { client, name }: { readonly client: KubeClient; readonly name: string },
-  signal: AbortSignal,
-): Promise<void> => {
+export const requireDisposableNamespace = async ({ client, name }: { readonly client: KubeClient; readonly name: string }, signal: AbortSignal) => {
   const { namespace } = client
-  const request = { verb: 'get', resource: 'namespaces', name: namespace }
-  const { metadata } = await client.call(signal, request, (options) => client.core.readNamespace({ name: namespace }, options))
+  const metadata = await readNamespaceMetadata(client, namespace, signal)
   if (metadata?.labels?.[DISPOSABLE_LABEL] === 'true' || metadata?.annotations?.[DISPOSABLE_LABEL] === 'true') return
-  throw new KdrError(`${name} is not marked disposable: namespace ${namespace} has no label ${DISPOSABLE_LABEL}=true`, {
-    code: 'not-disposable',
-    exit: 'refused',
-    hint: `only if everything in it may be lost: kubectl label namespace ${namespace} ${DISPOSABLE_LABEL}=true`,
-  })
+  const hint = `only if everything in it may be lost: kubectl label namespace ${namespace} ${DISPOSABLE_LABEL}=true`
+  throw refusedChangeError(`${name} is not marked disposable: namespace ${namespace} has no label ${DISPOSABLE_LABEL}=true`, hint, 'not-disposable')
 }
 
 /** Needs the label on the namespace `default`; an unreadable label counts as missing. Throws `not-disposable`, exit refused. */
-export const requireDisposableCluster = async ({ core, call, context }: KubeClient, signal: AbortSignal): Promise<void> => {
+export const requireDisposableCluster = async (client: KubeClient, signal: AbortSignal): Promise<void> => {
+  const { context } = client
+  const hint = `only if everything in that cluster may be lost: kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`
   const refusal = (why: string, cause?: unknown) =>
-    new KdrError(`context ${context} is not marked disposable: ${why}`, {
-      code: 'not-disposable',
-      exit: 'refused',
-      hint: `only if everything in that cluster may be lost: kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`,
-      cause,
-    })
-  const request = { verb: 'get', resource: 'namespaces', name: 'default' }
-  const found = await call(signal, request, (options) => core.readNamespace({ name: 'default' }, options)).catch((error: unknown) => {
+    new KdrError(`context ${context} is not marked disposable: ${why}`, { code: 'not-disposable', exit: 'refused', hint, cause })
+  const metadata = await readNamespaceMetadata(client, 'default', signal).catch((error: unknown) => {
     signal.throwIfAborted()
     throw refusal(errorMessage(error), error)
   })
-  if (found.metadata?.labels?.[DISPOSABLE_LABEL] !== 'true') throw refusal(`its namespace default has no label ${DISPOSABLE_LABEL}=true`)
+  if (metadata?.labels?.[DISPOSABLE_LABEL] !== 'true') throw refusal(`its namespace default has no label ${DISPOSABLE_LABEL}=true`)
 }

@@ -4,15 +4,16 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubernetesObject, V1Container, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
 import { type KubeClient, openKubeClient } from '../../adapters/kubernetes/client.ts'
 import { addLastApplied, createKubeObject, type KubeManifest } from '../../adapters/kubernetes/objects.ts'
 import { findPodStartFailure } from '../../adapters/kubernetes/read/pods.ts'
 import { parseKubectlYaml } from '../../adapters/kubernetes/rebuild/manifests.ts'
+import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
 import { compact } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
+import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { INSTALL_PATHS } from '../installed.ts'
 import type { LabTask } from '../kafka-runtime.ts'
@@ -135,45 +136,38 @@ const OTHER_IMAGE_HINT = 'name an image that this cluster has or can pull: --ima
 /** `reported`: workloads that were already reported as ready. */
 const waitForWorkloads = async (client: KubeClient, reported: Set<string>, { progress, signal }: LabTask): Promise<void> => {
   const { apps, core, call, namespace } = client
-  for (const deadline = performance.now() + READY_TIMEOUT_MS; ; await sleep(POLL_INTERVAL_MS, undefined, { signal })) {
-    const statefulSets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
-      apps.listNamespacedStatefulSet({ namespace }, options),
-    )
+  const listPending = async (): Promise<readonly string[]> => {
+    const sets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) => apps.listNamespacedStatefulSet({ namespace }, options))
     const deployments = await call(signal, { verb: 'list', resource: 'deployments.apps' }, (options) => apps.listNamespacedDeployment({ namespace }, options))
-    const pending = [...statefulSets.items, ...deployments.items].filter(({ metadata, spec, status }) => {
-      const ready = (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
-      const name = metadata?.name ?? ''
-      if (ready && !reported.has(name)) progress(`${name} is ready`)
-      if (ready) reported.add(name)
-      return !ready
+    const pending = [...sets.items, ...deployments.items].flatMap(({ metadata: { name = '' } = {}, spec, status }) => {
+      if ((status?.readyReplicas ?? 0) < (spec?.replicas ?? 1)) return [name]
+      if (!reported.has(name)) progress(`${name} is ready`)
+      reported.add(name)
+      return []
     })
-    if (pending.length === 0) return
+    if (pending.length === 0) return pending
     const pods = await call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
     for (const pod of pods.items) {
       const failure = await findPodStartFailure(client, pod, signal)
       if (failure?.code === 'image-missing') throw new KdrError(failure.message, { code: failure.code, hint: OTHER_IMAGE_HINT })
       if (failure !== null) throw failure
     }
-    if (performance.now() < deadline) continue
-    const names = pending.map(({ metadata }) => metadata?.name).join(', ')
-    const hint = `kubectl --context ${client.context} -n ${namespace} describe pods shows why; --keep keeps the namespace for that`
-    throw new KdrError(`${names} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, { code: 'start-failed', hint })
+    return pending
   }
+  const pending = await poll(systemClock, listPending, { until: ({ length }) => length === 0, every: POLL_INTERVAL_MS, timeout: READY_TIMEOUT_MS, signal })
+  if (pending.length === 0) return
+  const hint = `kubectl --context ${client.context} -n ${namespace} describe pods shows why; --keep keeps the namespace for that`
+  throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, { code: 'start-failed', hint })
 }
 
 const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
   const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
   const request = { verb: 'delete', resource: 'namespaces', name: namespace }
-  try {
-    for (;;) {
-      await call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options))
-      await sleep(POLL_INTERVAL_MS, undefined, { signal })
-    }
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'not-found') return
+  const isGone = () => call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options)).then(() => false, onCode(true, 'not-found'))
+  await pollUntilTrue(isGone, { every: POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {
     const hint = `kubectl --context ${context} delete namespace ${namespace}`
-    throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(error)}`, { code: 'lab-not-removed', hint, cause: error })
-  }
+    throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(cause)}`, { code: 'lab-not-removed', hint, cause })
+  })
 }
 
 const isApplication = ({ kind, metadata }: KubernetesObject): boolean => kind === 'Deployment' && metadata?.name === KUBE_APP_NAME
@@ -187,8 +181,8 @@ const startApplication = async (client: KubeClient, application: KubernetesObjec
     await waitForWorkloads(client, reported, options)
     return true
   } catch (error) {
-    if (!(error instanceof KdrError && error.code === 'image-missing')) throw error
-    progress(`this drill runs without an application: ${error.message}`)
+    if (!hasCode(error, 'image-missing')) throw error
+    progress(`this drill runs without an application: ${errorMessage(error)}`)
     const request = { verb: 'delete', resource: 'deployments.apps', name: KUBE_APP_NAME }
     await call(signal, request, (options) => apps.deleteNamespacedDeployment({ name: KUBE_APP_NAME, namespace }, options))
     return false
@@ -204,19 +198,11 @@ export const startNamespaceLab = async (options: NamespaceLabOptions): Promise<N
   const namespace = `kdr-drill-${randomBytes(3).toString('hex')}`
   const client = openKubeClient({ kubeconfig: null, context: null, env, namespace })
   const { context } = client
-  const down = async (): Promise<void> => {
-    try {
-      await deleteLabNamespace(client, namespace)
-    } finally {
-      client.close()
-    }
-  }
-  try {
-    await requireDisposableCluster(client, signal)
-  } catch (error) {
+  const down = () => deleteLabNamespace(client, namespace).finally(() => client.close())
+  await requireDisposableCluster(client, signal).catch((error: unknown) => {
     client.close()
     throw error
-  }
+  })
   try {
     progress(`deploying Kafka ${options.kafka} into namespace ${namespace} of context ${context}`)
     const labels = { [DISPOSABLE_LABEL]: 'true', 'pod-security.kubernetes.io/enforce': 'privileged' }

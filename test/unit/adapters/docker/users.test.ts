@@ -32,9 +32,9 @@ const container = (service: string, variables: Readonly<Record<string, string>>,
 
 const found = async (all: readonly DockerContainer[], named: readonly string[] = []) => {
   // No other project is involved, so kdr does not call the engine.
-  const look = { engine: {} as DockerEngine, all: [container('kafka-1', BROKER), ...all], wanted: known([], 'files') }
+  const look = { engine: {} as DockerEngine, containers: [container('kafka-1', BROKER), ...all], services: known([], 'files') }
   const users = await findClientServices(
-    { ...look, node: { name: 'n', reachesContainers: true }, disk: async () => ({ id: known(1, ''), volumes: [] }), exits: new Map() },
+    { ...look, engineInfo: { name: 'n', reachesContainers: true }, readDisk: async () => ({ id: known(1, ''), volumes: [] }), exits: new Map() },
     'shop',
     named,
     AbortSignal.timeout(1000),

@@ -48,7 +48,7 @@ describe('a service of systemd', () => {
     service(`broker.id=-1\nlog.dirs=${data}\nzookeeper.connect=zk:2181/kafka\nssl.key.password=hunter2\nlisteners=PLAINTEXT://kafka-1:9092\n`)
     const [node, ...others] = await look(['kafka-1'])
     expect(others).toEqual([])
-    expect(node?.member).toMatchObject({
+    expect(node?.view).toMatchObject({
       name: 'kafka-1/kafka',
       roles: ['broker'],
       id: { value: 7 },
@@ -66,14 +66,14 @@ describe('a service of systemd', () => {
   it('has unknown data where its folder is missing: a disk may not be mounted', async () => {
     service(`broker.id=1\nlog.dirs=${folder}/nowhere\nzookeeper.connect=zk:2181\n`)
     const [node] = await look(['kafka-1'])
-    expect(node?.member.volumes).toMatchObject([{ state: { known: false } }])
+    expect(node?.view.volumes).toMatchObject([{ state: { known: false } }])
   })
 
   it('is unknown on a host that does not answer, with the roles that it has elsewhere', async () => {
     service('broker.id=1\nzookeeper.connect=zk:2181\n')
     const nodes = await look(['kafka-1', 'kafka-2'], ['kafka-2'])
     expect(nodes.map(({ name }) => name)).toEqual(['kafka-1/kafka', 'kafka-2/kafka'])
-    expect(nodes[1]?.member).toMatchObject({ roles: ['broker'], state: { known: false, why: 'ssh kafka-2 failed: no route to host' } })
+    expect(nodes[1]?.view).toMatchObject({ roles: ['broker'], state: { known: false, why: 'ssh kafka-2 failed: no route to host' } })
   })
 
   it('is not listed at all when no host answers', async () => {

@@ -1,0 +1,183 @@
+// The one way to run another program: to its end, as a stream, or detached. execa is loaded at the first use.
+import { type ChildProcessWithoutNullStreams, execFileSync } from 'node:child_process'
+import { accessSync, constants, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { Duplex } from 'node:stream'
+import type { Options } from 'execa'
+import { omitUndefined, pick } from '../../collections.ts'
+import { MIB, type Millis } from '../../units.ts'
+
+export type ProgramEnv = Readonly<Record<string, string | undefined>>
+
+interface ProgramOptions {
+  /** The whole environment. Default: that of kdr. */
+  readonly env?: ProgramEnv
+  readonly cwd?: string
+  readonly input?: string | Buffer
+  /** Without `input`. Default: `ignore`. */
+  readonly stdin?: 'ignore' | 'pipe' | 'inherit'
+  readonly stderr?: 'pipe' | 'inherit'
+  /** Both send `killSignal`, by default SIGTERM. */
+  readonly signal?: AbortSignal
+  readonly timeout?: Millis
+  readonly killSignal?: NodeJS.Signals
+  /** The program must end: SIGKILL follows after this time, kdr waits for the end, and kdr's own exit kills it, too. */
+  readonly forceKillAfter?: Millis
+  /** For `runProgram`, which kills a program that writes more. */
+  readonly maxOutputBytes?: number
+}
+
+interface ProgramExit {
+  /** null: the program was killed, or did not start. */
+  readonly code: number | null
+  readonly signal: string | null
+  /** Why it did not start, in Node's words: `spawn ssh ENOENT`. */
+  readonly error: Error | null
+  readonly stderr: string
+}
+
+export interface RunningProgram {
+  /** Its standard output is paused. */
+  readonly child: ChildProcessWithoutNullStreams
+  readonly readStderr: () => string
+  /** Resolves when the program and its output have ended, and at once when the signal aborts. Never rejects. */
+  readonly exit: Promise<ProgramExit>
+}
+
+const canExecute = (path: string): boolean => {
+  try {
+    accessSync(path, constants.X_OK)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** The first executable file of this name. */
+export const findProgram = (name: string, folders: readonly string[]): string | null =>
+  folders.map((folder) => join(folder, name)).find((file) => canExecute(file) && statSync(file).isFile()) ?? null
+
+/** execa always enters the working folder again, which fails after `sudo -u` in another user's home, or in a deleted folder. */
+const getWorkingFolder = (): string => {
+  try {
+    return canExecute(process.cwd()) ? process.cwd() : '/'
+  } catch {
+    return '/'
+  }
+}
+
+const spawnProgram = async (program: string, args: readonly string[], options: Options) => {
+  const { execa } = await import('execa')
+  const subprocess = execa(program, args, { cwd: getWorkingFolder(), extendEnv: false, buffer: false, reject: false, ...options })
+  const result = subprocess.then((ended) => ({
+    code: ended.exitCode ?? null,
+    signal: ended.signal ?? null,
+    error: subprocess.pid === undefined && ended.cause instanceof Error ? ended.cause : null,
+  }))
+  // In an object, because `await` would wait for the end of the subprocess.
+  return { child: subprocess as unknown as ChildProcessWithoutNullStreams, result }
+}
+
+export const startProgram = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<RunningProgram> => {
+  const { env = process.env, input, stdin = 'ignore', signal, forceKillAfter } = options
+  const { child, result } = await spawnProgram(program, args, {
+    ...pick(options, ['cwd', 'stderr', 'timeout', 'killSignal']),
+    ...(input === undefined ? { stdin } : { input }),
+    ...omitUndefined({ cancelSignal: signal }),
+    env,
+    cleanup: forceKillAfter !== undefined,
+    forceKillAfterDelay: forceKillAfter ?? false,
+  })
+  // execa discards output that is neither read nor paused at once.
+  child.stdout?.pause()
+  let stderr = ''
+  child.stderr?.setEncoding('utf8').on('data', (text: string) => {
+    stderr = `${stderr}${text}`.slice(-MIB)
+  })
+  const exit = new Promise<ProgramExit>((resolve) => {
+    const onAbort = () => resolve({ code: null, signal: null, error: null, stderr })
+    if (forceKillAfter === undefined) signal?.addEventListener('abort', onAbort, { once: true })
+    result
+      .catch((error: Error) => ({ code: null, signal: null, error }))
+      .then((ended) => resolve({ ...ended, stderr }))
+      .finally(() => signal?.removeEventListener('abort', onAbort))
+  })
+  return { child, readStderr: () => stderr, exit }
+}
+
+interface ProgramResult extends ProgramExit {
+  readonly stdout: Buffer
+  /** It wrote more than `maxOutputBytes`. */
+  readonly overflowed: boolean
+}
+
+/** A failure is part of the result. So is an abort, with the output so far: the caller checks its signal. */
+export const runProgram = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<ProgramResult> => {
+  const { maxOutputBytes = Number.POSITIVE_INFINITY } = options
+  const { child, exit } = await startProgram(program, args, options)
+  const chunks: Buffer[] = []
+  let size = 0
+  child.stdout?.resume().on('data', (chunk: Buffer) => {
+    size += chunk.length
+    if (size <= maxOutputBytes) chunks.push(chunk)
+    else child.kill()
+  })
+  // The children of a killed program may keep its output open.
+  child.once('exit', () => {
+    if (child.killed) for (const output of [child.stdout, child.stderr]) output?.destroy()
+  })
+  return { ...(await exit), stdout: Buffer.concat(chunks), overflowed: size > maxOutputBytes }
+}
+
+/** Returns standard output. Throws the signal's reason, or an error with Node's own message and `stderr`. */
+export const runProgramOrThrow = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<string> => {
+  const { code, error, stdout, stderr, overflowed } = await runProgram(program, args, options)
+  options.signal?.throwIfAborted()
+  if (code === 0 && !overflowed) return stdout.toString('utf8')
+  const message = overflowed ? 'stdout maxBuffer length exceeded' : `Command failed: ${[program, ...args].join(' ')}\n${stderr}`
+  throw Object.assign(error ?? new Error(message), { stderr })
+}
+
+/** Without execa: a synchronous call cannot wait for `import()`, and a static import would slow down every command. */
+export const runProgramSync = (program: string, args: readonly string[], env: ProgramEnv): string => execFileSync(program, args, { encoding: 'utf8', env })
+
+/** Starts a program that outlives kdr, without input and output. Returns why it did not start, or null. */
+export const startDetachedProgram = async (program: string, args: readonly string[], options: { env: ProgramEnv; cwd: string }): Promise<Error | null> => {
+  const { child, result } = await spawnProgram(program, args, { ...options, detached: true, stdio: 'ignore' })
+  if (child.pid === undefined) return (await result).error
+  child.unref()
+  return null
+}
+
+/** Writes go to the program's input, reads come from its output. `watch` destroys the stream with a reason of its own when the program fails. */
+export const openProgramStream = (program: string, args: readonly string[], watch: (running: RunningProgram, stream: Duplex) => void): Duplex => {
+  let child: ChildProcessWithoutNullStreams | undefined
+  const attach = (running: RunningProgram): void => {
+    child = running.child
+    const { stdout } = child
+    stdout.resume().on('data', (chunk: Buffer) => {
+      if (!stream.push(chunk)) stdout.pause()
+    })
+    // A program that did not start has no end of output, only an error.
+    if (child.pid !== undefined) stdout.once('end', () => stream.push(null))
+    watch(running, stream)
+  }
+  const stream: Duplex = new Duplex({
+    construct: (done) => {
+      startProgram(program, args, { stdin: 'pipe' })
+        .then(attach)
+        .then(() => done(), done)
+    },
+    read: () => child?.stdout.resume(),
+    write: (chunk: Buffer, _, done) => child?.stdin.write(chunk, done),
+    final: (done) => child?.stdin.end(done),
+    destroy: (error, done) => {
+      child?.kill()
+      done(error)
+    },
+  })
+  return stream
+}
+
+/** The last line of standard error gives the reason; banners and warnings come before it. */
+export const getLastStderrLine = (stderr: string): string => stderr.trim().split('\n').at(-1)?.trim() ?? ''

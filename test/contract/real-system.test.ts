@@ -37,7 +37,7 @@ describeRunStoreContract('system', () => {
 
 const holding = (root: string, run: string): string => `
   const { createFileLock } = await import(${JSON.stringify(getSourceUrl('adapters/system/file-lock.ts'))})
-  createFileLock(${JSON.stringify(root)}).acquire(${JSON.stringify(LOCK_TARGET)}, ${JSON.stringify(run)}, null)
+  await createFileLock(${JSON.stringify(root)}).acquire(${JSON.stringify(LOCK_TARGET)}, ${JSON.stringify(run)}, null)
   console.log('held')
   setInterval(() => {}, 60_000)
 `

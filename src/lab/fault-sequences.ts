@@ -6,7 +6,7 @@ import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
 import { deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'
 import { ClusterClient } from '../adapters/kafka/connection/cluster.ts'
-import { sleepUnlessAborted } from '../adapters/kafka/connection/timeouts.ts'
+import { systemClock } from '../adapters/system/clock.ts'
 import { KdrError } from '../errors.ts'
 import { impossibleFaultError } from '../ports/faults.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -143,7 +143,7 @@ export const shrinkSchemasToOneReplica = (access: LabKafkaAccess, requestedId: n
     const refused = await alterReassignments(cluster, [{ ...SCHEMAS_PARTITION, replicas: [chosen] }], signal)
     const why = [...refused.values()][0]
     if (why !== undefined) throw impossibleFaultError(`cannot move ${SCHEMAS_TOPIC_NAME} to broker ${chosen} alone: ${why}`, 'nothing-to-break')
-    for (const deadline = performance.now() + REASSIGN_TIMEOUT_MS; ; await sleepUnlessAborted(POLL_INTERVAL_MS, signal)) {
+    for (const deadline = performance.now() + REASSIGN_TIMEOUT_MS; ; await systemClock.sleep(POLL_INTERVAL_MS, signal)) {
       const now = await readSchemasReplicas(cluster, signal)
       if (now.replicas.length === 1 && now.isr.includes(chosen)) return chosen
       if (performance.now() > deadline)

@@ -41,3 +41,13 @@ export const createSharedSignal = (...signals: AbortSignal[]): AbortSignal => {
   setMaxListeners(0, shared)
   return shared
 }
+
+/** Runs each task after the one before has ended, with or without an error. */
+export const createSerialQueue = () => {
+  let last: Promise<unknown> = Promise.resolve()
+  return <T>(task: () => Promise<T>): Promise<T> => {
+    const result = last.then(task)
+    last = result.catch(() => {})
+    return result
+  }
+}

@@ -2,9 +2,9 @@
 // While the group's coordinator is down, the last leader stays; while the group rebalances, there is none.
 import type { ClusterClient } from '../../../src/adapters/kafka/connection/cluster.ts'
 import { BrokerLink, type LinkSettings } from '../../../src/adapters/kafka/connection/link.ts'
-import { sleepUnlessAborted } from '../../../src/adapters/kafka/connection/timeouts.ts'
 import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import type { WireMessage } from '../../../src/adapters/kafka/protocol/message.ts'
+import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
 import type { Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings, RegistryIdentity } from './settings.ts'
@@ -192,7 +192,7 @@ export class RegistryElection {
         lastMessage = message
         this.#link?.destroy(new KdrError('looking for the coordinator again', { code: 'rejoining' }))
         this.#link = null
-        await sleepUnlessAborted(RETRY_BACKOFF_MS, signal).catch(() => {})
+        await systemClock.sleep(RETRY_BACKOFF_MS, signal).catch(() => {})
       }
     }
   }
@@ -247,7 +247,7 @@ export class RegistryElection {
   /** No longer takes part, but sends heartbeats for the poll interval, like Confluent's registry (max.poll.interval.ms). */
   async #linger(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (let beats = 0; beats * HEARTBEAT_INTERVAL_MS < MAX_POLL_INTERVAL_MS; beats += 1) {
-      await sleepUnlessAborted(HEARTBEAT_INTERVAL_MS, signal)
+      await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
       const error = await (await this.#coordinator(signal)).ask(Heartbeat, membership, signal)
       if (error === ILLEGAL_GENERATION || error === UNKNOWN_MEMBER_ID) return
     }
@@ -257,7 +257,7 @@ export class RegistryElection {
   /** Resolves when the registry must join the group again. */
   async #stay(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (;;) {
-      await sleepUnlessAborted(HEARTBEAT_INTERVAL_MS, signal)
+      await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
       const error = await (await this.#coordinator(signal)).ask(Heartbeat, membership, signal)
       if (error === REBALANCE_IN_PROGRESS) return
       if (error === ILLEGAL_GENERATION || error === UNKNOWN_MEMBER_ID) {

@@ -3,10 +3,10 @@
 import { listPartitionOffsets } from '../../../src/adapters/kafka/admin/offsets.ts'
 import { createCanaryTopic } from '../../../src/adapters/kafka/admin/topics.ts'
 import type { ClusterClient } from '../../../src/adapters/kafka/connection/cluster.ts'
-import { sleepUnlessAborted } from '../../../src/adapters/kafka/connection/timeouts.ts'
 import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from '../../../src/adapters/kafka/data/records.ts'
 import { DescribeConfigs } from '../../../src/adapters/kafka/messages/configs.ts'
 import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
+import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
 import type { Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings } from './settings.ts'
@@ -83,7 +83,7 @@ export class SchemasTopicClient {
       } catch (error) {
         signal.throwIfAborted()
         if ((error instanceof KdrError && error.code === 'schemas-topic-unfit') || performance.now() > deadline) throw error
-        await sleepUnlessAborted(RETRY_BACKOFF_MS, signal)
+        await systemClock.sleep(RETRY_BACKOFF_MS, signal)
       }
     }
   }
@@ -109,7 +109,7 @@ export class SchemasTopicClient {
         if (message !== lastMessage) this.#parts.log(`WARN Reading ${this.#at.topic}: ${message}`)
         lastMessage = message
         if (error instanceof KdrError && error.code === 'kafka-offset-out-of-range') await this.#restart(signal)
-        await sleepUnlessAborted(RETRY_BACKOFF_MS, signal).catch(() => {})
+        await systemClock.sleep(RETRY_BACKOFF_MS, signal).catch(() => {})
       }
     }
   }
@@ -152,7 +152,7 @@ export class SchemasTopicClient {
       } catch (error) {
         signal.throwIfAborted()
         if (performance.now() > deadline) throw new KdrError(`Kafka did not confirm the write: ${errorMessage(error)}`, { code: 'store-timeout', cause: error })
-        await sleepUnlessAborted(200, signal)
+        await systemClock.sleep(200, signal)
       }
     }
   }

@@ -1,10 +1,6 @@
 // The Kafka adapter: all its ports over one set of connections, which are opened when first needed.
-import type { Duplex } from 'node:stream'
-import type { SaslCredentials } from '../../model/connection.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
-import type { ReceiveBuffer } from '../../ports/platform.ts'
-import type { Millis } from '../../units.ts'
 import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
 import { alterResourceConfigs, alterTopicConfigs, readDynamicBrokerConfigs, readEffectiveConfigs, readTopicOverrides } from './admin/configs.ts'
 import {
@@ -40,21 +36,14 @@ import {
 } from './admin/topics.ts'
 import { describeProducers, listAllTransactions } from './admin/transactions.ts'
 import { ClusterClient } from './connection/cluster.ts'
-import type { KafkaTlsSettings } from './connection/socket.ts'
+import type { LinkSettings } from './connection/link.ts'
 import { RawFetcher } from './data/raw-fetch.ts'
 import { initProducerId, RawProducer } from './data/raw-produce.ts'
 import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from './data/records.ts'
 
-export interface KafkaSettings {
+export interface KafkaSettings extends LinkSettings {
   /** `host:port`, as advertised inside the platform. */
   readonly bootstrap: readonly string[]
-  readonly clientId: string
-  readonly tls: KafkaTlsSettings | null
-  readonly sasl: SaslCredentials | null
-  /** `platform.dial`, which opens every connection. */
-  readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
-  /** Time limit for one request to one broker: a hung broker costs no more than this. */
-  readonly requestTimeout: Millis
 }
 
 /** Connects only when called. All methods throw KdrErrors, or the signal's reason once it is aborted. */

@@ -1,9 +1,10 @@
 // Queries to each single broker: pings, log directories, and the release and certificate that a connection shows.
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorCode, errorMessage, hasCode, KdrError, unlessAborted } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { LogDir } from '../../../model/survey.ts'
 import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
+import { readOrUnknown } from '../connection/failures.ts'
 import type { ApiVersionRanges } from '../connection/kafkajs.ts'
 import { Metadata } from '../messages/metadata.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
@@ -15,7 +16,7 @@ const isProtocolError = (error: unknown): boolean => error instanceof KdrError &
 /** A refused login comes after an answer to ApiVersions: the broker is ready. A failed TLS handshake proves nothing: `silent`. */
 const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   const detail = errorMessage(error)
-  const code = error instanceof KdrError ? error.code : ''
+  const code = errorCode(error)
   if (isProtocolError(error) && code !== 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
   if (code === 'closed') throw error
   if (code === 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail }
@@ -38,8 +39,7 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     return { ping: { endpoint, answer: 'ready', id, ...uninformed, detail: 'answered ApiVersions and Metadata' }, broke: false }
   } catch (error) {
     signal.throwIfAborted()
-    const broke = error instanceof KdrError && (error.code === 'broker-refused' || error.code === 'broker-unreachable')
-    return { ping: toFailedPing(endpoint, error), broke }
+    return { ping: toFailedPing(endpoint, error), broke: hasCode(error, 'broker-refused', 'broker-unreachable') }
   }
 }
 
@@ -55,29 +55,18 @@ export const pingBrokers = (cluster: ClusterClient, endpoints: readonly string[]
 
 const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Number(bytes))
 
-const readBrokerLogDirs = async (
-  cluster: ClusterClient,
-  broker: number,
-  endpoint: string | undefined,
-  signal: AbortSignal,
-): Promise<Known<readonly LogDir[]>> => {
-  if (endpoint === undefined) return unknown(`broker ${broker} is not registered`, 'Metadata')
-  const source = `DescribeLogDirs from ${endpoint}`
-  try {
+const readBrokerLogDirs = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<readonly LogDir[]>> =>
+  readOrUnknown(`DescribeLogDirs from ${endpoint}`, signal, async (by) => {
     const { error, dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'none', signal)
-    if (error !== 0) return unknown(formatKafkaError(error), source)
+    if (error !== 0) return unknown(formatKafkaError(error), by)
     const rows = dirs.map((dir) => ({
       path: dir.path,
       error: dir.error === 0 ? null : getKafkaErrorName(dir.error),
       usableBytes: toByteCount(dir.usableBytes),
       totalBytes: toByteCount(dir.totalBytes),
     }))
-    return known(rows, source)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), source)
-  }
-}
+    return known(rows, by)
+  })
 
 /** Throws `no-broker-answered` only when kdr cannot find out where the brokers are. */
 export const describeLogDirs = async (
@@ -86,7 +75,11 @@ export const describeLogDirs = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
   const endpoints = await cluster.registered(signal)
-  return new Map(await Promise.all(brokers.map(async (id) => [id, await readBrokerLogDirs(cluster, id, endpoints.get(id), signal)] as const)))
+  const read = async (id: number) => {
+    const endpoint = endpoints.get(id)
+    return [id, endpoint === undefined ? unknown(`broker ${id} is not registered`, 'Metadata') : await readBrokerLogDirs(cluster, endpoint, signal)] as const
+  }
+  return new Map(await Promise.all(brokers.map(read)))
 }
 
 /** Bytes of each partition on its largest replica, from the brokers that answer. */
@@ -95,10 +88,7 @@ export const readPartitionSizes = async (cluster: ClusterClient, signal: AbortSi
   const endpoints = await cluster.registered(signal)
   await Promise.all(
     Array.from(endpoints.values(), async (endpoint) => {
-      const { dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(() => {
-        signal.throwIfAborted()
-        return { dirs: [] }
-      })
+      const { dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(unlessAborted(signal, () => ({ dirs: [] })))
       for (const { topics, sizes: all } of dirs)
         for (const [at, topic] of topics.entries()) {
           const rows = all[at] ?? []
@@ -128,17 +118,12 @@ export const inferKafkaRelease = (versions: ApiVersionRanges): string | null => 
   return offers(LIST_OFFSETS_API_KEY, 7) ? '3.0' : '2.8'
 }
 
-const readBrokerFacts = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<BrokerServerInfo>> => {
-  const by = `ApiVersions from ${endpoint}`
-  try {
+const readBrokerFacts = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<BrokerServerInfo>> =>
+  readOrUnknown(`ApiVersions from ${endpoint}`, signal, async (by) => {
     const link = cluster.link(endpoint, PING_LANE)
     const versions = await link.versions(signal)
     return known({ release: inferKafkaRelease(versions), certificateUntil: link.certificateUntil }, by)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), by)
-  }
-}
+  })
 
 /** Throws `no-broker-answered`. */
 export const readAllBrokerFacts = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>> => {

@@ -1,40 +1,36 @@
 // Reads and changes the configuration of topics and brokers. A resource that cannot be read is unknown, by its name.
 // kdr sends each change once, and retries only a request that had no effect.
+import { inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ConfigValues } from '../../../ports/kafka.ts'
 import type { DynamicBrokerSettings } from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
-import { CONTROLLER_TIMEOUT_MS, openControllerChannel, requestFromController, splitForRequests } from '../connection/routing.ts'
-import { type ConfigResourceType, DescribeConfigOverrides, DescribeConfigs, IncrementalAlterConfigs, type ResourceConfigChange } from '../messages/configs.ts'
-import { formatKafkaError, kafkaResponseError, NOT_CONTROLLER } from '../protocol/error-codes.ts'
+import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
+import { CONTROLLER_TIMEOUT_MS, openControllerChannel, requestFromController, splitForController } from '../connection/routing.ts'
+import {
+  type ConfigResourceType,
+  DescribeConfigOverrides,
+  DescribeConfigs,
+  type DescribeConfigsRequest,
+  IncrementalAlterConfigs,
+  type ResourceConfigChange,
+} from '../messages/configs.ts'
+import { formatKafkaError, kafkaResponseError } from '../protocol/error-codes.ts'
 
 const NAMES_PER_REQUEST = 1000
 
-interface ConfigsQuery {
-  readonly endpoint: string
-  readonly type: ConfigResourceType
-  readonly names: readonly string[]
-  readonly keys: readonly string[]
-}
+type ConfigsByName = readonly (readonly [string, Known<ConfigValues>])[]
 
-const describeConfigsPage = async (
-  cluster: ClusterClient,
-  { endpoint, ...request }: ConfigsQuery,
-  signal: AbortSignal,
-): Promise<readonly (readonly [string, Known<ConfigValues>])[]> => {
+const describeConfigsPage = async (cluster: ClusterClient, endpoint: string, request: DescribeConfigsRequest, signal: AbortSignal): Promise<ConfigsByName> => {
   const by = `DescribeConfigs from ${endpoint}`
   try {
     const answers = await cluster.ask(endpoint, 'configs', DescribeConfigs, request, signal)
-    const found = new Map(answers.map((answer) => [answer.name, answer]))
-    return request.names.map((name) => {
-      const answer = found.get(name)
-      if (answer === undefined) return [name, unknown('the answer has no settings for it', by)] as const
-      return [name, answer.error === 0 ? known(answer.values, by) : unknown(formatKafkaError(answer.error, answer.message), by)] as const
-    })
+    const found = new Map(answers.map((answer) => [answer.name, knownUnlessRefused(answer, answer.values, by)]))
+    return request.names.map((name) => [name, found.get(name) ?? unknown('the answer has no settings for it', by)])
   } catch (error) {
     signal.throwIfAborted()
-    return request.names.map((name) => [name, unknown(errorMessage(error), by)] as const)
+    return request.names.map((name) => [name, unknown(errorMessage(error), by)])
   }
 }
 
@@ -48,41 +44,28 @@ export const readEffectiveConfigs = async (
 ): Promise<ReadonlyMap<string, Known<ConfigValues>>> => {
   if (type === 'topic') {
     const { by: endpoint } = await cluster.freshest([], signal)
-    const pages = Array.from({ length: Math.ceil(names.length / NAMES_PER_REQUEST) }, (_, page) =>
-      names.slice(page * NAMES_PER_REQUEST).slice(0, NAMES_PER_REQUEST),
-    )
     const results = []
-    for (const page of pages) results.push(...(await describeConfigsPage(cluster, { endpoint, type, names: page, keys }, signal)))
+    for (const page of inChunks(names, NAMES_PER_REQUEST)) results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
     return new Map(results)
   }
   const endpoints = await cluster.registered(signal)
   const answers = await Promise.all(
-    names.map(async (name): Promise<readonly (readonly [string, Known<ConfigValues>])[]> => {
+    names.map(async (name): Promise<ConfigsByName> => {
       const endpoint = endpoints.get(Number(name))
       if (endpoint === undefined) return [[name, unknown(`broker ${name} is not registered`, 'Metadata')]]
-      return describeConfigsPage(cluster, { endpoint, type, names: [name], keys }, signal)
+      return describeConfigsPage(cluster, endpoint, { type, names: [name], keys }, signal)
     }),
   )
   return new Map(answers.flat())
 }
 
-const readBrokerOverrides = async (
-  cluster: ClusterClient,
-  endpoint: string,
-  broker: number | null,
-  signal: AbortSignal,
-): Promise<Known<DynamicBrokerSettings>> => {
-  const by = `DescribeConfigs from ${endpoint}`
-  try {
-    const request = { type: 'broker' as const, names: [broker === null ? '' : String(broker)], keys: null }
+const readBrokerOverrides = (cluster: ClusterClient, endpoint: string, broker: number | null, signal: AbortSignal): Promise<Known<DynamicBrokerSettings>> =>
+  readOrUnknown(`DescribeConfigs from ${endpoint}`, signal, async (by) => {
+    const request = { type: 'broker' as const, names: [String(broker ?? '')], keys: null }
     const [answer] = await cluster.ask(endpoint, 'configs', DescribeConfigOverrides, request, signal)
     if (answer === undefined) return unknown('the answer has no settings', by)
-    return answer.error === 0 ? known({ broker, configs: Object.fromEntries(answer.own) }, by) : unknown(formatKafkaError(answer.error, answer.message), by)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), by)
-  }
-}
+    return knownUnlessRefused(answer, { broker, configs: Object.fromEntries(answer.own) }, by)
+  })
 
 /** What was changed at run time: the defaults for all brokers, and each broker's own, which only that broker knows. Throws `no-broker-answered`. */
 export const readDynamicBrokerConfigs = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly DynamicBrokerSettings[]>> => {
@@ -106,30 +89,12 @@ export const alterResourceConfigs = async (
   changes: Readonly<Record<string, string | null>>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const endpoint = resource.type === 'broker' ? await resolveConfigEndpoint(cluster, resource.name, signal) : await cluster.controller(signal)
+  // An empty name means the default for all brokers, which the controller accepts.
+  const isOfOneBroker = resource.type === 'broker' && resource.name !== ''
+  const endpoint = isOfOneBroker ? (await cluster.registered(signal)).get(Number(resource.name)) : await cluster.controller(signal)
+  if (endpoint === undefined) throw new KdrError(`broker ${resource.name} is not registered`, { code: 'broker-not-registered' })
   const [answer] = await cluster.ask(endpoint, 'write', IncrementalAlterConfigs, [{ ...resource, changes }], signal, CONTROLLER_TIMEOUT_MS)
   if (answer?.error !== 0) throw kafkaResponseError(`configuration of ${resource.type} ${resource.name}`, answer?.error ?? -1, answer?.message)
-}
-
-/** With ZooKeeper, a broker changes one topic after the other, and each takes some milliseconds. */
-const TOPICS_PER_REQUEST = 100
-/** A KRaft controller accepts at most 10,000 changes in one batch (QuorumController.MAX_RECORDS_PER_BATCH). */
-const CHANGES_PER_REQUEST = 2000
-
-/** Splits the changes into requests that the controller accepts as a whole. */
-const splitConfigChanges = (topics: Iterable<ResourceConfigChange>): readonly (readonly ResourceConfigChange[])[] => {
-  const requests: ResourceConfigChange[][] = []
-  let changes = 0
-  for (const topic of topics) {
-    const last = requests.at(-1)
-    const count = Object.keys(topic.changes).length
-    changes += count
-    if (last === undefined || changes > CHANGES_PER_REQUEST || last.length >= TOPICS_PER_REQUEST) {
-      requests.push([topic])
-      changes = count
-    } else last.push(topic)
-  }
-  return requests
 }
 
 /** Kafka's error text for each topic whose settings it refused to change. Setting a value twice does no harm. */
@@ -140,14 +105,9 @@ export const alterTopicConfigs = async (
 ): Promise<ReadonlyMap<string, string>> => {
   const refused = new Map<string, string>()
   const controller = openControllerChannel(cluster)
-  for (const request of splitConfigChanges(Array.from(changesByTopic, ([name, changes]) => ({ type: 'topic' as const, name, changes })))) {
-    const { answer } = await requestFromController(
-      controller,
-      IncrementalAlterConfigs,
-      request,
-      (rows) => rows.some(({ error }) => error === NOT_CONTROLLER),
-      signal,
-    )
+  const topics = Array.from(changesByTopic, ([name, changes]) => ({ type: 'topic' as const, name, changes }))
+  for (const request of splitForController(topics, ({ changes }) => Object.keys(changes).length)) {
+    const { answer } = await requestFromController(controller, IncrementalAlterConfigs, request, signal)
     const found = new Map(answer.map((row) => [row.name, row]))
     for (const { name } of request) {
       const { error, message } = found.get(name) ?? { error: -1, message: 'the answer lacks the topic' }
@@ -155,14 +115,6 @@ export const alterTopicConfigs = async (
     }
   }
   return refused
-}
-
-/** An empty name means the default for all brokers, which the controller accepts. */
-const resolveConfigEndpoint = async (cluster: ClusterClient, name: string, signal: AbortSignal): Promise<string> => {
-  if (name === '') return cluster.controller(signal)
-  const endpoint = (await cluster.registered(signal)).get(Number(name))
-  if (endpoint === undefined) throw new KdrError(`broker ${name} is not registered`, { code: 'broker-not-registered' })
-  return endpoint
 }
 
 /** The answer contains every key of every topic, even unchanged ones: about 10 KB for each topic. */
@@ -177,10 +129,10 @@ export const readTopicOverrides = async (
   const { by: endpoint } = await cluster.freshest([], signal)
   const by = `DescribeConfigs from ${endpoint}`
   const found = new Map<string, Known<ConfigValues>>()
-  for (const names of splitForRequests(topics, OVERRIDES_PER_REQUEST)) {
+  for (const names of inChunks(topics, OVERRIDES_PER_REQUEST)) {
     try {
-      for (const { name, error, message, own } of await cluster.ask(endpoint, 'configs', DescribeConfigOverrides, { type: 'topic', names, keys: null }, signal))
-        found.set(name, error === 0 ? known(own, by) : unknown(formatKafkaError(error, message), by))
+      for (const answer of await cluster.ask(endpoint, 'configs', DescribeConfigOverrides, { type: 'topic', names, keys: null }, signal))
+        found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
     } catch (error) {
       signal.throwIfAborted()
       for (const name of names) found.set(name, unknown(errorMessage(error), by))

@@ -1,15 +1,15 @@
 // What only the controller knows or does: the KRaft quorum and its voters, leader elections and reassignments.
 // kdr sends each change once. A vote belongs to a disk (KIP-853): kdr removes a lost disk's and adds its replacement's.
 import { omitUndefined } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { KdrError } from '../../../errors.ts'
 import { formatPartition, type OngoingReassignment } from '../../../model/partitions.ts'
 import type { QuorumVoter } from '../../../model/quorum.ts'
-import type { KafkaWriter, QuorumState, TopicPartition } from '../../../ports/kafka.ts'
+import type { QuorumState, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
+import { requestFromAll } from '../connection/failures.ts'
 import type { BrokerLink } from '../connection/link.ts'
-import { CONTROLLER_TIMEOUT_MS } from '../connection/routing.ts'
-import { collectResponses } from '../connection/timeouts.ts'
+import { CONTROLLER_TIMEOUT_MS, listRefusedRows, openControllerChannel, type PartitionStatus } from '../connection/routing.ts'
 import {
   AddRaftVoter,
   ApiVersionsMetadataOffset,
@@ -21,27 +21,23 @@ import {
 } from '../messages/quorum.ts'
 import { AlterPartitionReassignments, ElectLeaders, ListPartitionReassignments } from '../messages/topics.ts'
 import { getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
+import type { RequestOf } from '../protocol/message.ts'
 
 /** With the directory ids of the voters' disks, where the controllers know them. */
 const requestQuorum = async (link: BrokerLink, signal: AbortSignal): Promise<QuorumResponse> =>
   link.ask((await link.offers(DescribeQuorumV2, signal)) ? DescribeQuorumV2 : DescribeQuorum, null, signal)
 
 /** Throws Kafka's error by name: VOTER_NOT_FOUND where the disk no longer has a vote. */
-export const removeRaftVoter = async (
-  cluster: ClusterClient,
-  voter: Parameters<NonNullable<KafkaWriter['removeVoter']>>[0],
-  signal: AbortSignal,
-): Promise<void> => {
-  const endpoint = await cluster.controller(signal)
-  const { error, message } = await cluster.ask(endpoint, 'write', RemoveRaftVoter, voter, signal, CONTROLLER_TIMEOUT_MS)
-  throwOnKafkaError(`RemoveRaftVoter of ${voter.id}`, error, message)
+export const removeRaftVoter = async (cluster: ClusterClient, voter: RequestOf<typeof RemoveRaftVoter>, signal: AbortSignal): Promise<void> => {
+  const { answer } = await openControllerChannel(cluster).request(RemoveRaftVoter, voter, signal)
+  throwOnKafkaError(`RemoveRaftVoter of ${voter.id}`, answer.error, answer.message)
 }
 
 /** The leader waits until the new voter has caught up. */
 const ADD_VOTER_TIMEOUT_MS = 30_000
 
 /** Throws Kafka's error by name: DUPLICATE_VOTER where its id still has a vote. */
-export const addRaftVoter = async (cluster: ClusterClient, voter: Parameters<NonNullable<KafkaWriter['addVoter']>>[0], signal: AbortSignal): Promise<void> => {
+export const addRaftVoter = async (cluster: ClusterClient, voter: Omit<RequestOf<typeof AddRaftVoter>, 'timeout'>, signal: AbortSignal): Promise<void> => {
   const endpoint = await cluster.controller(signal)
   const { error, message } = await cluster.ask(endpoint, 'write', AddRaftVoter, { ...voter, timeout: ADD_VOTER_TIMEOUT_MS }, signal, ADD_VOTER_TIMEOUT_MS)
   throwOnKafkaError(`AddRaftVoter of ${voter.id}`, error, message)
@@ -70,6 +66,8 @@ export const toQuorumVoters = (answer: Pick<QuorumResponse, 'leaderId' | 'voters
 const KRAFT_PREVIEW = 'preview'
 const KRAFT_PREVIEW_MESSAGE = 'KRaft before Kafka 3.3 does not list its controllers: kdr can back up this cluster, but not recover it'
 
+export const noQuorumLeaderError = (why: string): KdrError => new KdrError(`no leader of the controller quorum answered: ${why}`, { code: 'no-quorum-leader' })
+
 /**
  * Asks all endpoints. Any broker forwards to the leader; of the controllers, only the leader answers
  * (KafkaRaftClient.handleDescribeQuorumRequest). null where brokers do not know DescribeQuorum, for
@@ -77,24 +75,15 @@ const KRAFT_PREVIEW_MESSAGE = 'KRaft before Kafka 3.3 does not list its controll
  */
 export const readKraftQuorum = async (cluster: ClusterClient, controllers: readonly string[] | null, signal: AbortSignal): Promise<QuorumState | null> => {
   signal.throwIfAborted()
-  const reasons: string[] = []
   const requestOne = async (endpoint: string): Promise<QuorumResponse | typeof KRAFT_PREVIEW | null> => {
-    try {
-      const link = cluster.link(endpoint, 'controller')
-      if (!(await link.offers(DescribeQuorum, signal))) return (await link.newest(DescribeQuorum.key, signal)) < 0 ? null : KRAFT_PREVIEW
-      const answer = await requestQuorum(link, signal)
-      throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
-      return answer
-    } catch (error) {
-      reasons.push(errorMessage(error))
-      throw error
-    }
+    const link = cluster.link(endpoint, 'controller')
+    if (!(await link.offers(DescribeQuorum, signal))) return (await link.newest(DescribeQuorum.key, signal)) < 0 ? null : KRAFT_PREVIEW
+    const answer = await requestQuorum(link, signal)
+    throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
+    return answer
   }
-  const answers = await collectResponses((controllers ?? cluster.endpoints()).map(requestOne), QUORUM_GRACE_MS)
-  signal.throwIfAborted()
-  if (answers.length === 0) {
-    throw new KdrError(`no leader of the controller quorum answered: ${reasons.join('; ')}`, { code: 'no-quorum-leader' })
-  }
+  const { responses: answers, why } = await requestFromAll(controllers ?? cluster.endpoints(), requestOne, QUORUM_GRACE_MS, signal)
+  if (answers.length === 0) throw noQuorumLeaderError(why)
   const responses = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
   if (responses.length === 0 && answers.includes(KRAFT_PREVIEW))
     throw new KdrError(KRAFT_PREVIEW_MESSAGE, { code: 'kraft-preview', hint: 'Upgrade Kafka to 3.3 or later' })
@@ -110,21 +99,14 @@ export const readMetadataOffset = (cluster: ClusterClient, endpoint: string, sig
 /** Asks all brokers: in ZooKeeper mode only the controller knows, in KRaft any broker forwards. Throws `no-controller`. */
 export const listActiveReassignments = async (cluster: ClusterClient, timeout: Millis, signal: AbortSignal): Promise<readonly OngoingReassignment[]> => {
   const { answer } = await cluster.freshest([], signal)
-  const reasons: string[] = []
-  const requestOne = async (endpoint: string): Promise<readonly OngoingReassignment[]> => {
-    try {
-      const { error, message, partitions } = await cluster.ask(endpoint, 'controller', ListPartitionReassignments, { timeout }, signal)
-      throwOnKafkaError(`ListPartitionReassignments of ${endpoint}`, error, message)
-      return partitions
-    } catch (error) {
-      reasons.push(errorMessage(error))
-      throw error
-    }
+  const requestOne = async (endpoint: string) => {
+    const { error, message, partitions } = await cluster.ask(endpoint, 'controller', ListPartitionReassignments, { timeout }, signal)
+    throwOnKafkaError(`ListPartitionReassignments of ${endpoint}`, error, message)
+    return partitions
   }
-  const [first] = await collectResponses(answer.brokers.map(formatBrokerEndpoint).map(requestOne), 0)
-  signal.throwIfAborted()
-  if (first === undefined) throw new KdrError(`no controller listed the reassignments: ${reasons.join('; ')}`, { code: 'no-controller' })
-  return first
+  const { responses, why } = await requestFromAll(answer.brokers.map(formatBrokerEndpoint), requestOne, 0, signal)
+  if (responses[0] === undefined) throw new KdrError(`no controller listed the reassignments: ${why}`, { code: 'no-controller' })
+  return responses[0]
 }
 
 /** Kafka's error name for each partition without an election; ELECTION_NOT_NEEDED (84) where it already has that leader. */
@@ -135,20 +117,14 @@ export const requestLeaderElection = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, string>> => {
   if (partitions.length === 0) return new Map()
-  const endpoint = await cluster.controller(signal)
-  const request = { kind, partitions, timeout: CONTROLLER_TIMEOUT_MS }
-  const { error, rows } = await cluster.ask(endpoint, 'write', ElectLeaders, request, signal, CONTROLLER_TIMEOUT_MS)
+  const { answer, endpoint } = await openControllerChannel(cluster).request(ElectLeaders, { kind, partitions, timeout: CONTROLLER_TIMEOUT_MS }, signal)
   cluster.forgetLeaders()
-  throwOnKafkaError(`ElectLeaders at ${endpoint}`, error)
-  return collectRefusals(partitions, rows)
+  throwOnKafkaError(`ElectLeaders at ${endpoint}`, answer.error)
+  return collectRefusals(partitions, answer.rows)
 }
 
-/** A partition that is missing in the answer counts as refused. */
-const collectRefusals = (requested: readonly TopicPartition[], rows: readonly (TopicPartition & { readonly error: number })[]): ReadonlyMap<string, string> => {
-  const answered = new Map(rows.map((row) => [formatPartition(row), row.error]))
-  const errors = requested.map((row) => [formatPartition(row), answered.get(formatPartition(row)) ?? -1] as const)
-  return new Map(errors.filter(([, code]) => code !== 0).map(([name, code]) => [name, getKafkaErrorName(code)]))
-}
+const collectRefusals = (requested: readonly TopicPartition[], rows: readonly PartitionStatus[]): ReadonlyMap<string, string> =>
+  new Map(listRefusedRows(requested, rows).map(({ row, error }) => [formatPartition(row), getKafkaErrorName(error)]))
 
 /** Kafka's error name for each refused reassignment; NO_REASSIGNMENT_IN_PROGRESS (85) where there is none to cancel. */
 export const alterReassignments = async (
@@ -157,15 +133,7 @@ export const alterReassignments = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, string>> => {
   if (moves.length === 0) return new Map()
-  const endpoint = await cluster.controller(signal)
-  const { error, message, rows } = await cluster.ask(
-    endpoint,
-    'write',
-    AlterPartitionReassignments,
-    { moves, timeout: CONTROLLER_TIMEOUT_MS },
-    signal,
-    CONTROLLER_TIMEOUT_MS,
-  )
-  throwOnKafkaError(`AlterPartitionReassignments at ${endpoint}`, error, message)
-  return collectRefusals(moves, rows)
+  const { answer, endpoint } = await openControllerChannel(cluster).request(AlterPartitionReassignments, { moves, timeout: CONTROLLER_TIMEOUT_MS }, signal)
+  throwOnKafkaError(`AlterPartitionReassignments at ${endpoint}`, answer.error, answer.message)
+  return collectRefusals(moves, answer.rows)
 }

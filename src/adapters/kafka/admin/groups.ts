@@ -1,21 +1,23 @@
 // Consumer groups: lists and describes them, reads their committed offsets (completely or not at all), and commits
 // offsets for a group without members.
-import { omitUndefined } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { groupBy, inChunks, omitUndefined } from '../../../collections.ts'
+import { KdrError } from '../../../errors.ts'
 import { type GroupDescription, OFFSETS_TOPIC, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { GroupInfo } from '../../../model/survey.ts'
 import type { GroupOffset, GroupOffsets } from '../../../ports/kafka-backup.ts'
-import type { Millis } from '../../../units.ts'
+import { poll } from '../../../ports/retry.ts'
+import { seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
-import { type CoordinatorView, findGroupCoordinator, findGroupRoutes, probeCoordinators, readCoordinatorView, splitForRequests } from '../connection/routing.ts'
-import { sleepUnlessAborted } from '../connection/timeouts.ts'
+import { joinErrorMessages, settleAll } from '../connection/failures.ts'
+import { type CoordinatorView, findGroupCoordinator, findGroupRoutes, listRefusedRows, probeCoordinators, readCoordinatorView } from '../connection/routing.ts'
 import { DescribeGroups, type ListedGroup, ListGroups, OffsetCommit, OffsetFetch, type OffsetFetchGroup } from '../messages/groups.ts'
 import { DESCRIBE_OPERATION_BIT, DescribeCluster } from '../messages/security.ts'
-import { COORDINATOR_RETRY_CODES, getKafkaErrorName, kafkaResponseError, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { COORDINATOR_RETRY_CODES, getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
+import type { ResponseStatus } from '../protocol/message.ts'
 
-const COORDINATOR_TIMEOUT_MS: Millis = 30_000
-const RETRY_INTERVAL_MS: Millis = 250
+const COORDINATOR_RETRIES = { every: 250, timeout: seconds(30) }
 const GROUPS_PER_FETCH = 50
 
 const groupsIncompleteError = (why: string, hint?: string): KdrError => new KdrError(why, { code: 'groups-incomplete', ...omitUndefined({ hint }) })
@@ -51,7 +53,7 @@ const fetchBrokerOffsets = async (
 ): Promise<readonly GroupOffsets[] | typeof RETRY> => {
   const answers = new Map<string, OffsetFetchGroup>()
   const requested = listed.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL).map(({ id }) => id)
-  for (const some of splitForRequests(requested, GROUPS_PER_FETCH)) {
+  for (const some of inChunks(requested, GROUPS_PER_FETCH)) {
     for (const answer of await cluster.ask(endpoint, 'look', OffsetFetch, some, signal)) answers.set(answer.group, answer)
   }
   const failed = [...answers.values()]
@@ -70,12 +72,9 @@ type GroupsByBroker = ReadonlyMap<string, readonly ListedGroup[]>
 
 /** One result for each broker, or `RETRY` if any of them needs a retry. Throws `groups-incomplete` with every failure. */
 const awaitAllBrokers = async <T>(requests: readonly Promise<T | typeof RETRY>[], signal: AbortSignal): Promise<readonly T[] | typeof RETRY> => {
-  const results = await Promise.allSettled(requests)
-  signal.throwIfAborted()
-  const failures = results.flatMap((result) => (result.status === 'rejected' ? [errorMessage(result.reason)] : []))
-  if (failures.length > 0) throw groupsIncompleteError(`cannot read all groups: ${failures.join('; ')}`)
-  const values = results.flatMap((result) => (result.status === 'fulfilled' && result.value !== RETRY ? [result.value as T] : []))
-  return values.length < results.length ? RETRY : values
+  const { values, errors } = await settleAll(requests, signal)
+  if (errors.length > 0) throw groupsIncompleteError(`cannot read all groups: ${joinErrorMessages(errors)}`)
+  return values.includes(RETRY) ? RETRY : (values as T[])
 }
 
 const listGroupsByBroker = async (cluster: ClusterClient, endpoints: Iterable<string>, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRY> => {
@@ -87,24 +86,18 @@ const listGroupsByBroker = async (cluster: ClusterClient, endpoints: Iterable<st
   return lists === RETRY ? RETRY : new Map(requested.map((endpoint, at) => [endpoint, lists[at] ?? []]))
 }
 
-const addGroup = (byBroker: Map<string, ListedGroup[]>, endpoint: string, group: ListedGroup): void => {
-  const groups = byBroker.get(endpoint)
-  if (groups === undefined) byBroker.set(endpoint, [group])
-  else groups.push(group)
-}
-
 /** Several brokers list a group while it moves, and some services list all groups at every broker. Then FindCoordinator decides. */
 const assignToCoordinators = async (cluster: ClusterClient, lists: GroupsByBroker, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRY> => {
   const listedBy = new Map<string, { readonly group: ListedGroup; readonly only: string | null }>()
   for (const [endpoint, groups] of lists) for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
-  const byBroker = new Map<string, ListedGroup[]>()
+  const coordinators = new Map<ListedGroup, string>()
   for (const { group, only } of listedBy.values()) {
     const found = only ?? (await findGroupCoordinator(cluster, 'look', group.id, signal))
-    if (typeof found === 'string') addGroup(byBroker, found, group)
+    if (typeof found === 'string') coordinators.set(group, found)
     else if (COORDINATOR_RETRY_CODES.includes(found.error)) return RETRY
     else throw groupsIncompleteError(`cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(found.error)}`)
   }
-  return byBroker
+  return groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
 }
 
 /** Every group of the cluster. If Metadata does not show `__consumer_offsets`, every broker must list its groups: the topic may be hidden. */
@@ -141,9 +134,9 @@ const locateNamedGroups = async (
   const lists = await listGroupsByBroker(cluster, endpoints, signal)
   if (lists === RETRY) return RETRY
   const listed = new Map([...lists.values()].flat().map((group) => [group.id, group]))
-  const byBroker = new Map<string, ListedGroup[]>()
-  for (const [at, id] of names.entries()) addGroup(byBroker, endpoints[at] as string, listed.get(id) ?? buildDeadGroup(id))
-  return byBroker
+  const coordinators = new Map(names.map((id, at) => [id, endpoints[at] as string]))
+  const groups = names.map((id) => listed.get(id) ?? buildDeadGroup(id))
+  return groupBy(groups, ({ id }) => coordinators.get(id) as string)
 }
 
 /** Asks each coordinator once. */
@@ -165,22 +158,17 @@ const tryReadGroupOffsets = async (
 
 /** Throws `groups-incomplete`, which names the missing groups, and `no-broker-answered`. */
 export const fetchGroupOffsets = async (cluster: ClusterClient, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
-  const deadline = performance.now() + COORDINATOR_TIMEOUT_MS
-  for (;;) {
-    const read = await tryReadGroupOffsets(cluster, groups, signal)
-    if (read !== RETRY) return read.toSorted((a, b) => (a.group < b.group ? -1 : 1))
-    if (performance.now() > deadline)
-      throw groupsIncompleteError(`some group coordinators are still missing or loading after ${COORDINATOR_TIMEOUT_MS / 1000} s`)
-    await sleepUnlessAborted(RETRY_INTERVAL_MS, signal)
-  }
+  const read = await poll(systemClock, () => tryReadGroupOffsets(cluster, groups, signal), { ...COORDINATOR_RETRIES, until: (last) => last !== RETRY, signal })
+  if (read === RETRY) throw groupsIncompleteError(`some group coordinators are still missing or loading after ${COORDINATOR_RETRIES.timeout / 1000} s`)
+  return read.toSorted((a, b) => (a.group < b.group ? -1 : 1))
 }
 
 /** Groups of all brokers that answer. Throws `no-broker-answered` only when kdr cannot find out where the brokers are. */
 export const listGroupIds = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly string[]> => {
   const endpoints = [...(await cluster.registered(signal)).values()]
-  const answers = await Promise.allSettled(endpoints.map((endpoint) => cluster.ask(endpoint, 'look', ListGroups, null, signal)))
-  signal.throwIfAborted()
-  return [...new Set(answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value.groups.map(({ id }) => id) : [])))].sort()
+  const requests = endpoints.map((endpoint) => cluster.ask(endpoint, 'look', ListGroups, null, signal))
+  const { values } = await settleAll(requests, signal)
+  return [...new Set(values.flatMap(({ groups }) => groups.map(({ id }) => id)))].sort()
 }
 
 /** All commits of a request become one record batch of `__consumer_offsets`, which must fit into its max.message.bytes. */
@@ -188,63 +176,43 @@ const COMMITS_PER_REQUEST = 200
 /** The coordinator may not know a new topic yet, or its followers may be late (7). Repeating a commit does no harm. */
 const COMMIT_RETRY_CODES = [...COORDINATOR_RETRY_CODES, 3, 7]
 
-/** Returns the offsets that were not committed, and why. */
-const commitOnce = async (
-  cluster: ClusterClient,
-  group: string,
-  offsets: readonly GroupOffset[],
-  signal: AbortSignal,
-): Promise<{ readonly what: string; readonly error: number; readonly message: string | null; readonly left: readonly GroupOffset[] } | null> => {
-  const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
-  if (typeof coordinator !== 'string') return { what: `group ${group} has no coordinator`, ...coordinator, left: offsets }
-  const answers = await cluster.ask(coordinator, 'write', OffsetCommit, { group, offsets }, signal)
-  const errors = new Map(answers.map((answer) => [formatPartition(answer), answer.error]))
-  const getErrorCode = (row: GroupOffset): number => errors.get(formatPartition(row)) ?? -1
-  const left = offsets.filter((row) => getErrorCode(row) !== 0)
-  const worst = left.find((row) => !COMMIT_RETRY_CODES.includes(getErrorCode(row))) ?? left[0]
-  if (worst === undefined) return null
-  return { what: `cannot commit the offset of ${formatPartition(worst)} for group ${group}`, error: getErrorCode(worst), message: null, left }
-}
-
 const commitWithRetry = async (cluster: ClusterClient, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
-  const deadline = performance.now() + COORDINATOR_TIMEOUT_MS
   let left = offsets
-  for (;;) {
-    const failed = await commitOnce(cluster, group, left, signal)
-    if (failed === null) return
-    left = failed.left
-    if (!COMMIT_RETRY_CODES.includes(failed.error) || performance.now() > deadline) throw kafkaResponseError(failed.what, failed.error, failed.message)
-    await sleepUnlessAborted(RETRY_INTERVAL_MS, signal)
+  const commitLeft = async (): Promise<ResponseStatus & { readonly what: string }> => {
+    const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
+    if (typeof coordinator !== 'string') return { what: `group ${group} has no coordinator`, ...coordinator }
+    const refused = listRefusedRows(left, await cluster.ask(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal))
+    left = refused.map(({ row }) => row)
+    const worst = refused.find(({ error }) => !COMMIT_RETRY_CODES.includes(error)) ?? refused[0]
+    if (worst === undefined) return { what: 'committed', error: 0, message: null }
+    return { what: `cannot commit the offset of ${formatPartition(worst.row)} for group ${group}`, error: worst.error, message: null }
   }
+  const last = await poll(systemClock, commitLeft, { ...COORDINATOR_RETRIES, until: ({ error }) => !COMMIT_RETRY_CODES.includes(error), signal })
+  throwOnKafkaError(last.what, last.error, last.message)
 }
 
 /** Throws Kafka's own error by name: `kafka-unknown-member-id` while the group has members. */
 export const commitConsumerOffsets = async (cluster: ClusterClient, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
-  for (const some of splitForRequests(offsets, COMMITS_PER_REQUEST)) await commitWithRetry(cluster, group, some, signal)
+  for (const some of inChunks(offsets, COMMITS_PER_REQUEST)) await commitWithRetry(cluster, group, some, signal)
 }
 
 /** Each broker lists the groups that it coordinates. Throws `groups-incomplete` if one does not answer, and names it. */
 export const listConsumerGroups = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly GroupInfo[]> => {
   const endpoints = [...(await cluster.registered(signal)).values()]
-  const results = await Promise.allSettled(
-    endpoints.map(async (endpoint) => {
-      const { error, groups } = await cluster.ask(endpoint, 'look', ListGroups, null, signal)
-      throwOnKafkaError(`ListGroups of ${endpoint}`, error)
-      return groups
-    }),
-  )
-  signal.throwIfAborted()
-  const failures = results.flatMap((result) => (result.status === 'rejected' ? [errorMessage(result.reason)] : []))
-  if (failures.length > 0) throw new KdrError(`not every broker listed its groups: ${failures.join('; ')}`, { code: 'groups-incomplete' })
-  return results.flatMap((result) => (result.status === 'fulfilled' ? result.value.map(({ id, state }) => ({ id, state })) : []))
+  const listAt = async (endpoint: string) => {
+    const { error, groups } = await cluster.ask(endpoint, 'look', ListGroups, null, signal)
+    throwOnKafkaError(`ListGroups of ${endpoint}`, error)
+    return groups.map(({ id, state }) => ({ id, state }))
+  }
+  const { values, errors } = await settleAll(endpoints.map(listAt), signal)
+  if (errors.length > 0) throw groupsIncompleteError(`not every broker listed its groups: ${joinErrorMessages(errors)}`)
+  return values.flat()
 }
-
-const noCoordinatorError = (group: string, why: string): KdrError => new KdrError(`group ${group} has no coordinator: ${why}`, { code: 'no-coordinator' })
 
 /** Throws `no-coordinator`. */
 export const describeConsumerGroup = async (cluster: ClusterClient, group: string, signal: AbortSignal): Promise<GroupDescription> => {
   const [route] = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), [group], signal)
-  if (route === undefined || 'why' in route) throw noCoordinatorError(group, route?.why ?? 'no answer')
+  if (route === undefined || 'why' in route) throw new KdrError(`group ${group} has no coordinator: ${route?.why ?? 'no answer'}`, { code: 'no-coordinator' })
   const { error, ...described } = await cluster.ask(route.endpoint, 'look', DescribeGroups, group, signal)
   throwOnKafkaError(`DescribeGroups of ${group} at ${route.endpoint}`, error)
   return described

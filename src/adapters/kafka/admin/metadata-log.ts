@@ -1,19 +1,22 @@
 // The partition table when no broker answers: read from the controllers' own log, record by record. The
 // result is kept, so that the next read only needs newer records, even if the last one ran out of time.
 import { omitUndefined } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
+import { createSerialQueue } from '../../../ports/async.ts'
 import type { ControllerMetadata } from '../../../ports/kafka.ts'
+import { MIB } from '../../../units.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
-import { collectResponses } from '../connection/timeouts.ts'
+import { requestFromAll } from '../connection/failures.ts'
 import { decodeLogBatches } from '../data/records.ts'
 import { DescribeQuorum, FetchMetadataLog, FetchSnapshot, type RaftSnapshotId } from '../messages/quorum.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
+import { noQuorumLeaderError } from './controller.ts'
 import { CLEANUP_POLICY_CONFIG, MIN_ISR_CONFIG, readTopicPolicies, type TopicPolicies, UNCLEAN_ELECTION_CONFIG } from './metadata.ts'
 import { MetadataImage, parseMetadataRecord } from './metadata-image.ts'
 
-const MAX_FETCH_BYTES = 8 * 1024 * 1024
+const MAX_FETCH_BYTES = 8 * MIB
 
 interface RaftLeaderAddress {
   readonly endpoint: string
@@ -22,21 +25,14 @@ interface RaftLeaderAddress {
 
 /** Only the leader answers DescribeQuorum (KafkaRaftClient.handleDescribeQuorumRequest). Throws `no-quorum-leader`. */
 const findRaftLeader = async (cluster: ClusterClient, controllers: readonly string[], signal: AbortSignal): Promise<RaftLeaderAddress> => {
-  const reasons: string[] = []
   const requestOne = async (endpoint: string): Promise<RaftLeaderAddress> => {
-    try {
-      const answer = await cluster.ask(endpoint, 'controller', DescribeQuorum, null, signal)
-      throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
-      return { endpoint, epoch: answer.leaderEpoch }
-    } catch (error) {
-      reasons.push(errorMessage(error))
-      throw error
-    }
+    const answer = await cluster.ask(endpoint, 'controller', DescribeQuorum, null, signal)
+    throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
+    return { endpoint, epoch: answer.leaderEpoch }
   }
-  const answers = await collectResponses(controllers.map(requestOne), 0)
-  signal.throwIfAborted()
-  const [first, ...others] = answers
-  if (first === undefined) throw new KdrError(`no leader of the controller quorum answered: ${reasons.join('; ')}`, { code: 'no-quorum-leader' })
+  const { responses, why } = await requestFromAll(controllers, requestOne, 0, signal)
+  const [first, ...others] = responses
+  if (first === undefined) throw noQuorumLeaderError(why)
   return others.reduce((best, next) => (next.epoch > best.epoch ? next : best), first)
 }
 
@@ -46,7 +42,7 @@ export class MetadataLogReader {
   #offset = 0n
   #lastEpoch = 0
   /** One reader at a time, so that each record is applied only once. */
-  #queue: Promise<unknown> = Promise.resolve()
+  readonly #enqueue = createSerialQueue()
 
   constructor(cluster: ClusterClient) {
     this.#cluster = cluster
@@ -56,9 +52,7 @@ export class MetadataLogReader {
     signal.throwIfAborted()
     const leader = await findRaftLeader(this.#cluster, controllers, signal)
     this.#cluster.setQuorumLeader(leader.endpoint)
-    const catchUp = this.#queue.then(() => this.#catchUp(leader, signal))
-    this.#queue = catchUp.catch(() => {})
-    await catchUp
+    await this.#enqueue(() => this.#catchUp(leader, signal))
     return this.#buildView(leader, signal)
   }
 
@@ -118,12 +112,8 @@ export class MetadataLogReader {
     const image = this.#image
     const topics = [...image.topics.values()]
     const by = `the log of controller ${endpoint}`
-    const policies = await readTopicPolicies(
-      this.#cluster,
-      endpoint,
-      topics.map(({ name }) => name),
-      signal,
-    )
+    const names = topics.map(({ name }) => name)
+    const policies = await readTopicPolicies(this.#cluster, endpoint, names, signal)
     const infos = topics.map(
       ({ name, id }): TopicInfo => ({ name, id, internal: name.startsWith('__'), ...fillPoliciesFromLog(policies(name), image, name, by) }),
     )

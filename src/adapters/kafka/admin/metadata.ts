@@ -1,18 +1,20 @@
 // Reads topics and partitions from Metadata: the partition table, the topics for a backup, and a few topics alone.
 // A value that cannot be read is unknown, never assumed.
 import { randomBytes } from 'node:crypto'
-import { errorMessage } from '../../../errors.ts'
+import { inChunks } from '../../../collections.ts'
+import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
 import type { TopicListing } from '../../../ports/kafka-backup.ts'
 import { type ClusterClient, countMetadataPartitions, formatBrokerEndpoint, type RequestLane, type SourcedMetadata } from '../connection/cluster.ts'
-import { splitForRequests } from '../connection/routing.ts'
+import { readOrUnknown } from '../connection/failures.ts'
 import { DescribeConfigs, type EffectiveConfigsResult } from '../messages/configs.ts'
 import {
   DescribeTopicPartitions,
   type ElrPartition,
   Metadata,
+  type MetadataBroker,
   type MetadataPartition,
   type MetadataResponse,
   type MetadataTopic,
@@ -41,8 +43,7 @@ export const buildAclSampleNames = (patterns: readonly TopicAclPattern[], random
 
 /** The first sample that the principal may not describe; null when it may describe all. */
 const findForbiddenName = async (cluster: ClusterClient, by: string, names: readonly string[], signal: AbortSignal): Promise<string | null> => {
-  for (let at = 0; at < names.length; at += SAMPLES_PER_REQUEST) {
-    const page = names.slice(at, at + SAMPLES_PER_REQUEST)
+  for (const page of inChunks(names, SAMPLES_PER_REQUEST)) {
     const { topics } = await cluster.ask(by, 'look', Metadata, page, signal)
     const allowed = new Set(topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name))
     const forbidden = page.find((name) => !allowed.has(name))
@@ -55,19 +56,13 @@ const findForbiddenName = async (cluster: ClusterClient, by: string, names: read
 const compareWithLogDirs = async (cluster: ClusterClient, { answer }: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> => {
   const source = 'DescribeLogDirs from every broker'
   const listed = new Set(answer.topics.map((topic) => topic.name))
-  const problems = await Promise.all(
-    answer.brokers.map(async (broker) => {
-      try {
-        const { error, dirs } = await cluster.ask(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
-        if (error !== 0) return `broker ${broker.id}: ${formatKafkaError(error)}`
-        const hidden = dirs.flatMap((dir) => dir.topics).find((topic) => !listed.has(topic))
-        return hidden === undefined ? null : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
-      } catch (error) {
-        signal.throwIfAborted()
-        return errorMessage(error)
-      }
-    }),
-  )
+  const findProblem = async (broker: MetadataBroker): Promise<string | null> => {
+    const { error, dirs } = await cluster.ask(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
+    if (error !== 0) return `broker ${broker.id}: ${formatKafkaError(error)}`
+    const hidden = dirs.flatMap((dir) => dir.topics).find((topic) => !listed.has(topic))
+    return hidden === undefined ? null : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
+  }
+  const problems = await Promise.all(answer.brokers.map((broker) => findProblem(broker).catch(unlessAborted(signal, errorMessage))))
   const problem = problems.find((text) => text !== null)
   return problem == null ? known(true, source) : unknown(problem, source)
 }
@@ -87,51 +82,36 @@ export const hasBuiltInAuthorizer = async (cluster: ClusterClient, { answer, by 
   const broker = answer.brokers.find((one) => formatBrokerEndpoint(one) === by) ?? answer.brokers[0]
   if (broker === undefined) return false
   const request = { type: 'broker' as const, names: [`${broker.id}`], keys: [AUTHORIZER_KEY] }
-  try {
-    const [answered] = await cluster.ask(formatBrokerEndpoint(broker), 'look', DescribeConfigs, request, signal)
-    return BUILT_IN_AUTHORIZERS.has(answered?.values.get(AUTHORIZER_KEY))
-  } catch {
-    signal.throwIfAborted()
-    return false
-  }
+  const [configs] = await cluster.ask(formatBrokerEndpoint(broker), 'look', DescribeConfigs, request, signal).catch(unlessAborted(signal, () => []))
+  return BUILT_IN_AUTHORIZERS.has(configs?.values.get(AUTHORIZER_KEY))
 }
 
 /** Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. */
-const proveNoTopicHidden = async (cluster: ClusterClient, metadata: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> => {
-  const { by } = metadata
-  const source = `DescribeAcls from ${by}`
-  try {
-    const { error, patterns } = await cluster.ask(by, 'look', DescribeTopicAcls, null, signal)
+const proveNoTopicHidden = (cluster: ClusterClient, metadata: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> =>
+  readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (source) => {
+    const { error, patterns } = await cluster.ask(metadata.by, 'look', DescribeTopicAcls, null, signal)
     if (error === SECURITY_DISABLED) return known(true, source)
     // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
     const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
-    if (!aclsComplete) return await compareWithLogDirs(cluster, metadata, signal)
-    const forbidden = await findForbiddenName(cluster, by, buildAclSampleNames(patterns, randomBytes(12).toString('hex')), signal)
+    if (!aclsComplete) return compareWithLogDirs(cluster, metadata, signal)
+    const forbidden = await findForbiddenName(cluster, metadata.by, buildAclSampleNames(patterns, randomBytes(12).toString('hex')), signal)
     if (forbidden === null) return known(true, source)
     return unknown(`this principal may not describe topics such as ${forbidden}, so Metadata may hide topics`, source)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), source)
-  }
-}
+  })
 
 // The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the proof that no topic is hidden.
 
 export const MIN_ISR_CONFIG = 'min.insync.replicas'
 export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
 export const CLEANUP_POLICY_CONFIG = 'cleanup.policy'
+const POLICY_KEYS = [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG]
 const TOPICS_PER_REQUEST = 1000
 
 const FETCH_API_KEY = 1
 /** Fetch v16 (KIP-951) and the cap for min ISR (KAFKA-15583) both came with 3.7. */
 const FETCH_VERSION_OF_3_7 = 16
 
-export interface TopicPolicies {
-  readonly minIsr: Known<number>
-  readonly minIsrCapped?: boolean
-  readonly uncleanElection: Known<boolean>
-  readonly cleanupPolicy: Known<string>
-}
+export type TopicPolicies = Omit<TopicInfo, 'name' | 'id' | 'internal'>
 
 const unknownPolicies = (why: string, source: string): TopicPolicies => ({
   minIsr: unknown(why, source),
@@ -174,16 +154,10 @@ export const readTopicPolicies = async (
     const capped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
     // In KRaft, a broker has all settings in memory, and can answer two requests at a time.
     const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['look', 'fetch'] : ['configs']
-    const open = splitForRequests(topics, TOPICS_PER_REQUEST).values()
+    const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
-      for (const names of open) {
-        const answers = await cluster.ask(
-          by,
-          lane,
-          DescribeConfigs,
-          { type: 'topic', names, keys: [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG] },
-          signal,
-        )
+      for (const names of pages) {
+        const answers = await cluster.ask(by, lane, DescribeConfigs, { type: 'topic', names, keys: POLICY_KEYS }, signal)
         for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
       }
     }
@@ -232,16 +206,8 @@ const toPartitionRow = (topic: string, row: MetadataPartition, elr: ReadonlyMap<
   if (found === undefined || (found.error !== 0 && found.error !== LEADER_NOT_AVAILABLE) || found.leaderEpoch < leaderEpoch) {
     return { ...plain, elr: null, lastKnownElr: null }
   }
-  return {
-    topic,
-    partition,
-    leader: found.leader,
-    leaderEpoch: found.leaderEpoch,
-    replicas: found.replicas,
-    isr: found.isr,
-    elr: found.elr,
-    lastKnownElr: found.lastKnownElr,
-  }
+  const { error: _, ...fields } = found
+  return { topic, ...fields }
 }
 
 /** A topic that cannot be described is listed with the reason and without partitions. */
@@ -255,6 +221,8 @@ const findUnreadableTopic = (answer: MetadataResponse): string | null => {
   const broken = answer.topics.find((topic) => topic.error !== 0 && topic.count === 0)
   return broken === undefined ? null : `cannot describe topic ${broken.name}: ${getKafkaErrorName(broken.error)}`
 }
+
+const listBrokers = ({ brokers }: MetadataResponse) => brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack }))
 
 /** Throws `no-broker-answered`. */
 export const readMetadataView = async (cluster: ClusterClient, signal: AbortSignal): Promise<MetadataView> => {
@@ -271,7 +239,7 @@ export const readMetadataView = async (cluster: ClusterClient, signal: AbortSign
   return {
     clusterId: answer.clusterId,
     controllerId: answer.controllerId,
-    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    brokers: listBrokers(answer),
     partitions: PartitionTable.byTopic(
       answer.topics.map((topic) => toTopicInfo(topic, policy(topic.name), source)),
       countMetadataPartitions(answer),
@@ -297,7 +265,7 @@ export const readPartialMetadata = async (cluster: ClusterClient, names: readonl
   return {
     clusterId: answer.clusterId,
     controllerId: answer.controllerId,
-    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    brokers: listBrokers(answer),
     rows: answer.topics.flatMap(({ name, partitions }) => partitions.map((row) => toRow(name, row))),
     by,
   }
@@ -309,7 +277,7 @@ export const readBackupTopics = async (cluster: ClusterClient, names: readonly s
   const { answer, by } = metadata
   return {
     clusterId: answer.clusterId,
-    brokers: answer.brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack })),
+    brokers: listBrokers(answer),
     topics: answer.topics.filter(isTopicReadable),
     missing: answer.topics.filter((topic) => !isTopicReadable(topic)).map(({ name, error }) => ({ topic: name, error: getKafkaErrorName(error) })),
     // A topic that is asked for by name is never left out: the answer has it, or an error for it.

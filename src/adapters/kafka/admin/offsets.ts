@@ -4,7 +4,7 @@ import { formatPartition } from '../../../model/partitions.ts'
 import type { EpochEndResult, OffsetQuery, OffsetResult, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
 import type { BrokerRoute, ClusterClient } from '../connection/cluster.ts'
-import { requestByRoute, requestFromLeaders } from '../connection/routing.ts'
+import { mayOffer, type PartitionResponse, requestByRoute, requestFromLeaders } from '../connection/routing.ts'
 import {
   CONSUMER_REPLICA_ID,
   DEBUGGING_REPLICA_ID,
@@ -26,7 +26,7 @@ const FAR_FUTURE_MS = 2n ** 53n
 /** For about 50 requests, one after the other. A record that is not found by then stays unknown, and holds up no survey. */
 const SEARCH_TIMEOUT_MS: Millis = 4000
 
-type OffsetLookup = { readonly answer: ListOffsetsRow; readonly by: string } | { readonly why: string; readonly by: string }
+type OffsetLookup = PartitionResponse<ListOffsetsRow>
 
 interface TimestampSearch {
   readonly index: number
@@ -64,58 +64,36 @@ const searchLatestRecords = async (
   return results
 }
 
-const toListOffsetsFields = (query: OffsetQuery): { readonly replica: number; readonly isolation: number; readonly timestamp: bigint } => {
-  switch (query.ask) {
-    case 'high-watermark':
-      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
-    case 'last-stable':
-      return { replica: CONSUMER_REPLICA_ID, isolation: READ_COMMITTED, timestamp: LATEST_TIMESTAMP }
-    case 'log-start':
-      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
-    case 'latest-time':
-      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: MAX_TIMESTAMP }
-    case 'since':
-      return { replica: CONSUMER_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: BigInt(query.time) }
-    case 'local-end':
-      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: LATEST_TIMESTAMP }
-    case 'local-start':
-      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
-    // With LATEST, a replica would answer with the epoch of its last leader
-    // (Partition.fetchOffsetForTimestamp), not with that of its log.
-    case 'local-epoch':
-      return { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: MAX_TIMESTAMP }
-  }
+const TIMESTAMP_BY_QUERY = {
+  'high-watermark': LATEST_TIMESTAMP,
+  'last-stable': LATEST_TIMESTAMP,
+  'log-start': EARLIEST_TIMESTAMP,
+  'latest-time': MAX_TIMESTAMP,
+  'local-end': LATEST_TIMESTAMP,
+  'local-start': EARLIEST_TIMESTAMP,
+  // With LATEST, a replica would answer with the epoch of its last leader (Partition.fetchOffsetForTimestamp), not with that of its log.
+  'local-epoch': MAX_TIMESTAMP,
 }
+
+const toListOffsetsFields = (query: OffsetQuery) => ({
+  replica: query.ask.startsWith('local-') ? DEBUGGING_REPLICA_ID : CONSUMER_REPLICA_ID,
+  isolation: query.ask === 'last-stable' ? READ_COMMITTED : READ_UNCOMMITTED,
+  timestamp: query.ask === 'since' ? BigInt(query.time) : TIMESTAMP_BY_QUERY[query.ask],
+})
 
 /** Latest records before Kafka 3.0. That takes about 50 requests, so kdr asks only for partitions without a leader. */
 const searchLeaderlessLatest = async (cluster: ClusterClient, partitions: readonly TopicPartition[], route: BrokerRoute, signal: AbortSignal) => {
   const leaders = await cluster.leaders(partitions, signal)
   const leaderless = partitions.filter((_, at) => !('endpoint' in (leaders[at] ?? {})))
-  const found = await searchLatestRecords(leaderless, (rows) =>
-    requestByRoute(
-      cluster,
-      rows,
-      rows.map(() => route),
-      ListOffsets,
-      (requested) => ({ replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP, partitions: requested }),
-      signal,
-    ),
-  )
+  const fields = { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
+  const found = await searchLatestRecords(leaderless, (rows) => {
+    const routes = rows.map(() => route)
+    return requestByRoute(cluster, rows, routes, ListOffsets, (own) => ({ ...fields, partitions: own }), signal)
+  })
   const byName = new Map(leaderless.map((row, at) => [formatPartition(row), found[at]]))
   return partitions.map(
     (row) => byName.get(formatPartition(row)) ?? { why: 'not read: before Kafka 3.0, kdr asks only for partitions without a leader', by: 'Metadata' },
   )
-}
-
-/** Brokers before Kafka 3.0 cannot return the latest record (KIP-734). True also where the broker does not answer. */
-const supportsMaxTimestamp = async (cluster: ClusterClient, route: BrokerRoute, signal: AbortSignal): Promise<boolean> => {
-  if (!('endpoint' in route)) return true
-  try {
-    return await cluster.link(route.endpoint, 'look').offers(ListOffsets, signal)
-  } catch {
-    signal.throwIfAborted()
-    return true
-  }
 }
 
 type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
@@ -123,7 +101,9 @@ type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
 const listLocalOffsets = async (cluster: ClusterClient, query: LocalOffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal) => {
   const endpoint = (await cluster.registered(signal)).get(query.broker)
   const route = endpoint === undefined ? { why: `broker ${query.broker} is not registered` } : { endpoint }
-  if (query.ask === 'local-epoch' && !(await supportsMaxTimestamp(cluster, route, signal))) return searchLeaderlessLatest(cluster, partitions, route, signal)
+  // Brokers before Kafka 3.0 cannot return the latest record (KIP-734).
+  if (query.ask === 'local-epoch' && endpoint !== undefined && !(await mayOffer(cluster, endpoint, 'look', ListOffsets, signal)))
+    return searchLeaderlessLatest(cluster, partitions, route, signal)
   const routes = partitions.map(() => route)
   return requestByRoute(cluster, partitions, routes, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)
 }

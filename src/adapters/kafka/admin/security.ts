@@ -1,13 +1,15 @@
 // ACLs, client quotas and SCRAM users, and the permissions of kdr's own principal.
-import { pbkdf2, randomBytes } from 'node:crypto'
-import { promisify } from 'node:util'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { randomBytes } from 'node:crypto'
+import { groupBy, inChunks } from '../../../collections.ts'
+import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { AclOperations, AuthorizedOperations, ScramLogin, ScramUser } from '../../../ports/kafka-backup.ts'
-import type { ClusterClient, RequestLane } from '../connection/cluster.ts'
+import type { ClusterClient } from '../connection/cluster.ts'
+import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
 import type { LinkSettings } from '../connection/link.ts'
-import { findGroupRoutes, openControllerChannel, readCoordinatorView, requestFromController, splitForRequests } from '../connection/routing.ts'
+import { findGroupRoutes, mayOffer, openControllerChannel, readCoordinatorView, requestFromController } from '../connection/routing.ts'
+import { SCRAM_HASHES, saltScramPassword } from '../connection/sasl.ts'
 import { DescribeGroupsWithPermissions } from '../messages/groups.ts'
 import { MetadataWithPermissions } from '../messages/metadata.ts'
 import {
@@ -22,8 +24,8 @@ import {
   DescribeUserScramCredentials,
   parseOperationBits,
 } from '../messages/security.ts'
-import { formatKafkaError, kafkaResponseError, NOT_CONTROLLER, SECURITY_DISABLED } from '../protocol/error-codes.ts'
-import type { ResponseStatus, WireMessage } from '../protocol/message.ts'
+import { formatKafkaError, kafkaResponseError, SECURITY_DISABLED } from '../protocol/error-codes.ts'
+import type { WireMessage } from '../protocol/message.ts'
 import { hasBuiltInAuthorizer } from './metadata.ts'
 
 // What this principal may do with the cluster, topics and groups, by the brokers' own decision
@@ -53,7 +55,7 @@ const readAuthorizedOperations = async (
 ): Promise<readonly (readonly [string, Known<AclOperations>])[]> => {
   const by = `${message.name} from ${endpoint}`
   const found: (readonly [string, Known<AclOperations>])[] = []
-  for (const some of splitForRequests(names, NAMES_PER_REQUEST)) {
+  for (const some of inChunks(names, NAMES_PER_REQUEST)) {
     try {
       for (const row of await cluster.ask(endpoint, 'look', message, some, signal)) found.push([row.name, toKnownOperations(row, by)])
     } catch (error) {
@@ -70,40 +72,17 @@ const toPermissionMap = (names: readonly string[], found: readonly (readonly [st
 }
 
 /** The groups by their coordinator. For a group without one, kdr asks any broker. */
-const groupByCoordinator = async (
-  cluster: ClusterClient,
-  groups: readonly string[],
-  by: string,
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, readonly string[]>> => {
-  const byEndpoint = new Map<string, string[]>()
-  for (const [at, route] of (await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), groups, signal)).entries()) {
-    const endpoint = 'endpoint' in route ? route.endpoint : by
-    const some = byEndpoint.get(endpoint) ?? []
-    byEndpoint.set(endpoint, some)
-    some.push(groups[at] ?? '')
-  }
-  return byEndpoint
+const groupByCoordinator = async (cluster: ClusterClient, groups: readonly string[], by: string, signal: AbortSignal): Promise<Map<string, string[]>> => {
+  if (groups.length === 0) return new Map()
+  const routes = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), groups, signal)
+  const endpoints = new Map(routes.map((route, at) => [groups[at], 'endpoint' in route ? route.endpoint : by]))
+  return groupBy(groups, (group) => endpoints.get(group) ?? by)
 }
 
-const isAuthorizerDisabled = async (cluster: ClusterClient, by: string, signal: AbortSignal): Promise<boolean> => {
-  try {
-    return (await cluster.ask(by, 'look', DescribeTopicAcls, null, signal)).error === SECURITY_DISABLED
-  } catch {
-    signal.throwIfAborted()
-    return false
-  }
-}
-
-const readClusterOperations = async (cluster: ClusterClient, by: string, signal: AbortSignal): Promise<Known<AclOperations>> => {
-  const source = `DescribeCluster from ${by}`
-  try {
-    return toKnownOperations({ name: '', ...(await cluster.ask(by, 'look', DescribeCluster, null, signal)) }, source)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), source)
-  }
-}
+const readClusterOperations = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<AclOperations>> =>
+  readOrUnknown(`DescribeCluster from ${endpoint}`, signal, async (by) =>
+    toKnownOperations({ name: '', ...(await cluster.ask(endpoint, 'look', DescribeCluster, null, signal)) }, by),
+  )
 
 /** The principal's name in brokers that do not map names; null where only its certificate or token has the name. */
 const inferPrincipal = ({ sasl, tls }: Pick<LinkSettings, 'sasl' | 'tls'>): string | null => {
@@ -121,11 +100,12 @@ export const readKafkaPermissions = async (
 ): Promise<AuthorizedOperations> => {
   const { by } = await cluster.freshest([], signal)
   const principal = inferPrincipal(settings)
-  if (await isAuthorizerDisabled(cluster, by, signal)) {
+  const acls = await cluster.ask(by, 'look', DescribeTopicAcls, null, signal).catch(unlessAborted(signal, () => null))
+  if (acls?.error === SECURITY_DISABLED) {
     const all = known(ALL_ACL_OPERATIONS, `DescribeAcls from ${by}`)
     return { principal, cluster: all, topics: new Map(topics.map((name) => [name, all])), groups: new Map(groups.map((name) => [name, all])) }
   }
-  const coordinators = groups.length === 0 ? new Map<string, readonly string[]>() : await groupByCoordinator(cluster, groups, by, signal)
+  const coordinators = await groupByCoordinator(cluster, groups, by, signal)
   const [own, ofTopics, ofGroups] = await Promise.all([
     readClusterOperations(cluster, by, signal),
     readAuthorizedOperations(cluster, by, MetadataWithPermissions, topics, signal),
@@ -138,71 +118,42 @@ export const readKafkaPermissions = async (
 
 const ENTRIES_PER_REQUEST = 500
 
-/** Sends one request to one broker. If it fails, the value is unknown, with the broker's reason. */
-const requestKnown = async <A extends ResponseStatus, T>(
-  cluster: ClusterClient,
-  where: { readonly endpoint: string; readonly lane: RequestLane },
-  message: WireMessage<null, A>,
-  read: (answer: A) => T,
-  signal: AbortSignal,
-): Promise<Known<T>> => {
-  const by = `${message.name} from ${where.endpoint}`
-  try {
-    const answer = await cluster.ask(where.endpoint, where.lane, message, null, signal)
-    return answer.error === 0 ? known(read(answer), by) : unknown(formatKafkaError(answer.error, answer.message), by)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), by)
-  }
-}
-
 /**
  * Known and empty without an authorizer. An authorizer that is not Kafka's own may store its rules
  * elsewhere, so an empty list from it proves nothing. Throws `no-broker-answered`.
  */
 export const listAclBindings = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly AclBinding[]>> => {
   const metadata = await cluster.freshest([], signal)
-  const by = `DescribeAcls from ${metadata.by}`
-  try {
+  return readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (by) => {
     const { error, message, bindings } = await cluster.ask(metadata.by, 'look', DescribeAllAcls, null, signal)
     if (error === SECURITY_DISABLED) return known([], by)
     if (error !== 0) return unknown(formatKafkaError(error, message), by)
     if (bindings.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal))) return known(bindings, by)
     return unknown("the broker listed no ACLs, but its authorizer may not be Kafka's own and may store its rules elsewhere", by)
-  } catch (error) {
-    signal.throwIfAborted()
-    return unknown(errorMessage(error), by)
-  }
+  })
 }
 
 /** In ZooKeeper mode, brokers read quotas and users from ZooKeeper, and wait for it. Throws `no-broker-answered`. */
 export const listClientQuotas = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly ClientQuota[]>> => {
   const { by: endpoint } = await cluster.freshest([], signal)
-  return requestKnown(cluster, { endpoint, lane: 'configs' }, DescribeClientQuotas, ({ quotas }) => quotas, signal)
-}
-
-/** KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request. */
-const mayHaveScramUsers = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<boolean> => {
-  try {
-    return await cluster.link(endpoint, 'configs').offers(DescribeUserScramCredentials, signal)
-  } catch {
-    signal.throwIfAborted()
-    return true
-  }
+  return readOrUnknown(`DescribeClientQuotas from ${endpoint}`, signal, async (by) => {
+    const answer = await cluster.ask(endpoint, 'configs', DescribeClientQuotas, null, signal)
+    return knownUnlessRefused(answer, answer.quotas, by)
+  })
 }
 
 /** Throws `no-broker-answered`, `no-controller`. */
 export const listScramUsers = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly ScramUser[]>> => {
   const endpoint = await cluster.controller(signal)
-  if (!(await mayHaveScramUsers(cluster, endpoint, signal))) return known([], `ApiVersions from ${endpoint}`)
-  const answered = await requestKnown(cluster, { endpoint, lane: 'configs' }, DescribeUserScramCredentials, ({ users }) => users, signal)
-  if (!answered.known) return answered
-  const failed = answered.value.find(({ error }) => error !== 0)
-  if (failed !== undefined) return unknown(`user ${failed.user}: ${formatKafkaError(failed.error)}`, answered.by)
-  return known(
-    answered.value.map(({ user, mechanisms }) => ({ user, mechanisms })),
-    answered.by,
-  )
+  // KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request.
+  if (!(await mayOffer(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal))) return known([], `ApiVersions from ${endpoint}`)
+  return readOrUnknown(`DescribeUserScramCredentials from ${endpoint}`, signal, async (by) => {
+    const answer = await cluster.ask(endpoint, 'configs', DescribeUserScramCredentials, null, signal)
+    const failed = answer.users.find(({ error }) => error !== 0)
+    if (answer.error === 0 && failed !== undefined) return unknown(`user ${failed.user}: ${formatKafkaError(failed.error)}`, by)
+    const users = answer.users.map(({ user, mechanisms }) => ({ user, mechanisms }))
+    return knownUnlessRefused(answer, users, by)
+  })
 }
 
 /** Creates DENY rules first, so that no user has forbidden permissions for a moment. Throws Kafka's error, `acl-not-readable`. */
@@ -210,8 +161,8 @@ export const createAclBindings = async (cluster: ClusterClient, bindings: readon
   const denying = bindings.filter(({ permission }) => permission === 'DENY')
   const others = bindings.filter(({ permission }) => permission !== 'DENY')
   const controller = openControllerChannel(cluster)
-  for (const some of [...splitForRequests(denying, ENTRIES_PER_REQUEST), ...splitForRequests(others, ENTRIES_PER_REQUEST)]) {
-    const { answer } = await requestFromController(controller, CreateAcls, some, hasControllerMoved, signal)
+  for (const some of [...inChunks(denying, ENTRIES_PER_REQUEST), ...inChunks(others, ENTRIES_PER_REQUEST)]) {
+    const { answer } = await requestFromController(controller, CreateAcls, some, signal)
     for (const [at, { resourceType, resourceName, principal }] of some.entries()) {
       const { error, message } = answer[at] ?? { error: -1, message: 'the answer lacks the ACL' }
       if (error !== 0) throw kafkaResponseError(`cannot create the ACL for ${principal} on ${resourceType} ${resourceName}`, error, message)
@@ -219,38 +170,26 @@ export const createAclBindings = async (cluster: ClusterClient, bindings: readon
   }
 }
 
-const hasControllerMoved = (answers: readonly ResponseStatus[]): boolean => answers.some(({ error }) => error === NOT_CONTROLLER)
-
 const formatQuotaEntity = ({ entity }: Pick<ClientQuota, 'entity'>): string => entity.map(({ type, name }) => `${type} ${name ?? '<default>'}`).join(', ')
 
 /** Throws Kafka's own error by name. */
 export const alterClientQuotas = async (cluster: ClusterClient, quotas: readonly ClientQuota[], signal: AbortSignal): Promise<void> => {
   const controller = openControllerChannel(cluster)
-  for (const some of splitForRequests(quotas, ENTRIES_PER_REQUEST)) {
-    const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, some, hasControllerMoved, signal)
+  for (const some of inChunks(quotas, ENTRIES_PER_REQUEST)) {
+    const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, some, signal)
     const failed = answer.find(({ error }) => error !== 0)
     if (failed !== undefined) throw kafkaResponseError(`cannot set the quota of ${formatQuotaEntity(failed)}`, failed.error, failed.message)
     if (answer.length < some.length) throw kafkaResponseError(`AlterClientQuotas at ${endpoint}`, -1, 'the answer lacks some quotas')
   }
 }
 
-/** Hash algorithm, and the length of its digest in bytes. */
-const SCRAM_HASHES: Readonly<Record<string, readonly [hash: string, length: number]>> = { 'SCRAM-SHA-256': ['sha256', 32], 'SCRAM-SHA-512': ['sha512', 64] }
-
 /** kdr salts the password here, so that the password itself is sent to no broker. Throws Kafka's own error by name, `scram-mechanism-unknown`. */
 export const upsertScramUser = async (cluster: ClusterClient, { user, mechanism, iterations, password }: ScramLogin, signal: AbortSignal): Promise<void> => {
-  const [hash, length] = SCRAM_HASHES[mechanism] ?? []
-  if (hash === undefined || length === undefined)
-    throw new KdrError(`cannot create user ${user}: kdr does not support ${mechanism}`, { code: 'scram-mechanism-unknown' })
+  const hash = SCRAM_HASHES[mechanism]
+  if (hash === undefined) throw new KdrError(`cannot create user ${user}: kdr does not support ${mechanism}`, { code: 'scram-mechanism-unknown' })
   const salt = randomBytes(24)
-  const salted = await promisify(pbkdf2)(password.normalize('NFKC'), salt, iterations, length, hash)
-  const { answer } = await requestFromController(
-    openControllerChannel(cluster),
-    AlterUserScramCredentials,
-    [{ user, mechanism, iterations, salt, salted }],
-    hasControllerMoved,
-    signal,
-  )
+  const credential = { user, mechanism, iterations, salt, salted: await saltScramPassword(password, salt, iterations, hash) }
+  const { answer } = await requestFromController(openControllerChannel(cluster), AlterUserScramCredentials, [credential], signal)
   const { error, message } = answer[0] ?? { error: -1, message: 'the answer lacks the user' }
   if (error !== 0) throw kafkaResponseError(`cannot create user ${user}`, error, message)
 }

@@ -1,20 +1,25 @@
 // Creates and deletes topics, many at once, and deletes the beginning of their logs.
+import { inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { NewTopic } from '../../../ports/kafka-backup.ts'
+import { poll } from '../../../ports/retry.ts'
 import type { Millis } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import {
-  ADMIN_POLL_INTERVAL_MS,
+  ADMIN_RETRIES,
   CONTROLLER_TIMEOUT_MS,
   type ControllerChannel,
+  groupByRoute,
+  listRefusedRows,
   openControllerChannel,
   requestFromController,
-  splitForRequests,
+  splitForController,
+  TOPICS_PER_CHANGE,
   waitUntilSettled,
 } from '../connection/routing.ts'
-import { sleepUnlessAborted } from '../connection/timeouts.ts'
 import { type CreatableTopic, CreateTopics, DeleteRecords, DeleteTopics, type TopicChangeResult } from '../messages/topics.ts'
 import {
   formatKafkaError,
@@ -27,10 +32,6 @@ import {
   UNKNOWN_TOPIC_OR_PARTITION,
 } from '../protocol/error-codes.ts'
 import { listPartitionOffsets } from './offsets.ts'
-
-/** A KRaft controller accepts at most 10,000 partitions in one batch (QuorumController.MAX_RECORDS_PER_BATCH). */
-const PARTITIONS_PER_REQUEST = 2000
-const TOPICS_PER_REQUEST = 100
 
 /** The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its log. */
 const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<string, number>, signal: AbortSignal): Promise<ReadonlySet<string>> => {
@@ -50,32 +51,27 @@ const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<st
 /** Waits until producers can write to these topics, as long as there is progress. Throws `topic-not-settled`. */
 const waitUntilWritable = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<void> => {
   const left = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
-  while (left.size > 0) {
+  const waitForProgress = (): Promise<void> => {
     const before = left.size
     const [first] = left.keys()
     const hasProgressed = async (): Promise<boolean> => {
       for (const name of await findWritableTopics(cluster, left, signal)) left.delete(name)
       return left.size < before
     }
-    await waitUntilSettled(
-      before === 1 ? `topic ${first} does not have all its leaders` : `${before} new topics do not have all their leaders`,
-      hasProgressed,
-      signal,
-    )
-    if (left.size > 0) await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
+    const what = before === 1 ? `topic ${first} does not have all its leaders` : `${before} new topics do not have all their leaders`
+    return waitUntilSettled(what, hasProgressed, signal)
   }
+  if (left.size > 0) await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: ADMIN_RETRIES.every, signal })
 }
 
 const countNewPartitions = (topic: CreatableTopic): number => (topic.assignments === undefined ? topic.partitions : topic.assignments.length)
 
-const isRetriable = ({ error }: TopicChangeResult): boolean => error === NOT_CONTROLLER || error === THROTTLING_QUOTA_EXCEEDED
+const RETRY_CODES = [NOT_CONTROLLER, THROTTLING_QUOTA_EXCEEDED]
+/** The controller continues with a request that has timed out, and 3.9 calls some topics unknown although it creates them. */
+const NON_REFUSAL_CODES = [0, UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT]
 
 /** Creates the topics of one request. Repeats it for topics that the controller has not touched. */
-const createTopicBatch = async (
-  controller: ControllerChannel,
-  topics: readonly CreatableTopic[],
-  signal: AbortSignal,
-): Promise<readonly TopicChangeResult[]> => {
+const createTopicBatch = async (controller: ControllerChannel, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<TopicChangeResult[]> => {
   const outcomes = new Map<string, TopicChangeResult>()
   let left = topics
   const tryCreate = async (): Promise<boolean> => {
@@ -83,27 +79,12 @@ const createTopicBatch = async (
     const { answer } = await controller.request(CreateTopics, request, signal)
     const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
     for (const { name } of left) outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
-    left = left.filter(({ name }) => [outcomes.get(name)].some((outcome) => outcome !== undefined && isRetriable(outcome)))
+    left = left.filter(({ name }) => RETRY_CODES.includes(byName.get(name)?.error ?? -1))
     if (left.length > 0) controller.invalidate()
     return left.length === 0
   }
   await waitUntilSettled('no controller accepted the new topics', tryCreate, signal)
   return [...outcomes.values()]
-}
-
-/** Splits topics into requests that the controller accepts as a whole. */
-const splitNewTopics = (topics: readonly CreatableTopic[]): readonly (readonly CreatableTopic[])[] => {
-  const requests: CreatableTopic[][] = []
-  let partitions = Number.POSITIVE_INFINITY
-  for (const topic of topics) {
-    const last = requests.at(-1)
-    partitions += countNewPartitions(topic)
-    if (last === undefined || partitions > PARTITIONS_PER_REQUEST || last.length >= TOPICS_PER_REQUEST) {
-      requests.push([topic])
-      partitions = countNewPartitions(topic)
-    } else last.push(topic)
-  }
-  return requests
 }
 
 /**
@@ -113,14 +94,11 @@ const splitNewTopics = (topics: readonly CreatableTopic[]): readonly (readonly C
 const createTopicsAndWait = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<readonly TopicChangeResult[]> => {
   const controller = openControllerChannel(cluster)
   const refused = new Map<string, TopicChangeResult>()
-  for (const request of splitNewTopics(topics))
+  for (const request of splitForController(topics, countNewPartitions))
     for (const outcome of await createTopicBatch(controller, request, signal))
-      if (outcome.error !== 0 && outcome.error !== REQUEST_TIMED_OUT && outcome.error !== UNKNOWN_TOPIC_OR_PARTITION) refused.set(outcome.name, outcome)
-  await waitUntilWritable(
-    cluster,
-    topics.filter(({ name }) => !refused.has(name)),
-    signal,
-  )
+      if (!NON_REFUSAL_CODES.includes(outcome.error)) refused.set(outcome.name, outcome)
+  const accepted = topics.filter(({ name }) => !refused.has(name))
+  await waitUntilWritable(cluster, accepted, signal)
   return [...refused.values()]
 }
 
@@ -128,17 +106,15 @@ const createTopicsAndWait = async (cluster: ClusterClient, topics: readonly Crea
 export const createKafkaTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> =>
   new Map((await createTopicsAndWait(cluster, topics, signal)).map(({ name, error, message }) => [name, formatKafkaError(error, message)]))
 
-/** Some of these errors are transient, and 3.9 calls some topics unknown although it would create them. */
-const NON_REFUSAL_CODES = [0, UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT, NOT_CONTROLLER, THROTTLING_QUOTA_EXCEEDED]
-
 /** Kafka's error text for each topic that Kafka would refuse. Creates nothing. */
 export const validateNewTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
   const refused = new Map<string, string>()
   const controller = openControllerChannel(cluster)
-  for (const request of splitNewTopics(topics)) {
+  for (const request of splitForController(topics, countNewPartitions)) {
     const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
-    const { answer } = await requestFromController(controller, CreateTopics, question, (rows) => rows.some(({ error }) => error === NOT_CONTROLLER), signal)
-    for (const { name, error, message } of answer) if (!NON_REFUSAL_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
+    const { answer } = await requestFromController(controller, CreateTopics, question, signal)
+    for (const { name, error, message } of answer)
+      if (!NON_REFUSAL_CODES.includes(error) && !RETRY_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
   }
   return refused
 }
@@ -146,15 +122,9 @@ export const validateNewTopics = async (cluster: ClusterClient, topics: readonly
 /** A topic that does not exist is no error. Throws Kafka's own error by name, `topic-not-settled`. */
 export const deleteKafkaTopics = async (cluster: ClusterClient, topics: readonly string[], signal: AbortSignal): Promise<void> => {
   const controller = openControllerChannel(cluster)
-  for (const names of splitForRequests(topics, TOPICS_PER_REQUEST)) {
-    const { answer } = await requestFromController(
-      controller,
-      DeleteTopics,
-      { names, timeout: CONTROLLER_TIMEOUT_MS },
-      (rows) => rows.some(isRetriable),
-      signal,
-    )
-    const failed = answer.find(({ error }) => error !== 0 && error !== UNKNOWN_TOPIC_OR_PARTITION && error !== REQUEST_TIMED_OUT)
+  for (const names of inChunks(topics, TOPICS_PER_CHANGE)) {
+    const { answer } = await requestFromController(controller, DeleteTopics, { names, timeout: CONTROLLER_TIMEOUT_MS }, signal, RETRY_CODES)
+    const failed = answer.find(({ error }) => !NON_REFUSAL_CODES.includes(error))
     if (failed !== undefined) throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
     const areGone = async () =>
       (await cluster.everyone(names, signal)).every(({ answer: seen }) => seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION))
@@ -199,10 +169,9 @@ interface DeleteRecordsFailure {
 }
 const DELETE_RETRY_CODES = [UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, 6, REQUEST_TIMED_OUT, 9]
 const DELETE_TIMEOUT_MS: Millis = 5000
-const DELETE_RETRY_LIMIT_MS: Millis = 30_000
 
 /** If Metadata does not know the topic, another try does not help. */
-const toNoLeaderFailure = (why = 'no answer'): DeleteRecordsFailure =>
+const toNoLeaderFailure = (why: string): DeleteRecordsFailure =>
   why === getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)
     ? { why, error: UNKNOWN_TOPIC_OR_PARTITION, retriable: false }
     : { why, error: LEADER_NOT_AVAILABLE, retriable: true }
@@ -213,50 +182,35 @@ const tryDeleteRecords = async (
   rows: readonly DeleteRecordsRow[],
   signal: AbortSignal,
 ): Promise<ReadonlyMap<DeleteRecordsRow, DeleteRecordsFailure>> => {
-  const left = new Map<DeleteRecordsRow, DeleteRecordsFailure>()
-  const byEndpoint = new Map<string, DeleteRecordsRow[]>()
+  const failures = new Map<DeleteRecordsRow, DeleteRecordsFailure>()
   const routes = await cluster.leaders(rows, signal)
-  for (const [at, row] of rows.entries()) {
-    const route = routes[at]
-    if (route === undefined || 'why' in route) left.set(row, toNoLeaderFailure(route?.why))
-    else {
-      const leaderRows = byEndpoint.get(route.endpoint)
-      if (leaderRows === undefined) byEndpoint.set(route.endpoint, [row])
-      else leaderRows.push(row)
+  for (const [at, route] of routes.entries()) if ('why' in route) failures.set(rows[at] as DeleteRecordsRow, toNoLeaderFailure(route.why))
+  const deleteAtLeader = async ([endpoint, own]: readonly [string, readonly DeleteRecordsRow[]]): Promise<void> => {
+    try {
+      const answers = await cluster.ask(endpoint, 'write', DeleteRecords, { rows: own, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
+      for (const { row, error } of listRefusedRows(own, answers))
+        failures.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
+    } catch (error) {
+      signal.throwIfAborted()
+      for (const row of own) failures.set(row, { why: errorMessage(error), error: REQUEST_TIMED_OUT, retriable: true })
     }
   }
-  await Promise.all(
-    Array.from(byEndpoint, async ([endpoint, leaderRows]) => {
-      try {
-        const answers = await cluster.ask(endpoint, 'write', DeleteRecords, { rows: leaderRows, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
-        const errors = new Map(answers.map((answer) => [formatPartition(answer), answer.error]))
-        for (const row of leaderRows) {
-          const error = errors.get(formatPartition(row)) ?? -1
-          if (error !== 0) left.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
-        }
-      } catch (error) {
-        signal.throwIfAborted()
-        for (const row of leaderRows) left.set(row, { why: errorMessage(error), error: REQUEST_TIMED_OUT, retriable: true })
-      }
-    }),
-  )
-  return left
+  await Promise.all(groupByRoute(rows, routes).map(deleteAtLeader))
+  return failures
 }
 
 /** Throws Kafka's own error by name, `records-not-deleted` when leaders did not answer in time. */
 export const deletePartitionRecords = async (cluster: ClusterClient, rows: readonly DeleteRecordsRow[], signal: AbortSignal): Promise<void> => {
-  let left: readonly DeleteRecordsRow[] = rows
-  let last = ''
-  const deadline = performance.now() + DELETE_RETRY_LIMIT_MS
-  while (left.length > 0) {
-    const failed = await tryDeleteRecords(cluster, left, signal)
-    for (const [row, { error, retriable }] of failed) if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
-    left = [...failed.keys()]
-    const [first] = failed
-    if (first === undefined) return
-    last = `${formatPartition(first[0])}: ${first[1].why}`
-    if (performance.now() > deadline)
-      throw new KdrError(`cannot delete records, after ${DELETE_RETRY_LIMIT_MS / 1000} s of tries: ${last}`, { code: 'records-not-deleted' })
-    await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
+  if (rows.length === 0) return
+  let left = rows
+  const deleteLeft = async () => {
+    const failures = await tryDeleteRecords(cluster, left, signal)
+    for (const [row, { error, retriable }] of failures) if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
+    left = [...failures.keys()]
+    return failures
   }
+  const [first] = await poll(systemClock, deleteLeft, { ...ADMIN_RETRIES, until: ({ size }) => size === 0, signal })
+  if (first === undefined) return
+  const last = `${formatPartition(first[0])}: ${first[1].why}`
+  throw new KdrError(`cannot delete records, after ${ADMIN_RETRIES.timeout / 1000} s of tries: ${last}`, { code: 'records-not-deleted' })
 }

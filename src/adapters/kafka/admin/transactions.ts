@@ -1,13 +1,14 @@
 // Producers by the partition leaders, and transactions by their coordinators. A transaction whose marker was lost
 // hangs at the leader, while its coordinator no longer knows it (kafka-transactions find-hanging, KAFKA-20716).
-import { errorMessage, KdrError } from '../../../errors.ts'
-import { known, unknown } from '../../../model/known.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
+import { unknown } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { ProducersResult, TopicPartition, TransactionState } from '../../../ports/kafka.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
+import { joinErrorMessages, knownUnlessRefused, settleAll } from '../connection/failures.ts'
 import { requestByRoute } from '../connection/routing.ts'
 import { DescribeProducers, DescribeTransactions, ListTransactions } from '../messages/transactions.ts'
-import { formatKafkaError, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { throwOnKafkaError } from '../protocol/error-codes.ts'
 
 /** Unknown for each partition whose leader does not answer. */
 export const describeProducers = async (
@@ -21,20 +22,17 @@ export const describeProducers = async (
   return results.map((result, at) => {
     const { topic, partition } = partitions[at] as TopicPartition
     if ('why' in result) return { topic, partition, producers: unknown(result.why, result.by) }
-    const { error, message, producers } = result.answer
-    return { topic, partition, producers: error === 0 ? known(producers, result.by) : unknown(formatKafkaError(error, message), result.by) }
+    return { topic, partition, producers: knownUnlessRefused(result.answer, result.answer.producers, result.by) }
   })
 }
 
 /** States of a transaction without open records (TransactionState). */
 const FINISHED_STATES: ReadonlySet<string> = new Set(['Empty', 'Dead', 'CompleteCommit', 'CompleteAbort'])
 
-const addOpenPartitions = async (
-  cluster: ClusterClient,
-  endpoint: string,
-  listed: readonly TransactionState[],
-  signal: AbortSignal,
-): Promise<readonly TransactionState[]> => {
+/** With the partitions of those that are open. */
+const listCoordinatorTransactions = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<readonly TransactionState[]> => {
+  const { error, transactions: listed } = await cluster.ask(endpoint, 'look', ListTransactions, null, signal)
+  throwOnKafkaError(`ListTransactions of ${endpoint}`, error)
   const open = listed.filter(({ state }) => !FINISHED_STATES.has(state)).map(({ transactionalId }) => transactionalId)
   if (open.length === 0) return listed
   const rows = await cluster.ask(endpoint, 'look', DescribeTransactions, open, signal)
@@ -53,18 +51,9 @@ const API_NOT_OFFERED = 'api-not-offered'
  */
 export const listAllTransactions = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly TransactionState[]> => {
   const endpoints = [...(await cluster.registered(signal)).values()]
-  const results = await Promise.allSettled(
-    endpoints.map(async (endpoint) => {
-      const { error, transactions } = await cluster.ask(endpoint, 'look', ListTransactions, null, signal)
-      throwOnKafkaError(`ListTransactions of ${endpoint}`, error)
-      return addOpenPartitions(cluster, endpoint, transactions, signal)
-    }),
-  )
-  signal.throwIfAborted()
-  const failures = results.flatMap((result): readonly unknown[] => (result.status === 'rejected' ? [result.reason] : []))
-  if (failures.length > 0) {
-    const code = failures.every((error) => error instanceof KdrError && error.code === API_NOT_OFFERED) ? API_NOT_OFFERED : 'transactions-incomplete'
-    throw new KdrError(`not every coordinator listed its transactions: ${failures.map(errorMessage).join('; ')}`, { code })
-  }
-  return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []))
+  const requests = endpoints.map((endpoint) => listCoordinatorTransactions(cluster, endpoint, signal))
+  const { values, errors } = await settleAll(requests, signal)
+  if (errors.length === 0) return values.flat()
+  const code = errors.every((error) => hasCode(error, API_NOT_OFFERED)) ? API_NOT_OFFERED : 'transactions-incomplete'
+  throw new KdrError(`not every coordinator listed its transactions: ${joinErrorMessages(errors)}`, { code })
 }

@@ -1,6 +1,7 @@
 // All connections of one adapter: finds the brokers and leaders, and routes every request. One broker's Metadata may be
 // stale, so kdr asks several endpoints at once and takes the freshest response. A hung broker costs only a short wait.
-import { KdrError } from '../../../errors.ts'
+import { inChunks, sumBy } from '../../../collections.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
   EPOCH_COLUMN,
@@ -15,9 +16,10 @@ import {
 import { DescribeQuorum } from '../messages/quorum.ts'
 import { getKafkaErrorName, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
 import type { WireMessage } from '../protocol/message.ts'
+import { requestFromAll } from './failures.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
-import { type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
-import { collectResponses, isPendingAfter } from './timeouts.ts'
+import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
+import { isPendingAfter } from './timeouts.ts'
 
 export interface SourcedMetadata {
   readonly answer: MetadataResponse
@@ -25,11 +27,10 @@ export interface SourcedMetadata {
   readonly by: string
 }
 
-export const formatBrokerEndpoint = (broker: MetadataBroker): string =>
-  broker.host.includes(':') ? `[${broker.host}]:${broker.port}` : `${broker.host}:${broker.port}`
+export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /** A missing topic that was requested by name is in the response, too, but without partitions. */
-const countExistingTopics = ({ topics }: MetadataResponse): number => topics.reduce((sum, { count }) => sum + (count > 0 ? 1 : 0), 0)
+const countExistingTopics = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => (count > 0 ? 1 : 0))
 
 const NO_LEADER_ROWS = new Int32Array()
 
@@ -48,7 +49,7 @@ export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): numb
   return difference === 0 ? countExistingTopics(a) - countExistingTopics(b) : difference
 }
 
-export const countMetadataPartitions = ({ topics }: MetadataResponse): number => topics.reduce((sum, { count }) => sum + count, 0)
+export const countMetadataPartitions = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => count)
 
 /** The broker to send a request to, or why there is none. */
 export type BrokerRoute = { readonly endpoint: string } | { readonly why: string }
@@ -86,15 +87,6 @@ const BUSY_METADATA_TIMEOUT_MS = 30_000
 const MAX_PARALLEL_ENDPOINTS = 6
 
 const LEADER_CACHE_MS = 5000
-
-interface MappedMetadata<T> {
-  readonly by: string
-  /** The number of partitions in the answer. */
-  readonly size: number
-  /** Endpoints of the registered brokers. */
-  readonly brokers: readonly string[]
-  readonly value: T
-}
 
 export class ClusterClient {
   readonly #settings: LinkSettings
@@ -135,7 +127,7 @@ export class ClusterClient {
     return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
   }
 
-  ask<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
+  async ask<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
     return this.link(endpoint, lane).ask(message, request, signal, extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION))
   }
 
@@ -177,25 +169,19 @@ export class ClusterClient {
   async #mapMetadata<T>(topics: readonly string[] | null, map: (from: SourcedMetadata) => T, signal: AbortSignal): Promise<readonly T[]> {
     signal.throwIfAborted()
     const failures: EndpointFailure[] = []
-    const requestOne = async (by: string): Promise<MappedMetadata<T>> => {
-      try {
-        const answer = await this.#metadata(by, topics, signal)
-        if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
-        return { by, size: countMetadataPartitions(answer), brokers: answer.brokers.map(formatBrokerEndpoint), value: map({ answer, by }) }
-      } catch (error) {
-        failures.push({ by, error })
-        throw error
-      }
+    const requestOne = async (by: string) => {
+      const answer = await this.#metadata(by, topics, signal)
+      if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
+      return { by, partitions: countMetadataPartitions(answer), brokers: answer.brokers.map(formatBrokerEndpoint), value: map({ answer, by }) }
     }
-    const endpoints = this.endpoints()
-    for (let at = 0; at < endpoints.length; at += MAX_PARALLEL_ENDPOINTS) {
-      const answers = await collectResponses(endpoints.slice(at, at + MAX_PARALLEL_ENDPOINTS).map(requestOne), METADATA_GRACE_MS)
-      signal.throwIfAborted()
-      if (answers.length === 0) continue
-      if (topics === null) this.#partitionCount = Math.max(...answers.map(({ size }) => size))
-      this.#answeredLast = answers.map(({ by }) => by)
-      for (const { brokers } of answers) for (const endpoint of brokers) this.#advertised.add(endpoint)
-      return answers.map(({ value }) => value)
+    for (const endpoints of inChunks(this.endpoints(), MAX_PARALLEL_ENDPOINTS)) {
+      const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
+      failures.push(...failed)
+      if (responses.length === 0) continue
+      if (topics === null) this.#partitionCount = Math.max(...responses.map(({ partitions }) => partitions))
+      this.#answeredLast = responses.map(({ by }) => by)
+      for (const { brokers } of responses) for (const endpoint of brokers) this.#advertised.add(endpoint)
+      return responses.map(({ value }) => value)
     }
     throw noBrokerAnsweredError(failures)
   }
@@ -248,7 +234,7 @@ export class ClusterClient {
    */
   async controller(signal: AbortSignal): Promise<string> {
     const metadata = await this.freshest([], signal).catch((error: unknown) => {
-      if (this.#quorumLeader === null || !(error instanceof KdrError) || error.code !== 'no-broker-answered') throw error
+      if (this.#quorumLeader === null || !hasCode(error, 'no-broker-answered')) throw error
       return this.#quorumLeader
     })
     if (typeof metadata === 'string') return metadata
@@ -267,7 +253,7 @@ export class ClusterClient {
   /** Destroys all connections at once, even hung ones. */
   close(): void {
     this.#closed = true
-    for (const link of this.#links.values()) link.destroy(new KdrError('the Kafka connection was closed', { code: 'closed' }))
+    for (const link of this.#links.values()) link.destroy(clientClosedError())
     this.#links.clear()
   }
 }

@@ -4,20 +4,12 @@
 import { createRequire } from 'node:module'
 import type { Duplex } from 'node:stream'
 import type { SaslCredentials } from '../../../model/connection.ts'
-import type { Millis } from '../../../units.ts'
+import { MIB, type Millis } from '../../../units.ts'
 
 const require = createRequire(import.meta.url)
 
-interface KafkajsLogger {
-  namespace(): KafkajsLogger
-  debug(): void
-  info(): void
-  warn(): void
-  error(): void
-}
-
 /** kafkajs writes its log here, and it goes nowhere. The caller gets errors as errors. */
-const SILENT_LOGGER: KafkajsLogger = { namespace: () => SILENT_LOGGER, debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
+const SILENT_LOGGER = { namespace: (): object => SILENT_LOGGER, debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
 
 export type KafkajsSocketFactory = (options: { readonly host: string; readonly port: number; readonly onConnect: () => void }) => Duplex
 
@@ -45,10 +37,6 @@ export interface KafkajsConnection {
   }): Promise<Buffer>
 }
 
-interface KafkajsConnectionPool {
-  readonly pool: readonly KafkajsConnection[]
-}
-
 /** Highest and lowest version a broker offers of an API, by its key. */
 export type ApiVersionRanges = Readonly<Record<number, { readonly minVersion: number; readonly maxVersion: number }>>
 
@@ -64,14 +52,10 @@ interface KafkajsDecoder {
   readArray<T>(reader: (decoder: KafkajsDecoder) => T): T[]
 }
 
-interface KafkajsEncoder {
-  writeBufferInternal(buffer: Buffer): void
-}
-
-export interface KafkajsInternals {
-  readonly ConnectionPool: new (options: object) => KafkajsConnectionPool
+interface KafkajsInternals {
+  readonly ConnectionPool: new (options: object) => { readonly pool: readonly KafkajsConnection[] }
   readonly Broker: new (options: object) => KafkajsBroker
-  readonly Encoder: new () => KafkajsEncoder
+  readonly Encoder: new () => { writeBufferInternal(buffer: Buffer): void }
 }
 
 let cachedInternals: KafkajsInternals | undefined
@@ -152,7 +136,7 @@ const setReauthThreshold = (connection: KafkajsConnection, timeout: Millis): voi
 }
 
 /** All responses that kdr reads through kafkajs are smaller, because backups and restores use `RawLink`. */
-const MAX_RESPONSE_BYTES = 256 << 20
+const MAX_RESPONSE_BYTES = 256 * MIB
 
 /** kafkajs parses inside the socket's data handler, where an exception would end the process. */
 const catchMalformedResponses = (connection: KafkajsConnection, unreadable: KafkajsConnectOptions['unreadable']): void => {

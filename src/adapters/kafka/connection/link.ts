@@ -2,22 +2,24 @@
 // a full disk queue) costs only that time. The connection is then destroyed at once, so that it does not keep the process alive.
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { KdrError } from '../../../errors.ts'
 import type { SaslCredentials } from '../../../model/connection.ts'
 import { limitHeapGrowth } from '../../../model/memory.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
-import { type Instant, type Millis, toInstantOrNull } from '../../../units.ts'
-import type { WireMessage } from '../protocol/message.ts'
-import { WireReader, WireWriter } from '../protocol/wire.ts'
+import { type Instant, KIB, type Millis, toInstantOrNull } from '../../../units.ts'
+import { decodeResponse, type WireMessage } from '../protocol/message.ts'
+import { WireWriter } from '../protocol/wire.ts'
 import { type ApiVersionRanges, createKafkajsConnection, type KafkajsConnection, loadKafkajs } from './kafkajs.ts'
-import { createSocketFactory, type KafkaTlsSettings, parseBrokerEndpoint, toConnectionError } from './socket.ts'
+import { brokerHungUpError, createSocketFactory, type KafkaTlsSettings, parseBrokerEndpoint, toConnectionError, unreadableDataError } from './socket.ts'
 import { awaitResponse } from './timeouts.ts'
 
 export interface LinkSettings {
   readonly clientId: string
   readonly tls: KafkaTlsSettings | null
   readonly sasl: SaslCredentials | null
+  /** `platform.dial`, which opens every connection. */
   readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
+  /** Time limit for one request to one broker: a hung broker costs no more than this. */
   readonly requestTimeout: Millis
 }
 
@@ -28,7 +30,7 @@ export interface LinkSettings {
 export type LinkTimeoutMode = 'breaks' | 'lingers'
 
 /** The Metadata of 6,000 partitions. */
-const LARGE_RESPONSE_BYTES = 256 * 1024
+const LARGE_RESPONSE_BYTES = 256 * KIB
 
 export class BrokerLink {
   readonly endpoint: string
@@ -100,16 +102,7 @@ export class BrokerLink {
   async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
     const payload = await this.#withTimeout(message.name, this.#send(message, request), this.#settings.requestTimeout + extraTimeout, signal, this.#timeoutMode)
     if (payload.length > LARGE_RESPONSE_BYTES) limitHeapGrowth()
-    try {
-      const reader = new WireReader(payload)
-      if (message.flexible) reader.tags()
-      return message.decode(reader)
-    } catch (error) {
-      throw new KdrError(`${this.endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(error)}`, {
-        code: 'malformed-answer',
-        cause: error,
-      })
-    }
+    return decodeResponse(this.endpoint, message, payload)
   }
 
   /** Destroys the connection; all waiting callers get `reason`. */
@@ -167,8 +160,7 @@ export class BrokerLink {
       tls: tls !== null,
       socketFactory: createSocketFactory(dial, tls, onCreated),
       timeout: requestTimeout,
-      unreadable: (cause) =>
-        this.destroy(new KdrError(`${this.endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })),
+      unreadable: (cause) => this.destroy(unreadableDataError(this.endpoint, cause)),
     })
     this.#connection = connection
     await broker.connect()
@@ -180,7 +172,7 @@ export class BrokerLink {
     this.#streams = streams
     for (const stream of streams) {
       stream.on('error', (error) => this.destroy(toConnectionError(this.endpoint, error)))
-      stream.on('close', () => this.destroy(new KdrError(`${this.endpoint} closed the connection`, { code: 'broker-refused' })))
+      stream.on('close', () => this.destroy(brokerHungUpError(this.endpoint)))
       if (this.#broken !== null) stream.destroy(this.#broken)
     }
   }

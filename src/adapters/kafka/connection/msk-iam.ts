@@ -2,7 +2,7 @@
 import { createHash, createHmac } from 'node:crypto'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 import { SignatureV4 } from '@smithy/signature-v4'
-import { KdrError } from '../../../errors.ts'
+import { errorMessage, KdrError } from '../../../errors.ts'
 import type { ExpiringToken, KafkaLogin } from '../../../model/connection.ts'
 
 const TOKEN_LIFETIME_SECONDS = 900
@@ -42,11 +42,7 @@ export const createMskIamToken = async (
   const hostname = `kafka.${awsRegion}.amazonaws.com${china}`
   const request = { method: 'GET', protocol: 'https:', hostname, path: '/', headers: { host: hostname }, query: { Action: 'kafka-cluster:Connect' } }
   const { query = {} } = await signer.presign(request, { expiresIn: TOKEN_LIFETIME_SECONDS }).catch((cause: unknown) => {
-    throw new KdrError(`AWS gave no credentials: ${cause instanceof Error ? cause.message : String(cause)}`, {
-      code: 'no-token',
-      hint: 'aws sts get-caller-identity has to work',
-      cause,
-    })
+    throw new KdrError(`AWS gave no credentials: ${errorMessage(cause)}`, { code: 'no-token', hint: 'aws sts get-caller-identity has to work', cause })
   })
   const text = Object.entries(query).map(([key, value]) => `${encodeURIComponent(key)}=${encodeURIComponent(String(value))}`)
   const url = `https://${hostname}/?${[...text, 'User-Agent=kdr'].join('&')}`

@@ -1,7 +1,8 @@
 // The framing of a raw connection: the bytes of a request, and the response that its caller waits for.
+import { sumBy } from '../../../collections.ts'
 import type { Slab, SlabPool } from '../../../model/memory.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
-import type { Millis } from '../../../units.ts'
+import { GIB, KIB, type Millis } from '../../../units.ts'
 import type { WireMessage } from '../protocol/message.ts'
 import { WireWriter } from '../protocol/wire.ts'
 
@@ -22,7 +23,7 @@ export interface PendingRawRequest extends RawRequest {
   readonly reject: (reason: unknown) => void
 }
 
-const countBytes = (buffers: readonly Buffer[]): number => buffers.reduce((sum, piece) => sum + piece.length, 0)
+const countBytes = (buffers: readonly Buffer[]): number => sumBy(buffers, ({ length }) => length)
 
 /** Passes the request to `send` and waits for its response. Rejects as soon as the signal aborts. */
 export const awaitRawResponse = (request: RawRequest, signal: AbortSignal | null, send: (pending: PendingRawRequest) => void): Promise<ResponseFrame> =>
@@ -68,11 +69,11 @@ export const encodeRequestHeader = ({ kind, buffers, correlationId }: RawRequest
 // copied there once.
 
 /** Between two answers, the length of the next one is unknown, so kdr reads a little and copies it. */
-const READ_AHEAD_BYTES = 4096
+const READ_AHEAD_BYTES = 4 * KIB
 const LENGTH_FIELD_BYTES = 4
 const CORRELATION_ID_BYTES = 4
 /** kdr never asks for more, so a longer response does not come from a Kafka broker. */
-const MAX_FRAME_BYTES = 1024 * 1024 * 1024
+const MAX_FRAME_BYTES = GIB
 
 /** An answer without its length, but with its correlation id. Valid until `release`. */
 export interface ResponseFrame {
@@ -146,7 +147,7 @@ export class ResponseFrameReader implements ReceiveBuffer {
 }
 
 /** Copying less than this costs less than a write of its own, which may be a packet or a TLS record. */
-const COALESCE_BELOW_BYTES = 4 * 1024
+const COALESCE_BELOW_BYTES = 4 * KIB
 
 /** Joins small parts that follow each other. Large ones stay as they are, without a copy. */
 export function* coalesceBuffers(buffers: readonly Buffer[]): Generator<Buffer> {

@@ -4,8 +4,8 @@ import type { Duplex } from 'node:stream'
 import { KdrError } from '../../../errors.ts'
 import type { SlabPool } from '../../../model/memory.ts'
 import type { Millis } from '../../../units.ts'
-import type { WireMessage } from '../protocol/message.ts'
-import { WireReader, WireWriter } from '../protocol/wire.ts'
+import { encodeRequestBody, type WireMessage } from '../protocol/message.ts'
+import { WireReader } from '../protocol/wire.ts'
 import type { LinkSettings } from './link.ts'
 import {
   awaitRawResponse,
@@ -17,12 +17,10 @@ import {
   ResponseFrameReader,
 } from './raw-frames.ts'
 import { authenticateSasl } from './sasl.ts'
-import { createSocketFactory, parseBrokerEndpoint, toConnectionError } from './socket.ts'
+import { brokerHungUpError, createSocketFactory, parseBrokerEndpoint, toConnectionError, unreadableDataError } from './socket.ts'
 
 /** The part of a session's time after which kdr logs in again. */
 const REAUTH_AT_SESSION_SHARE = 0.8
-
-const monotonicNow = (): number => performance.now()
 
 export class RawLink {
   readonly endpoint: string
@@ -36,7 +34,7 @@ export class RawLink {
   #open = false
   #correlation = 0
   /** When data last arrived, or when the first waiting request was sent. */
-  #lastDataAt = monotonicNow()
+  #lastDataAt = performance.now()
   #timeoutTimer: NodeJS.Timeout | undefined
   #throttledUntil = 0
   #throttleTimer: NodeJS.Timeout | undefined
@@ -64,12 +62,12 @@ export class RawLink {
    * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`.
    */
   request(kind: RawRequest['kind'], buffers: readonly Buffer[], timeoutMs: Millis, signal: AbortSignal): Promise<ResponseFrame> {
-    return this.#enqueue(this.#outbox, kind, buffers, timeoutMs, signal)
+    return this.#enqueue(this.#outbox, { kind, buffers, timeoutMs }, signal)
   }
 
   /** Sends nothing for this long, because the broker asked for it. */
   throttle(durationMs: Millis): void {
-    if (durationMs > 0) this.#throttledUntil = Math.max(this.#throttledUntil, monotonicNow() + durationMs)
+    if (durationMs > 0) this.#throttledUntil = Math.max(this.#throttledUntil, performance.now() + durationMs)
   }
 
   /** Destroys the connection; all waiting callers get `reason`. */
@@ -83,17 +81,11 @@ export class RawLink {
     for (const pending of [...this.#sent.splice(0), ...this.#outbox.splice(0)]) pending.reject(reason)
   }
 
-  #enqueue(
-    queue: PendingRawRequest[],
-    kind: RawRequest['kind'],
-    buffers: readonly Buffer[],
-    timeoutMs: Millis,
-    signal: AbortSignal | null,
-  ): Promise<ResponseFrame> {
+  #enqueue(queue: PendingRawRequest[], request: Omit<RawRequest, 'correlationId'>, signal: AbortSignal | null): Promise<ResponseFrame> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#broken !== null) return Promise.reject(this.#broken)
     this.#correlation = (this.#correlation + 1) & 0x7fffffff
-    return awaitRawResponse({ kind, buffers, correlationId: this.#correlation, timeoutMs }, signal, (pending) => {
+    return awaitRawResponse({ ...request, correlationId: this.#correlation }, signal, (pending) => {
       queue.push(pending)
       this.#flush()
     })
@@ -120,8 +112,7 @@ export class RawLink {
     this.#streams = streams
     for (const stream of streams) {
       stream.on('error', (error) => this.destroy(toConnectionError(this.endpoint, error)))
-      for (const event of ['end', 'close'])
-        stream.on(event, () => this.destroy(new KdrError(`${this.endpoint} closed the connection`, { code: 'broker-refused' })))
+      for (const event of ['end', 'close']) stream.on(event, () => this.destroy(brokerHungUpError(this.endpoint)))
     }
   }
 
@@ -145,9 +136,9 @@ export class RawLink {
       opened()
       return
     }
-    authenticateSasl(this.endpoint, (message, request) => this.#ask(message, request, timeoutMs), sasl).then(
+    authenticateSasl(this.endpoint, (message, request) => this.#sendLoginMessage(message, request, timeoutMs), sasl).then(
       (lifetime) => {
-        this.#sessionEnds = lifetime > 0 ? monotonicNow() + lifetime * REAUTH_AT_SESSION_SHARE : Number.POSITIVE_INFINITY
+        this.#sessionEnds = lifetime > 0 ? performance.now() + lifetime * REAUTH_AT_SESSION_SHARE : Number.POSITIVE_INFINITY
         opened()
       },
       (error: unknown) => this.destroy(toConnectionError(this.endpoint, error)),
@@ -155,11 +146,9 @@ export class RawLink {
   }
 
   /** Sends a message of the login before all other requests. */
-  async #ask<Q, A>(message: WireMessage<Q, A>, request: Q, timeoutMs: Millis): Promise<A> {
-    const writer = new WireWriter()
-    message.encode(writer, request)
+  async #sendLoginMessage<Q, A>(message: WireMessage<Q, A>, request: Q, timeoutMs: Millis): Promise<A> {
     const first: PendingRawRequest[] = []
-    const answer = this.#enqueue(first, message, [writer.finish()], timeoutMs, null)
+    const answer = this.#enqueue(first, { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs }, null)
     this.#write(first)
     const frame = await answer
     try {
@@ -171,13 +160,13 @@ export class RawLink {
 
   #flush(): void {
     if (!this.#open || this.#outbox.length === 0) return
-    if (monotonicNow() >= this.#sessionEnds) {
+    if (performance.now() >= this.#sessionEnds) {
       if (this.#sent.length > 0) return // flushes again when the last response has arrived
       this.#open = false
       this.#logIn(this.#outbox[0]?.timeoutMs ?? 0)
       return
     }
-    const throttledMs = this.#throttledUntil - monotonicNow()
+    const throttledMs = this.#throttledUntil - performance.now()
     if (throttledMs <= 0) {
       this.#write(this.#outbox.splice(0))
       return
@@ -194,7 +183,7 @@ export class RawLink {
     stream.cork()
     for (const pending of all) {
       if (pending.settled) continue
-      if (this.#sent.length === 0) this.#lastDataAt = monotonicNow()
+      if (this.#sent.length === 0) this.#lastDataAt = performance.now()
       this.#sent.push(pending)
       for (const piece of coalesceBuffers([encodeRequestHeader(pending, this.#settings.clientId), ...pending.buffers])) stream.write(piece)
     }
@@ -204,16 +193,12 @@ export class RawLink {
 
   #receive(read: () => void): void {
     if (this.#broken !== null) return
-    this.#lastDataAt = monotonicNow()
+    this.#lastDataAt = performance.now()
     try {
       read()
     } catch (error) {
-      this.#malformed(error instanceof Error ? error.message : String(error))
+      this.destroy(unreadableDataError(this.endpoint, error))
     }
-  }
-
-  #malformed(text: string): void {
-    this.destroy(new KdrError(`${this.endpoint} sent data that kdr cannot read: ${text}`, { code: 'malformed-answer' }))
   }
 
   #onFrame(frame: ResponseFrame): void {
@@ -222,7 +207,7 @@ export class RawLink {
     if (pending === undefined || pending.correlationId !== correlation) {
       frame.release()
       if (pending !== undefined) this.#sent.unshift(pending)
-      this.#malformed(`an answer to request ${correlation} out of order`)
+      this.destroy(unreadableDataError(this.endpoint, new RangeError(`an answer to request ${correlation} out of order`)))
       return
     }
     if (pending.settled) frame.release()
@@ -239,7 +224,7 @@ export class RawLink {
     if (this.#timeoutTimer !== undefined || this.#broken !== null || !this.#open) return
     const [first] = this.#sent
     if (first === undefined) return
-    const left = Math.max(this.#lastDataAt, this.#throttledUntil) + first.timeoutMs - monotonicNow()
+    const left = Math.max(this.#lastDataAt, this.#throttledUntil) + first.timeoutMs - performance.now()
     if (left <= 0) {
       this.destroy(new KdrError(`${this.endpoint} did not answer ${first.kind.name} within ${Math.round(first.timeoutMs)} ms`, { code: 'broker-silent' }))
       return

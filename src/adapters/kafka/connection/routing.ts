@@ -1,16 +1,40 @@
 // Sends each request to the broker that can answer it: a partition's leader, the controller, or a group's coordinator.
 import { isDeepStrictEqual } from 'node:util'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { groupBy, inChunks } from '../../../collections.ts'
+import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../../model/contents.ts'
+import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
-import type { Millis } from '../../../units.ts'
+import { poll } from '../../../ports/retry.ts'
+import { type Millis, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import { FindCoordinator, OffsetFetch } from '../messages/groups.ts'
-import { COORDINATOR_NOT_AVAILABLE, getKafkaErrorName, NOT_COORDINATOR } from '../protocol/error-codes.ts'
-import type { WireMessage } from '../protocol/message.ts'
-import { type BrokerRoute, type ClusterClient, findLeaderRoutes, formatBrokerEndpoint } from './cluster.ts'
-import { sleepUnlessAborted } from './timeouts.ts'
+import { COORDINATOR_NOT_AVAILABLE, getKafkaErrorName, NOT_CONTROLLER, NOT_COORDINATOR } from '../protocol/error-codes.ts'
+import type { ResponseStatus, WireMessage } from '../protocol/message.ts'
+import { type BrokerRoute, type ClusterClient, findLeaderRoutes, formatBrokerEndpoint, type RequestLane } from './cluster.ts'
+import { settleAll } from './failures.ts'
+import type { BrokerLink } from './link.ts'
 
-type PartitionResponse<A> = { readonly answer: A; readonly by: string } | { readonly why: string; readonly by: string }
+export type PartitionResponse<A> = { readonly answer: A; readonly by: string } | { readonly why: string; readonly by: string }
+export type PartitionStatus = TopicPartition & { readonly error: number }
+
+/** A row that the response lacks counts as refused. */
+export const listRefusedRows = <Row extends TopicPartition>(requested: readonly Row[], answers: readonly PartitionStatus[]) => {
+  const errors = new Map(answers.map((answer) => [formatPartition(answer), answer.error]))
+  return requested.map((row) => ({ row, error: errors.get(formatPartition(row)) ?? -1 })).filter(({ error }) => error !== 0)
+}
+
+/** True also where the broker does not answer: the request itself then says why. */
+export const mayOffer = (cluster: ClusterClient, endpoint: string, lane: RequestLane, message: Parameters<BrokerLink['offers']>[0], signal: AbortSignal) => {
+  const offers = async () => cluster.link(endpoint, lane).offers(message, signal)
+  return offers().catch(unlessAborted(signal, () => true))
+}
+
+/** The rows by endpoint, without those that have none. `routes` is in the order of `rows`. */
+export const groupByRoute = <Row>(rows: readonly Row[], routes: readonly BrokerRoute[]): readonly (readonly [string, readonly Row[]])[] => {
+  const indexes = groupBy(rows.keys(), (at) => (routes[at] as { readonly endpoint?: string } | undefined)?.endpoint)
+  return [...indexes].flatMap(([endpoint, own]) => (endpoint === undefined ? [] : [[endpoint, own.map((at) => rows[at] as Row)] as const]))
+}
 
 /** The index of each row, by topic and partition. A string key for every partition would take more time and memory. */
 const indexRowsByTopic = (rows: readonly TopicPartition[]): ReadonlyMap<string, ReadonlyMap<number, number>> => {
@@ -32,19 +56,12 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   buildRequest: (rows: readonly Row[]) => Q,
   signal: AbortSignal,
 ): Promise<readonly PartitionResponse<A>[]> => {
-  const groups = new Map<string, Row[]>()
-  rows.forEach((row, at) => {
-    const route = routes[at]
-    if (route === undefined || !('endpoint' in route)) return
-    const group = groups.get(route.endpoint)
-    if (group === undefined) groups.set(route.endpoint, [row])
-    else group.push(row)
-  })
+  const groups = groupByRoute(rows, routes)
   const at = indexRowsByTopic(rows)
   const answers: (A | undefined)[] = new Array(rows.length)
   const failures = new Map<string, string>()
   await Promise.all(
-    Array.from(groups, async ([endpoint, group]) => {
+    groups.map(async ([endpoint, group]) => {
       try {
         for (const answer of await cluster.ask(endpoint, 'look', message, buildRequest(group), signal)) {
           const row = at.get(answer.topic)?.get(answer.partition)
@@ -57,7 +74,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
     }),
   )
   // All responses of a broker share one source string.
-  const sources = new Map(Array.from(groups.keys(), (endpoint) => [endpoint, `${message.name} from ${endpoint}`]))
+  const sources = new Map(groups.map(([endpoint]) => [endpoint, `${message.name} from ${endpoint}`]))
   return rows.map((_, at) => {
     const route = routes[at] ?? { why: 'no broker to ask' }
     if ('why' in route) return { why: route.why, by: 'Metadata' }
@@ -66,11 +83,13 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   })
 }
 
+const SAME_LEADER: BrokerRoute = { why: 'the leader has not changed' }
+
 /**
  * Asks the leaders of partitions, first those in the cached Metadata: reading Metadata again takes longer than the request.
  * Retries at the new leader where the leader has changed since.
  */
-export const requestFromLeaders = async <Row extends TopicPartition, Q, A extends TopicPartition & { readonly error: number }>(
+export const requestFromLeaders = async <Row extends TopicPartition, Q, A extends PartitionStatus>(
   cluster: ClusterClient,
   rows: readonly Row[],
   message: WireMessage<Q, readonly A[]>,
@@ -80,30 +99,14 @@ export const requestFromLeaders = async <Row extends TopicPartition, Q, A extend
   const recent = cluster.recentLeaders(rows)
   if (recent === null) return requestByRoute(cluster, rows, await cluster.leaders(rows, signal), message, buildRequest, signal)
   const responses = [...(await requestByRoute(cluster, rows, recent, message, buildRequest, signal))]
-  const failed = rows.flatMap((row, at) => {
-    const one = responses[at]
-    return one !== undefined && 'answer' in one && one.answer.error === 0 ? [] : [{ row, at }]
-  })
+  const failed = [...responses.entries()].flatMap(([at, response]) => ('answer' in response && response.answer.error === 0 ? [] : [at]))
   if (failed.length === 0) return responses
-  const now = await cluster.leaders(
-    failed.map(({ row }) => row),
-    signal,
-  )
-  const moved: { readonly row: Row; readonly at: number; readonly route: BrokerRoute }[] = []
-  for (const [index, { row, at }] of failed.entries()) {
-    const route = now[index] as BrokerRoute
-    if ('why' in route) responses[at] = { why: route.why, by: 'Metadata' }
-    else if (!isDeepStrictEqual(route, recent[at])) moved.push({ row, at, route })
-  }
-  const retried = await requestByRoute(
-    cluster,
-    moved.map(({ row }) => row),
-    moved.map(({ route }) => route),
-    message,
-    buildRequest,
-    signal,
-  )
-  for (const [index, one] of retried.entries()) responses[(moved[index] as { at: number }).at] = one
+  const failedRows = failed.map((at) => rows[at] as Row)
+  const current = await cluster.leaders(failedRows, signal)
+  // The same leader is not asked again: its first response stays.
+  const routes = current.map((route, index) => ('endpoint' in route && isDeepStrictEqual(route, recent[failed[index] as number]) ? SAME_LEADER : route))
+  const retried = await requestByRoute(cluster, failedRows, routes, message, buildRequest, signal)
+  for (const [index, response] of retried.entries()) if (routes[index] !== SAME_LEADER) responses[failed[index] as number] = response
   return responses
 }
 
@@ -111,17 +114,13 @@ export const requestFromLeaders = async <Row extends TopicPartition, Q, A extend
 
 /** How long the controller may take for one request. */
 export const CONTROLLER_TIMEOUT_MS: Millis = 5000
-export const ADMIN_POLL_INTERVAL_MS: Millis = 200
-/** How long kdr waits for a controller, for leaders, or for the end of a deleted topic. */
-const SETTLE_TIMEOUT_MS: Millis = 30_000
+/** How kdr waits for a controller, for leaders, or for the end of a deleted topic. */
+export const ADMIN_RETRIES = { every: 200, timeout: seconds(30) }
 
 /** Throws `topic-not-settled` with `what` at the timeout. */
-export const waitUntilSettled = async (what: string, isSettled: () => Promise<boolean>, signal: AbortSignal, timeoutMs = SETTLE_TIMEOUT_MS): Promise<void> => {
-  const deadline = performance.now() + timeoutMs
-  while (!(await isSettled())) {
-    if (performance.now() > deadline) throw new KdrError(`${what} within ${timeoutMs / 1000} s`, { code: 'topic-not-settled' })
-    await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
-  }
+export const waitUntilSettled = async (what: string, isSettled: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+  const settled = await poll(systemClock, isSettled, { ...ADMIN_RETRIES, until: Boolean, signal })
+  if (!settled) throw new KdrError(`${what} within ${ADMIN_RETRIES.timeout / 1000} s`, { code: 'topic-not-settled' })
 }
 
 /** Requests that follow each other within this time go to the same controller, without a look-up before each. */
@@ -149,26 +148,40 @@ export const openControllerChannel = (cluster: ClusterClient): ControllerChannel
   }
 }
 
-/** Retries while the response shows that the request had no effect. Throws `no-controller`, `broker-silent` and similar errors. */
-export const requestFromController = async <Q, A>(
+/** Retries while an item has one of `retryCodes`, and returns the last response. Throws `no-controller`, `broker-silent` and similar errors. */
+export const requestFromController = <Q, A extends readonly ResponseStatus[]>(
   controller: ControllerChannel,
   message: WireMessage<Q, A>,
   request: Q,
-  shouldRetry: (answer: A) => boolean,
   signal: AbortSignal,
-): Promise<{ readonly answer: A; readonly endpoint: string }> => {
-  const deadline = performance.now() + SETTLE_TIMEOUT_MS
-  for (;;) {
-    const answered = await controller.request(message, request, signal)
-    if (!shouldRetry(answered.answer) || performance.now() > deadline) return answered
-    controller.invalidate()
-    await sleepUnlessAborted(ADMIN_POLL_INTERVAL_MS, signal)
-  }
-}
+  retryCodes = [NOT_CONTROLLER],
+): Promise<{ readonly answer: A; readonly endpoint: string }> =>
+  poll(systemClock, () => controller.request(message, request, signal), {
+    ...ADMIN_RETRIES,
+    until: ({ answer }) => !answer.some(({ error }) => retryCodes.includes(error)),
+    onWait: controller.invalidate,
+    signal,
+  })
 
-/** Splits a list into parts of at most `size`. */
-export const splitForRequests = <T>(items: readonly T[], size: number): readonly (readonly T[])[] =>
-  Array.from({ length: Math.ceil(items.length / size) }, (_, page) => items.slice(page * size, (page + 1) * size))
+/** With ZooKeeper, a broker changes one topic after the other, and each takes some milliseconds. */
+export const TOPICS_PER_CHANGE = 100
+/** A KRaft controller accepts at most 10,000 records in one batch (QuorumController.MAX_RECORDS_PER_BATCH): one for each partition or setting. */
+const RECORDS_PER_CHANGE = 2000
+
+/** Splits topics into requests that the controller accepts as a whole. */
+export const splitForController = <T>(topics: readonly T[], countRecords: (topic: T) => number): readonly (readonly T[])[] => {
+  const requests: T[][] = []
+  let records = 0
+  for (const topic of topics) {
+    const last = requests.at(-1)
+    records += countRecords(topic)
+    if (last === undefined || records > RECORDS_PER_CHANGE || last.length >= TOPICS_PER_CHANGE) {
+      requests.push([topic])
+      records = countRecords(topic)
+    } else last.push(topic)
+  }
+  return requests
+}
 
 // Finds the coordinators of consumer groups, without creating `__consumer_offsets`. If Metadata does not show that topic, it may still exist:
 // managed services and ACLs hide it.
@@ -193,31 +206,21 @@ export const readCoordinatorView = async (cluster: ClusterClient, signal: AbortS
   return { leaders: count === 0 ? null : findLeaderRoutes(metadata, partitions), brokers: metadata.answer.brokers.map(formatBrokerEndpoint) }
 }
 
-interface CoordinatorLookup {
-  /** The endpoint of each group's coordinator. A group that the principal may not describe has any broker: all of them refuse it. */
-  readonly endpoints: ReadonlyMap<string, string>
-  /** Why brokers did not answer. */
-  readonly failures: readonly string[]
-}
-
-/** All brokers except the coordinator answer NOT_COORDINATOR. */
-const lookUpAtEveryBroker = async (
-  cluster: ClusterClient,
-  { brokers }: CoordinatorView,
-  groups: readonly string[],
-  signal: AbortSignal,
-): Promise<CoordinatorLookup> => {
+/**
+ * The endpoint of each group's coordinator, and why brokers did not answer. All brokers except the coordinator answer NOT_COORDINATOR.
+ * A group that the principal may not describe has any broker: all of them refuse it.
+ */
+const lookUpAtEveryBroker = async (cluster: ClusterClient, { brokers }: CoordinatorView, groups: readonly string[], signal: AbortSignal) => {
   const endpoints = new Map<string, string>()
   const lookUpAt = async (endpoint: string): Promise<void> => {
-    for (const some of splitForRequests(groups, GROUPS_PER_LOOKUP))
+    for (const some of inChunks(groups, GROUPS_PER_LOOKUP))
       for (const { group, error } of await cluster.ask(endpoint, 'look', OffsetFetch, some, signal)) {
         if (error === COORDINATOR_NOT_AVAILABLE) throw new Error(`${endpoint}: ${getKafkaErrorName(error)}`)
         if (error !== NOT_COORDINATOR) endpoints.set(group, endpoint)
       }
   }
-  const results = await Promise.allSettled(brokers.map(lookUpAt))
-  signal.throwIfAborted()
-  return { endpoints, failures: results.flatMap((result) => (result.status === 'rejected' ? [errorMessage(result.reason)] : [])) }
+  const { errors } = await settleAll(brokers.map(lookUpAt), signal)
+  return { endpoints, failures: errors.map(errorMessage) }
 }
 
 /**
@@ -253,13 +256,8 @@ export const findGroupRoutes = async (
 }
 
 /** The endpoint of the coordinator, or Kafka's error. Creates `__consumer_offsets` if it is missing: a reader asks only for a group that exists. */
-export const findGroupCoordinator = async (
-  cluster: ClusterClient,
-  lane: 'look' | 'write',
-  group: string,
-  signal: AbortSignal,
-): Promise<string | { readonly error: number; readonly message: string | null }> => {
+export const findGroupCoordinator = async (cluster: ClusterClient, lane: RequestLane, group: string, signal: AbortSignal): Promise<string | ResponseStatus> => {
   const { by } = await cluster.freshest([], signal)
-  const { error, message, host, port } = await cluster.ask(by, lane, FindCoordinator, group, signal)
-  return error === 0 ? `${host.includes(':') ? `[${host}]` : host}:${port}` : { error, message }
+  const { error, message, ...broker } = await cluster.ask(by, lane, FindCoordinator, group, signal)
+  return error === 0 ? formatBrokerEndpoint(broker) : { error, message }
 }

@@ -6,16 +6,12 @@ import type { BearerToken, ExpiringToken, KafkaLogin, SaslCredentials } from '..
 import { postViaProxy } from '../../http/proxy.ts'
 import { formatKafkaError } from '../protocol/error-codes.ts'
 import type { WireMessage } from '../protocol/message.ts'
+import { loginRefusedError } from './socket.ts'
 
 // The login for kdr's own connections: SaslHandshake, then PLAIN (RFC 4616), SCRAM (RFC 5802) or OAUTHBEARER through
 // SaslAuthenticate. kdr also refuses a server that cannot prove that it knows the password.
 
-interface SaslHandshakeResponse {
-  readonly error: number
-  readonly mechanisms: readonly string[]
-}
-
-const SaslHandshake: WireMessage<string, SaslHandshakeResponse> = {
+const SaslHandshake: WireMessage<string, { readonly error: number; readonly mechanisms: readonly string[] }> = {
   name: 'SaslHandshake',
   key: 17,
   version: 1,
@@ -48,16 +44,16 @@ const SaslAuthenticate: WireMessage<Buffer, SaslAuthenticateResponse> = {
 
 type SendSaslRequest = <Q, A>(message: WireMessage<Q, A>, request: Q) => Promise<A>
 
-const loginRefusedError = (endpoint: string, text: string): KdrError =>
-  new KdrError(`${endpoint} refused the login: ${text}`, { code: 'authentication-failed', hint: 'Check the user, the password and the SASL mechanism.' })
-
 const exchangeSaslBytes = async (endpoint: string, send: SendSaslRequest, bytes: Buffer): Promise<SaslAuthenticateResponse> => {
   const answer = await send(SaslAuthenticate, bytes)
   if (answer.error !== 0) throw loginRefusedError(endpoint, formatKafkaError(answer.error, answer.message))
   return answer
 }
 
-const SCRAM_HASHES: Readonly<Record<string, string>> = { 'SCRAM-SHA-256': 'sha256', 'SCRAM-SHA-512': 'sha512' }
+export const SCRAM_HASHES: Readonly<Record<string, string>> = { 'SCRAM-SHA-256': 'sha256', 'SCRAM-SHA-512': 'sha512' }
+
+export const saltScramPassword = (password: string, salt: Buffer, iterations: number, hash: string): Promise<Buffer> =>
+  promisify(pbkdf2)(password.normalize('NFKC'), salt, iterations, createHash(hash).digest().length, hash)
 
 /** `r=…,s=…,i=…` */
 const parseScramAttributes = (text: string): ReadonlyMap<string, string> => new Map(text.split(',').map((part) => [part.slice(0, 1), part.slice(2)]))
@@ -77,8 +73,7 @@ const authenticateScram = async (
   const [combinedNonce = '', salt = '', iterations = 0] = [attributes.get('r'), attributes.get('s'), Number(attributes.get('i'))]
   if (!combinedNonce.startsWith(nonce) || salt === '' || !(iterations >= 4096)) throw loginRefusedError(endpoint, 'its challenge is not a SCRAM challenge')
   const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest()
-  const length = createHash(hash).digest().length
-  const salted = await promisify(pbkdf2)(password.normalize('NFKC'), Buffer.from(salt, 'base64'), iterations, length, hash)
+  const salted = await saltScramPassword(password, Buffer.from(salt, 'base64'), iterations, hash)
   const clientKey = hmac(salted, 'Client Key')
   const final = `c=biws,r=${combinedNonce}`
   const signed = `${first},${challenge},${final}`

@@ -2,6 +2,7 @@
 import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { type ConnectionOptions, connect } from 'node:tls'
+import { groupBy, omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
 
@@ -13,22 +14,24 @@ export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; 
   return { host: endpoint.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(endpoint.slice(colon + 1)) }
 }
 
+export const loginRefusedError = (endpoint: string, text: string, cause?: unknown): KdrError =>
+  new KdrError(`${endpoint} refused the login: ${text}`, { code: 'authentication-failed', cause, hint: 'Check the user, the password and the SASL mechanism.' })
+
+export const unreadableDataError = (endpoint: string, cause: unknown): KdrError =>
+  new KdrError(`${endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })
+
+export const brokerHungUpError = (endpoint: string): KdrError => new KdrError(`${endpoint} closed the connection`, { code: 'broker-refused' })
+
+export const clientClosedError = (): KdrError => new KdrError('the Kafka connection was closed', { code: 'closed' })
+
 /** Classifies errors of network, TLS and login by what they prove: only `broker-refused` proves that no broker listens there. */
 export const toConnectionError = (endpoint: string, error: unknown): KdrError => {
   if (error instanceof KdrError) return error
   const { name, code } = error as { name?: string; code?: string }
   const text = errorMessage(error).replace(/^Connection error: /, '')
-  if (name === 'KafkaJSSASLAuthenticationError') {
-    return new KdrError(`${endpoint} refused the login: ${text}`, {
-      code: 'authentication-failed',
-      cause: error,
-      hint: 'Check the user, the password and the SASL mechanism.',
-    })
-  }
-  if (name === 'KafkaJSConnectionClosedError' || (code !== undefined && REFUSED_ERROR_CODES.includes(code))) {
-    return new KdrError(`${endpoint}: ${text}`, { code: 'broker-refused', cause: error })
-  }
-  return new KdrError(`${endpoint}: ${text}`, { code: 'broker-unreachable', cause: error })
+  if (name === 'KafkaJSSASLAuthenticationError') return loginRefusedError(endpoint, text, error)
+  const refused = name === 'KafkaJSConnectionClosedError' || REFUSED_ERROR_CODES.includes(code ?? '')
+  return new KdrError(`${endpoint}: ${text}`, { code: refused ? 'broker-refused' : 'broker-unreachable', cause: error })
 }
 
 export interface EndpointFailure {
@@ -38,13 +41,11 @@ export interface EndpointFailure {
 
 /** Lists the endpoints with the same reason together. Most messages begin with their endpoint. */
 const formatFailures = (failures: readonly EndpointFailure[]): string => {
-  const endpoints = new Map<string, string[]>()
-  for (const { by, error } of failures) {
+  const getReason = ({ by, error }: EndpointFailure): string => {
     const text = errorMessage(error)
-    const reason = text.startsWith(by) ? text.slice(by.length) : `: ${text}`
-    endpoints.set(reason, [...(endpoints.get(reason) ?? []), by])
+    return text.startsWith(by) ? text.slice(by.length) : `: ${text}`
   }
-  return Array.from(endpoints, ([reason, names]) => `${names.join(', ')}${reason}`).join('; ')
+  return Array.from(groupBy(failures, getReason), ([reason, same]) => `${same.map(({ by }) => by).join(', ')}${reason}`).join('; ')
 }
 
 const getFailureHint = (error: unknown): string | undefined => {
@@ -91,9 +92,7 @@ const buildTlsOptions = (tls: KafkaTlsSettings, host: string, stream: Duplex): C
   host,
   // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
   ...(isIP(host) === 0 ? { servername: host } : {}),
-  ...(tls.ca === null ? {} : { ca: tls.ca }),
-  ...(tls.cert === null ? {} : { cert: tls.cert }),
-  ...(tls.key === null ? {} : { key: tls.key }),
+  ...omitUndefined({ ca: tls.ca ?? undefined, cert: tls.cert ?? undefined, key: tls.key ?? undefined }),
   rejectUnauthorized: tls.rejectUnauthorized,
   ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
 })

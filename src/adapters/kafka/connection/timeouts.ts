@@ -1,23 +1,16 @@
 // Waits that always end: for one response until a timeout, or for the first responses of several brokers.
+import { raceAbort } from '../../../ports/async.ts'
 import type { Millis } from '../../../units.ts'
 
 /** The promise's result, or a timeout error, or the signal's reason. Leaves no timer or listener behind. */
-export const awaitResponse = <T>(promise: Promise<T>, durationMs: Millis, signal: AbortSignal, buildTimeoutError: () => Error): Promise<T> =>
-  new Promise((resolve, reject) => {
-    const finish = (settle: () => void) => {
-      clearTimeout(timer)
-      signal.removeEventListener('abort', onAbort)
-      settle()
-    }
-    const onAbort = () => finish(() => reject(signal.reason))
-    const timer = setTimeout(() => finish(() => reject(buildTimeoutError())), durationMs)
-    signal.addEventListener('abort', onAbort, { once: true })
-    if (signal.aborted) onAbort()
-    promise.then(
-      (value) => finish(() => resolve(value)),
-      (error) => finish(() => reject(error)),
-    )
+export const awaitResponse = <T>(promise: Promise<T>, durationMs: Millis, signal: AbortSignal, buildTimeoutError: () => Error): Promise<T> => {
+  let timer: NodeJS.Timeout | undefined
+  const limited = new Promise<T>((resolve, reject) => {
+    timer = setTimeout(() => reject(buildTimeoutError()), durationMs)
+    promise.then(resolve, reject)
   })
+  return raceAbort(limited, signal).finally(() => clearTimeout(timer))
+}
 
 export const isPendingAfter = (promise: Promise<unknown>, durationMs: Millis): Promise<boolean> =>
   new Promise((resolve) => {
@@ -27,30 +20,6 @@ export const isPendingAfter = (promise: Promise<unknown>, durationMs: Millis): P
       resolve(false)
     }
     promise.then(settled, settled)
-  })
-
-/** The promise's result, or the signal's reason as soon as it is aborted. */
-export const awaitUnlessAborted = <T>(promise: Promise<T>, signal: AbortSignal): Promise<T> =>
-  new Promise((resolve, reject) => {
-    const onAbort = () => reject(signal.reason)
-    signal.addEventListener('abort', onAbort, { once: true })
-    if (signal.aborted) onAbort()
-    promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
-  })
-
-/** Rejects with the signal's reason as soon as it is aborted. */
-export const sleepUnlessAborted = (durationMs: Millis, signal: AbortSignal): Promise<void> =>
-  new Promise((resolve, reject) => {
-    const onAbort = () => {
-      clearTimeout(timer)
-      reject(signal.reason)
-    }
-    const timer = setTimeout(() => {
-      signal.removeEventListener('abort', onAbort)
-      resolve()
-    }, durationMs)
-    signal.addEventListener('abort', onAbort, { once: true })
-    if (signal.aborted) onAbort()
   })
 
 /**

@@ -1,19 +1,21 @@
 // Record batches as stored, from the present leader or a nearby follower. A broker answers one request
 // of a connection at a time, so kdr opens more than one connection to each broker.
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { measureCompleteBatches } from '../../../model/batches/batch.ts'
 import { SlabPool } from '../../../model/memory.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import { MAX_FETCHED_BYTES, type RawFetchOptions, type RawFetchResult } from '../../../ports/kafka-backup.ts'
+import { poll } from '../../../ports/retry.ts'
 import type { Millis } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import { RawLink } from '../connection/raw-link.ts'
-import { sleepUnlessAborted } from '../connection/timeouts.ts'
+import { clientClosedError } from '../connection/socket.ts'
 import { Fetch, type FetchRequest, type FetchResponse } from '../messages/records.ts'
 import { getKafkaErrorName } from '../protocol/error-codes.ts'
-import { WireReader, WireWriter } from '../protocol/wire.ts'
+import { decodeResponse, encodeRequestBody } from '../protocol/message.ts'
 import { RawLeaderCache } from './raw-leaders.ts'
 
 const CONNECTIONS_PER_BROKER = 2
@@ -57,7 +59,7 @@ const FATAL_ERROR_CODES = ['authentication-failed', 'closed', 'malformed-answer'
 const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
 
 interface TransientFetchFailure {
-  readonly trouble: string
+  readonly why: string
   /** Whether the partition does not exist, as far as the brokers know. */
   readonly gone: boolean
 }
@@ -65,7 +67,7 @@ interface TransientFetchFailure {
 /** `again`: there was no error, but also no data. */
 type FetchAttempt = RawFetchResult | TransientFetchFailure | 'again'
 
-const transientFailure = (text: string, error: string | null = null): TransientFetchFailure => ({ trouble: text, gone: error === UNKNOWN_TOPIC_ERROR })
+const transientFailure = (why: string, error: string | null = null): TransientFetchFailure => ({ why, gone: error === UNKNOWN_TOPIC_ERROR })
 
 interface PooledFetchResponse {
   readonly answer: FetchResponse
@@ -88,20 +90,18 @@ export class RawFetcher {
   /** Errors: `no-leader`, with broker and partition. */
   async fetch(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult> {
     const began = performance.now()
-    let first: string | null = null
-    for (;;) {
-      const attempt = await this.#try(at, offset, options, signal)
-      if (attempt === 'again') continue
-      if (!('trouble' in attempt)) return attempt
-      first ??= attempt.trouble
-      const elapsed = performance.now() - began
-      if (attempt.gone && elapsed >= UNKNOWN_TOPIC_GRACE_MS) return { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR }
-      if (elapsed >= FIND_LEADER_TIMEOUT_MS) {
-        const text = first === attempt.trouble ? first : `${attempt.trouble}; before that, ${first}`
-        throw new KdrError(`${formatPartition(at)}: ${text}`, { code: 'no-leader', hint: 'Check its brokers: kdr diagnose' })
-      }
-      await sleepUnlessAborted(RETRY_INTERVAL_MS, signal)
+    let first: string | undefined
+    const fetchOrFail = async (): Promise<RawFetchResult | TransientFetchFailure> => {
+      let attempt: FetchAttempt = 'again'
+      while (attempt === 'again') attempt = await this.#try(at, offset, options, signal)
+      if (!('why' in attempt)) return attempt
+      first ??= attempt.why
+      return attempt.gone && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS ? { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR } : attempt
     }
+    const last = await poll(systemClock, fetchOrFail, { until: (each) => !('why' in each), every: RETRY_INTERVAL_MS, timeout: FIND_LEADER_TIMEOUT_MS, signal })
+    if (!('why' in last)) return last
+    const text = first === last.why ? first : `${last.why}; before that, ${first}`
+    throw new KdrError(`${formatPartition(at)}: ${text}`, { code: 'no-leader', hint: 'Check its brokers: kdr diagnose' })
   }
 
   /**
@@ -115,7 +115,7 @@ export class RawFetcher {
   }
 
   close(): void {
-    for (const link of [...this.#links.values()].flat()) link.destroy(new KdrError('the Kafka connection was closed', { code: 'closed' }))
+    for (const link of [...this.#links.values()].flat()) link.destroy(clientClosedError())
     this.#links.clear()
   }
 
@@ -127,7 +127,7 @@ export class RawFetcher {
     const brokerLabel = nearby?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
     try {
       const request = { ...at, offset, maxBytes, maxWait: wait, leaderEpoch: leader.leaderEpoch, rack: nearby === null ? rack : null }
-      const response = await this.#ask(endpoint, request, signal)
+      const response = await this.#send(endpoint, request, signal)
       const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
       const follower = nearby?.endpoint != null
       const empty = error === null && response.answer.batches.length === 0 && response.answer.throttle === 0
@@ -145,7 +145,7 @@ export class RawFetcher {
       signal.throwIfAborted()
       this.#forget(at, nearby !== null)
       this.#leaders.forgetEndpoint(endpoint)
-      if (error instanceof KdrError && FATAL_ERROR_CODES.includes(error.code)) throw error
+      if (hasCode(error, ...FATAL_ERROR_CODES)) throw error
       return transientFailure(`${brokerLabel}: ${errorMessage(error)}`)
     }
   }
@@ -178,18 +178,16 @@ export class RawFetcher {
     return { ...EMPTY_FETCH, error, logStart, lastStable, highWatermark, aborted }
   }
 
-  async #ask(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
+  async #send(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
     const link = this.#link(endpoint)
-    const writer = new WireWriter()
-    Fetch.encode(writer, request)
-    const { bytes, release } = await link.request(Fetch, [writer.finish()], this.#idleTimeoutMs + request.maxWait, signal)
+    const { bytes, release } = await link.request(Fetch, [encodeRequestBody(Fetch, request)], this.#idleTimeoutMs + request.maxWait, signal)
     try {
-      const answer = Fetch.decode(new WireReader(bytes))
+      const answer = decodeResponse(endpoint, Fetch, bytes)
       link.throttle(answer.throttle)
       return { answer, release }
     } catch (error) {
       release()
-      throw new KdrError(`${endpoint} answered Fetch in a format that kdr cannot read: ${errorMessage(error)}`, { code: 'malformed-answer', cause: error })
+      throw error
     }
   }
 

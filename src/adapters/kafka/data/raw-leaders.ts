@@ -14,7 +14,6 @@ export interface RawLeader {
 
 export type RawLeaderLookup = RawLeader | { readonly why: string }
 
-type RawTopicLeaders = Map<number, RawLeader>
 type RawTopicLookup = ReadonlyMap<number, RawLeaderLookup> | string
 
 /** A Metadata request that collects topics until it is sent. */
@@ -25,7 +24,7 @@ interface PendingLeaderRequest {
 
 export class RawLeaderCache {
   readonly #cluster: ClusterClient
-  readonly #leaders = new Map<string, RawTopicLeaders>()
+  readonly #leaders = new Map<string, Map<number, RawLeader>>()
   /** Lookups in flight, by topic. */
   readonly #lookups = new Map<string, Promise<RawTopicLookup>>()
   /** The next request; it collects all topics that are looked up in the same tick. */
@@ -36,7 +35,6 @@ export class RawLeaderCache {
     this.#cluster = cluster
   }
 
-  /** The cached leader. */
   getCached({ topic, partition }: TopicPartition): RawLeader | undefined {
     return this.#leaders.get(topic)?.get(partition)
   }
@@ -45,7 +43,6 @@ export class RawLeaderCache {
     this.#leaders.get(topic)?.delete(partition)
   }
 
-  /** Forgets every partition of the topic. */
   forgetTopic(topic: string): void {
     this.#leaders.delete(topic)
   }
@@ -75,10 +72,7 @@ export class RawLeaderCache {
     const { topics, answer } = this.#next
     topics.push(topic)
     const lookup = answer
-      .then(
-        (found) => this.#keep(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
-        (error: unknown) => errorMessage(error),
-      )
+      .then((found) => this.#cache(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)), errorMessage)
       .finally(() => this.#lookups.delete(topic))
     this.#lookups.set(topic, lookup)
     return lookup
@@ -88,18 +82,18 @@ export class RawLeaderCache {
     const topics: string[] = []
     const answer = Promise.resolve().then(() => {
       this.#next = null
-      return this.#ask(topics, signal)
+      return this.#readLeaders(topics, signal)
     })
     return { topics, answer }
   }
 
-  #keep(topic: string, rows: RawTopicLookup): RawTopicLookup {
+  #cache(topic: string, rows: RawTopicLookup): RawTopicLookup {
     if (typeof rows !== 'string')
       this.#leaders.set(topic, new Map([...rows].flatMap(([partition, found]) => ('endpoint' in found ? [[partition, found]] : []))))
     return rows
   }
 
-  async #ask(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, RawTopicLookup>> {
+  async #readLeaders(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, RawTopicLookup>> {
     const { answer } = await this.#cluster.freshest(topics, signal)
     const brokers = new Map(answer.brokers.map((broker) => [broker.id, formatBrokerEndpoint(broker)]))
     this.#brokers = brokers

@@ -1,18 +1,22 @@
 // Sends record batches unchanged to their leaders, with acks=all. It repeats nothing: when an answer is
 // missing, the caller must find out whether the batch was stored. Requests leave in the order of the
 // calls, because a partition accepts a producer's batches only in sequence.
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { groupBy } from '../../../collections.ts'
+import { KdrError } from '../../../errors.ts'
 import { formatPartition } from '../../../model/partitions.ts'
+import { createSerialQueue } from '../../../ports/async.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../../ports/kafka-backup.ts'
-import type { Millis } from '../../../units.ts'
+import { poll } from '../../../ports/retry.ts'
+import { type Millis, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import { RawLink } from '../connection/raw-link.ts'
-import { sleepUnlessAborted } from '../connection/timeouts.ts'
+import { clientClosedError } from '../connection/socket.ts'
 import { encodeProduceBuffers, Produce, type ProduceResponse } from '../messages/records.ts'
 import { InitProducerId } from '../messages/transactions.ts'
-import { getKafkaErrorName, kafkaResponseError } from '../protocol/error-codes.ts'
-import { WireReader } from '../protocol/wire.ts'
+import { COORDINATOR_RETRY_CODES, getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { decodeResponse } from '../protocol/message.ts'
 import { RawLeaderCache } from './raw-leaders.ts'
 
 /** How long a leader waits for its followers (request.timeout.ms of Java's producer), and some extra time for its answer. */
@@ -20,22 +24,20 @@ const ACK_TIMEOUT_MS: Millis = 30_000
 const RESPONSE_GRACE_MS: Millis = 2000
 const CONNECT_TIMEOUT_MS: Millis = 4000
 
-/** COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR: KRaft brokers' first answers after a start. */
-const INIT_RETRY_CODES = [14, 15, 16]
-const INIT_PRODUCER_TIMEOUT_MS: Millis = 30_000
-const RETRY_INTERVAL_MS: Millis = 200
+/** KRaft brokers give the errors of a loading coordinator after a start. */
+const INIT_PRODUCER_RETRIES = { every: 200, timeout: seconds(30) }
 
 const LEADER_MOVED_ERRORS = ['NOT_LEADER_OR_FOLLOWER', 'LEADER_NOT_AVAILABLE', 'UNKNOWN_TOPIC_OR_PARTITION', 'KAFKA_STORAGE_ERROR', 'FENCED_LEADER_EPOCH']
 
 /** Errors: Kafka's own by name, `no-broker-answered`. */
 export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal): Promise<ProducerIdentity> => {
-  for (const began = performance.now(); ; await sleepUnlessAborted(RETRY_INTERVAL_MS, signal)) {
+  const request = async () => {
     const { by } = await cluster.freshest([], signal)
-    const answer = await cluster.ask(by, 'write', InitProducerId, null, signal)
-    if (answer.error === 0) return { id: answer.id, epoch: answer.epoch }
-    if (!INIT_RETRY_CODES.includes(answer.error) || performance.now() - began > INIT_PRODUCER_TIMEOUT_MS)
-      throw kafkaResponseError(`InitProducerId at ${by}`, answer.error)
+    return { by, ...(await cluster.ask(by, 'write', InitProducerId, null, signal)) }
   }
+  const last = await poll(systemClock, request, { ...INIT_PRODUCER_RETRIES, until: ({ error }) => !COORDINATOR_RETRY_CODES.includes(error), signal })
+  throwOnKafkaError(`InitProducerId at ${last.by}`, last.error)
+  return { id: last.id, epoch: last.epoch }
 }
 
 const buildFailedResult = (row: RawProduceBatch, error: string, message: string): RawProduceResult => ({
@@ -51,7 +53,7 @@ export class RawProducer {
   readonly #leaders: RawLeaderCache
   readonly #links = new Map<string, RawLink>()
   /** Calls that still look for a leader go before later calls. */
-  #queue: Promise<unknown> = Promise.resolve()
+  readonly #enqueue = createSerialQueue()
   #pendingLookups = 0
 
   constructor(cluster: ClusterClient, settings: LinkSettings) {
@@ -73,47 +75,37 @@ export class RawProducer {
   }
 
   close(): void {
-    for (const link of this.#links.values()) link.destroy(new KdrError('the Kafka connection was closed', { code: 'closed' }))
+    for (const link of this.#links.values()) link.destroy(clientClosedError())
     this.#links.clear()
   }
 
   async #lookUpAndSend(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly Promise<readonly RawProduceResult[]>[]> {
     this.#pendingLookups += 1
-    const queued = this.#queue.then(async () => {
-      await Promise.all(rows.map((row) => this.#leaders.find(row, signal)))
-      signal.throwIfAborted()
-      return { sent: this.#send(rows, signal) }
-    })
-    this.#queue = queued.then(
-      () => {
-        this.#pendingLookups -= 1
-      },
-      () => {
-        this.#pendingLookups -= 1
-      },
-    )
-    return (await queued).sent
+    try {
+      return await this.#enqueue(async () => {
+        await Promise.all(rows.map((row) => this.#leaders.find(row, signal)))
+        signal.throwIfAborted()
+        return this.#send(rows, signal)
+      })
+    } finally {
+      this.#pendingLookups -= 1
+    }
   }
 
   /** One request for each leader, all sent before anything else happens. */
   #send(rows: readonly RawProduceBatch[], signal: AbortSignal): readonly Promise<readonly RawProduceResult[]>[] {
-    const leaders = new Map<string, RawProduceBatch[]>()
-    const leaderless: RawProduceResult[] = []
-    for (const row of rows) {
-      const leader = this.#leaders.getCached(row)
-      const list = leader === undefined ? undefined : leaders.get(leader.endpoint)
-      if (leader === undefined) leaderless.push(buildFailedResult(row, 'LEADER_NOT_AVAILABLE', 'the partition has no leader; nothing was sent'))
-      else if (list === undefined) leaders.set(leader.endpoint, [row])
-      else list.push(row)
-    }
-    return [Promise.resolve(leaderless), ...Array.from(leaders, ([endpoint, list]) => this.#sendTo(endpoint, list, signal))]
+    const byLeader = groupBy(rows, (row) => this.#leaders.getCached(row)?.endpoint)
+    const leaderless = (byLeader.get(undefined) ?? []).map((row) =>
+      buildFailedResult(row, 'LEADER_NOT_AVAILABLE', 'the partition has no leader; nothing was sent'),
+    )
+    return [Promise.resolve(leaderless), ...[...byLeader].flatMap(([endpoint, own]) => (endpoint === undefined ? [] : this.#sendTo(endpoint, own, signal)))]
   }
 
   async #sendTo(endpoint: string, rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> {
     const link = this.#link(endpoint)
     try {
       const { bytes, release } = await link.request(Produce, encodeProduceBuffers(rows, ACK_TIMEOUT_MS), ACK_TIMEOUT_MS + RESPONSE_GRACE_MS, signal)
-      const answers = decodeProduceResponse(endpoint, bytes)
+      const answers = decodeResponse(endpoint, Produce, bytes)
       release()
       link.throttle(answers.throttle)
       const found = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))
@@ -139,15 +131,5 @@ export class RawProducer {
     const link = new RawLink(endpoint, this.#settings, null, Math.max(CONNECT_TIMEOUT_MS, this.#settings.requestTimeout))
     this.#links.set(endpoint, link)
     return link
-  }
-}
-
-const decodeProduceResponse = (endpoint: string, bytes: Buffer): ProduceResponse => {
-  try {
-    const reader = new WireReader(bytes)
-    reader.tags() // of the header
-    return Produce.decode(reader)
-  } catch (error) {
-    throw new KdrError(`${endpoint} answered Produce in a format that kdr cannot read: ${errorMessage(error)}`, { code: 'malformed-answer', cause: error })
   }
 }

@@ -7,12 +7,12 @@ import { type BatchView, corruptBatchError, hasValidBatchCrc, walkBatches } from
 import { createCommittedFilter } from '../../../model/batches/read-committed.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../model/batches/records.ts'
 import { formatPartition } from '../../../model/partitions.ts'
+import { createSerialQueue, raceAbort } from '../../../ports/async.ts'
 import type { KafkaRecord, RecordInput, TopicPartition } from '../../../ports/kafka.ts'
 import type { AbortedTransaction } from '../../../ports/kafka-backup.ts'
 import type { Instant, Millis } from '../../../units.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
-import { awaitUnlessAborted } from '../connection/timeouts.ts'
-import { Fetch, type FetchResponse, Produce } from '../messages/records.ts'
+import { Fetch, type FetchRequest, type FetchResponse, Produce } from '../messages/records.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 
 /** Native decompressors free their output only in the next turn of the event loop. */
@@ -95,7 +95,7 @@ const findLeaderEndpoint = async (cluster: ClusterClient, at: TopicPartition, si
 export class RecordLeaderCache {
   readonly #cluster: ClusterClient
   readonly #leaders = new Map<string, { readonly endpoint: string; readonly until: number }>()
-  readonly #queues = new Map<string, Promise<unknown>>()
+  readonly #queues = new Map<string, ReturnType<typeof createSerialQueue>>()
 
   constructor(cluster: ClusterClient) {
     this.#cluster = cluster
@@ -103,19 +103,16 @@ export class RecordLeaderCache {
 
   /** Runs the requests to one endpoint one after the other. */
   enqueue<T>(endpoint: string, work: () => Promise<T>, signal: AbortSignal): Promise<T> {
-    const before = this.#queues.get(endpoint) ?? Promise.resolve()
-    const result = before.then(() => {
+    const enqueue = this.#queues.get(endpoint) ?? createSerialQueue()
+    this.#queues.set(endpoint, enqueue)
+    const result = enqueue(() => {
       signal.throwIfAborted()
       return work()
     })
-    this.#queues.set(
-      endpoint,
-      result.catch(() => {}),
-    )
-    return awaitUnlessAborted(result, signal)
+    return raceAbort(result, signal)
   }
 
-  async withLeader<T>(at: TopicPartition, use: (endpoint: string) => Promise<T>, signal: AbortSignal): Promise<T> {
+  async withLeader<T>(at: TopicPartition, signal: AbortSignal, use: (endpoint: string) => Promise<T>): Promise<T> {
     const key = formatPartition(at)
     let leader = this.#leaders.get(key)
     if (leader === undefined || leader.until < performance.now()) {
@@ -132,12 +129,7 @@ export class RecordLeaderCache {
 }
 
 /** A fetch that waits for records delays the next one on its connection. So each is sent after the answer to the one before. */
-const fetchOrDisconnect = async (
-  cluster: ClusterClient,
-  endpoint: string,
-  request: TopicPartition & { readonly offset: bigint; readonly maxBytes: number; readonly maxWait: Millis },
-  signal: AbortSignal,
-): Promise<FetchResponse> => {
+const fetchOrDisconnect = async (cluster: ClusterClient, endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<FetchResponse> => {
   try {
     return await cluster.ask(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
   } catch (error) {
@@ -156,16 +148,12 @@ export const fetchCommittedRecords = (
   options: { readonly maxBytes: number; readonly maxWait: Millis },
   signal: AbortSignal,
 ): Promise<{ readonly records: readonly KafkaRecord[]; readonly next: bigint }> =>
-  leaders.withLeader(
-    at,
-    async (endpoint) => {
-      const request = { topic: at.topic, partition: at.partition, offset, ...options }
-      const answer = await leaders.enqueue(endpoint, () => fetchOrDisconnect(cluster, endpoint, request, signal), signal)
-      throwOnKafkaError(`Fetch of ${formatPartition(at)} from ${endpoint}`, answer.error)
-      return decodeCommittedRecords(answer.batches, offset, answer.aborted)
-    },
-    signal,
-  )
+  leaders.withLeader(at, signal, async (endpoint) => {
+    const request = { topic: at.topic, partition: at.partition, offset, ...options }
+    const answer = await leaders.enqueue(endpoint, () => fetchOrDisconnect(cluster, endpoint, request, signal), signal)
+    throwOnKafkaError(`Fetch of ${formatPartition(at)} from ${endpoint}`, answer.error)
+    return decodeCommittedRecords(answer.batches, offset, answer.aborted)
+  })
 
 /**
  * With acks=all, sent only once: after a timeout, kdr cannot know whether the batch was stored. Errors:
@@ -181,14 +169,10 @@ export const produceRecords = (
 ): Promise<bigint> => {
   const batch = encodePlainBatch(records, Date.now())
   const { topic, partition } = at
-  return leaders.withLeader(
-    at,
-    async (endpoint) => {
-      const { rows } = await cluster.ask(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
-      const { error, message, baseOffset } = rows[0] ?? { error: -1, message: 'the answer lacks the partition', baseOffset: -1n }
-      throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
-      return baseOffset
-    },
-    signal,
-  )
+  return leaders.withLeader(at, signal, async (endpoint) => {
+    const { rows } = await cluster.ask(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
+    const { error, message, baseOffset } = rows[0] ?? { error: -1, message: 'the answer lacks the partition', baseOffset: -1n }
+    throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
+    return baseOffset
+  })
 }

@@ -38,7 +38,7 @@ const readConfigEntries = (reader: WireReader, includesSource: (source: number) 
   return found
 }
 
-interface DescribeConfigsRequest {
+export interface DescribeConfigsRequest {
   readonly type: ConfigResourceType
   readonly names: readonly string[]
   /** null: all keys. */

@@ -123,7 +123,6 @@ export const throwOnKafkaError = (what: string, code: number, message: string | 
 
 export const UNKNOWN_TOPIC_OR_PARTITION = 3
 
-/** The controller continues with a request that has timed out. */
 export const REQUEST_TIMED_OUT = 7
 
 export const LEADER_NOT_AVAILABLE = 5

@@ -1,7 +1,8 @@
 // One kind of request: its key, version and layout. Kafka 3.5, 3.9 and 4.x accept every main version used here (KIP-896 removed
 // older ones). Brokers from 2.8 on get an `older` version. If a broker offers neither, kdr finds out before it sends the request.
+import { errorMessage, KdrError } from '../../../errors.ts'
 import { i16, strOrNull } from './layout.ts'
-import type { WireReader, WireWriter } from './wire.ts'
+import { WireReader, WireWriter } from './wire.ts'
 
 export interface WireMessage<Question, Answer> {
   readonly name: string
@@ -36,6 +37,7 @@ export const defineMessage = <Q, A>({ request, response, ...api }: MessageDefini
 /** For an older version with the same layout. */
 export const withOlderVersion = <Q, A>(message: WireMessage<Q, A>, version: number): WireMessage<Q, A> => ({ ...message, older: { ...message, version } })
 
+export type RequestOf<Message extends Pick<WireMessage<never, unknown>, 'encode'>> = Parameters<Message['encode']>[1]
 export type ResponseOf<Message extends Pick<WireMessage<never, unknown>, 'decode'>> = ReturnType<Message['decode']>
 
 /** The result of a request, or of one of its items. Error 0: none. */
@@ -44,4 +46,21 @@ export const STATUS_FIELDS = { error: i16, message: strOrNull }
 export interface ResponseStatus {
   readonly error: number
   readonly message: string | null
+}
+
+export const encodeRequestBody = <Q>(message: Pick<WireMessage<Q, unknown>, 'encode'>, request: Q): Buffer => {
+  const writer = new WireWriter()
+  message.encode(writer, request)
+  return writer.finish()
+}
+
+/** `bytes` begin after the correlation id. Throws `malformed-answer`. */
+export const decodeResponse = <Q, A>(endpoint: string, message: WireMessage<Q, A>, bytes: Buffer): A => {
+  try {
+    const reader = new WireReader(bytes)
+    if (message.flexible) reader.tags() // of the header
+    return message.decode(reader)
+  } catch (cause) {
+    throw new KdrError(`${endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })
+  }
 }

@@ -7,9 +7,10 @@ import { buildAclSampleNames } from '../../../../src/adapters/kafka/admin/metada
 import { assertCanaryTopic } from '../../../../src/adapters/kafka/admin/topics.ts'
 import { compareFreshness } from '../../../../src/adapters/kafka/connection/cluster.ts'
 import { parseBrokerEndpoint } from '../../../../src/adapters/kafka/connection/socket.ts'
-import { awaitResponse, collectResponses, sleepUnlessAborted } from '../../../../src/adapters/kafka/connection/timeouts.ts'
+import { awaitResponse, collectResponses } from '../../../../src/adapters/kafka/connection/timeouts.ts'
 import type { MetadataResponse } from '../../../../src/adapters/kafka/messages/metadata.ts'
 import { getKafkaErrorName, kafkaResponseError } from '../../../../src/adapters/kafka/protocol/error-codes.ts'
+import { systemClock } from '../../../../src/adapters/system/clock.ts'
 
 const answer = (topics: Readonly<Record<string, readonly number[]>>): MetadataResponse => ({
   brokers: [],
@@ -113,7 +114,7 @@ describe('waiting', () => {
     during.abort(new Error('stop'))
     await expect(waiting).rejects.toThrow('stop')
     await expect(awaitResponse(Promise.resolve(1), 10, during.signal, () => new Error('late'))).rejects.toThrow('stop')
-    await expect(sleepUnlessAborted(10_000, during.signal)).rejects.toThrow('stop')
+    await expect(systemClock.sleep(10_000, during.signal)).rejects.toThrow('stop')
   })
 
   test('for the best of several answers does not wait for a hung broker', async () => {

@@ -1,0 +1,40 @@
+// What a failed request means: an unknown value, or one reason among those of several brokers.
+import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { Millis } from '../../../units.ts'
+import { formatKafkaError } from '../protocol/error-codes.ts'
+import type { ResponseStatus } from '../protocol/message.ts'
+import type { EndpointFailure } from './socket.ts'
+import { collectResponses } from './timeouts.ts'
+
+/** Unknown, with the reason, if `read` fails. Rejects only with the signal's reason. */
+export const readOrUnknown = <T>(by: string, signal: AbortSignal, read: (by: string) => Promise<Known<T>>): Promise<Known<T>> =>
+  read(by).catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by)))
+
+export const knownUnlessRefused = <T>({ error, message }: ResponseStatus, value: T, by: string): Known<T> =>
+  error === 0 ? known(value, by) : unknown(formatKafkaError(error, message), by)
+
+export const joinErrorMessages = (errors: readonly unknown[]): string => errors.map(errorMessage).join('; ')
+
+/** Waits for all requests. Rejects only with the signal's reason. */
+export const settleAll = async <T>(requests: readonly Promise<T>[], signal: AbortSignal) => {
+  const results = await Promise.allSettled(requests)
+  signal.throwIfAborted()
+  return {
+    values: results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : [])),
+    errors: results.flatMap((result): unknown[] => (result.status === 'rejected' ? [result.reason] : [])),
+  }
+}
+
+/** Asks all endpoints at once, and waits as `collectResponses` does. Rejects only with the signal's reason. */
+export const requestFromAll = async <T>(endpoints: readonly string[], request: (endpoint: string) => Promise<T>, graceMs: Millis, signal: AbortSignal) => {
+  const failures: EndpointFailure[] = []
+  const requestOne = (by: string) =>
+    request(by).catch((error: unknown) => {
+      failures.push({ by, error })
+      throw error
+    })
+  const responses = await collectResponses(endpoints.map(requestOne), graceMs)
+  signal.throwIfAborted()
+  return { responses, failures, why: joinErrorMessages(failures.map(({ error }) => error)) }
+}

@@ -7,11 +7,11 @@ import { KdrError } from '../../errors.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
 import { type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
-interface RawKubeconfig {
+export interface RawKubeconfig {
   readonly 'current-context'?: string
   readonly contexts?: readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[] | null
   readonly clusters?: readonly { readonly name: string; readonly cluster: { readonly server: string; readonly 'proxy-url'?: string } }[] | null
-  readonly users?: readonly { readonly name: string; readonly user?: { readonly exec?: object } | null }[] | null
+  readonly users?: readonly { readonly name: string; readonly user?: { readonly exec?: object; readonly tokenFile?: string } | null }[] | null
 }
 
 export interface KubeApiServer {

@@ -20,8 +20,9 @@ import {
   type RequestContext,
   ServerConfiguration,
 } from '@kubernetes/client-node'
-import { omitUndefined } from '../../collections.ts'
+import { omitUndefined, pick } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
@@ -109,7 +110,7 @@ const HINT_BY_ERROR_CODE: Readonly<Record<string, string>> = {
 
 /** For a 401: no Role can fix that. */
 export const KUBE_UNAUTHORIZED = {
-  words: 'the API server does not accept the credentials of the kubeconfig (401)',
+  text: 'the API server does not accept the credentials of the kubeconfig (401)',
   hint: 'log in again, and try kubectl auth whoami',
 }
 
@@ -118,19 +119,23 @@ const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNa
   return `${verb} ${resource}${name === undefined ? '' : ` ${name}`}${where}`
 }
 
+export const kubeUnreachableError = (action: string, cause: unknown): KdrError =>
+  new KdrError(`cannot ${action}: ${errorMessage(cause)}`, {
+    code: 'kubernetes-unreachable',
+    hint: 'check the network up to the API server: kubectl cluster-info',
+    cause,
+  })
+
 const toKubeError = (error: unknown, action: string, server: string): KdrError => {
   if (error instanceof KdrError) return error
   if (!(error instanceof ApiException)) {
+    const message = `cannot ${action}: the API server ${server} did not answer: ${errorMessage(error)}`
     const hint = 'check the kubeconfig, its credentials and the network up to the API server: kubectl cluster-info'
-    return new KdrError(`cannot ${action}: the API server ${server} did not answer: ${errorMessage(error)}`, {
-      code: 'kubernetes-unreachable',
-      hint,
-      cause: error,
-    })
+    return new KdrError(message, { code: 'kubernetes-unreachable', hint, cause: error })
   }
   const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'
   const statusMessage = getKubeStatusBody(error)?.['message']
-  const text = error.code === 401 ? KUBE_UNAUTHORIZED.words : String(statusMessage ?? `HTTP ${error.code}`)
+  const text = error.code === 401 ? KUBE_UNAUTHORIZED.text : String(statusMessage ?? `HTTP ${error.code}`)
   const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : HINT_BY_ERROR_CODE[code]
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
@@ -164,13 +169,6 @@ const createRequestMiddleware = (change: (context: RequestContext) => void): Obs
   post: (context) => new Observable(Promise.resolve(context)),
 })
 
-const raceWithSignal = <T>(signal: AbortSignal, work: Promise<T>): Promise<T> =>
-  new Promise((resolve, reject) => {
-    const abort = () => reject(signal.reason)
-    signal.addEventListener('abort', abort, { once: true })
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
-  })
-
 /** Rejects with an ApiException where the API server refuses, as the typed APIs do. */
 const sendJsonRequest = async (configuration: Configuration, request: KubeJsonRequest, userAgent: string, signal: AbortSignal): Promise<unknown> => {
   const context = configuration.baseServer.makeRequestContext(request.path, request.method as HttpMethod)
@@ -195,7 +193,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
   const { namespace } = choice
   const userAgent = `kdr/${VERSION}`
   const auth = createKeepAliveAuth(config)
-  const withLogin: KubeClient['withLogin'] = (signal, work) => raceWithSignal(signal, logins.withRenewal(work))
+  const withLogin: KubeClient['withLogin'] = (signal, work) => raceAbort(logins.withRenewal(work), signal)
   const configuration: Configuration = createConfiguration({
     baseServer: new ServerConfiguration(server, {}),
     authMethods: { default: auth },
@@ -229,17 +227,12 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
     namespace,
     inCluster,
     userAgent,
-    target: () => {
-      const now = loadKubeconfig(choice)
-      return { context: now.context, server: now.server }
-    },
+    target: () => pick(loadKubeconfig(choice), ['context', 'server']),
     call,
     request: <T>(signal: AbortSignal, action: KubeAction, request: KubeJsonRequest) =>
       call(signal, action, () => sendJsonRequest(configuration, request, userAgent, signal) as Promise<T>),
     close: auth.close,
   }
 }
-
-export const isKubeError = (error: unknown, code: string): boolean => error instanceof KdrError && error.code === code
 
 export const KDR_FIELD_MANAGER = 'kdr'

@@ -1,5 +1,5 @@
 // The pods of an Indexed Job: which worker each one is, how far it has come, and why it does not start.
-// Pure functions of the pods and the events: `follow.ts` decides how long to wait.
+// Pure functions of the pods and the events: jobs.ts decides how long to wait.
 import type { CoreV1Event, V1ContainerStatus, V1Pod } from '@kubernetes/client-node'
 import type { KubectlFormatter } from './kubectl-commands.ts'
 import { getPodName } from './read/pods.ts'
@@ -27,8 +27,6 @@ export const hasWorkerRun = (pod: V1Pod): boolean => {
   const { running, terminated } = getWorkerStatus(pod)?.state ?? {}
   return running !== undefined || (terminated !== undefined && !hasStartError(pod))
 }
-
-export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succeeded' || pod.status?.phase === 'Failed'
 
 /** `OOMKilled, exit 137`; `evicted: the node was low on memory`. null: the worker has not failed. */
 export const describeWorkerFailure = (pod: V1Pod): string | null => {
@@ -73,7 +71,9 @@ const cleanKubeletMessage = (text: string): string =>
 
 const getImage = (pod: V1Pod): string => pod.spec?.containers[0]?.image ?? ''
 
-const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: JobPodsView): Omit<WorkerStartProblem, 'worker'> => {
+type PodStartProblem = Omit<WorkerStartProblem, 'worker'>
+
+const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: JobPodsView): PodStartProblem => {
   const event = events.findLast(({ involvedObject, message }) => involvedObject.name === getPodName(pod) && message?.startsWith('Failed to pull image'))
   const why = cleanKubeletMessage(event?.message?.replace(/^Failed to pull image "[^"]*": /, '') ?? waitingMessage)
   const secured = /unauthorized|denied|forbidden|401|403/i.test(why)
@@ -86,14 +86,14 @@ const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: Job
   }
 }
 
-const describeMissingSecret = (why: string, { kubectl }: JobPodsView): Omit<WorkerStartProblem, 'worker'> => ({
+const describeMissingSecret = (why: string, { kubectl }: JobPodsView): PodStartProblem => ({
   code: 'secret-missing',
   message: `the credentials for the workers are missing: ${why}`,
   hint: `create the Secret; ${kubectl('get secrets')} lists those that exist`,
 })
 
 /** null: the pod is on its way, or runs. */
-const findPodProblem = (pod: V1Pod, view: JobPodsView): Omit<WorkerStartProblem, 'worker'> | null => {
+const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null => {
   const { waiting, terminated } = getWorkerStatus(pod)?.state ?? {}
   const own = view.events.filter(({ involvedObject }) => involvedObject.name === getPodName(pod))
   const unschedulable = pod.status?.conditions?.find(({ type, status, reason }) => type === 'PodScheduled' && status === 'False' && reason === 'Unschedulable')
@@ -120,29 +120,22 @@ const findPodProblem = (pod: V1Pod, view: JobPodsView): Omit<WorkerStartProblem,
 }
 
 /** Kubernetes refuses to create pods; null: nothing says so. */
-const findCreationProblem = ({ job, events, kubectl }: JobPodsView): WorkerStartProblem | null => {
+const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartProblem | null => {
   const why = cleanKubeletMessage(events.findLast(({ involvedObject, reason }) => involvedObject.name === job && reason === 'FailedCreate')?.message ?? '')
   if (why === '') return null
   if (/exceeded quota|must specify .*(?:limits|requests)/.test(why))
     return {
-      worker: null,
       code: 'quota-exceeded',
       message: `the quota of the namespace has no room for the workers: ${why}`,
       hint: `${kubectl('describe quota')} shows what is left; fewer workers need less: --workers 1`,
     }
   if (/service ?account/i.test(why))
     return {
-      worker: null,
       code: 'account-missing',
       message: `the service account of the workers is missing: ${why}`,
       hint: `kdr readiness install workers | ${kubectl('apply -f -')}`,
     }
-  return {
-    worker: null,
-    code: 'pods-refused',
-    message: `Kubernetes refuses the pods of the workers: ${why}`,
-    hint: `${kubectl('get events')} shows what refused them`,
-  }
+  return { code: 'pods-refused', message: `Kubernetes refuses the pods of the workers: ${why}`, hint: `${kubectl('get events')} shows what refused them` }
 }
 
 /** One for each worker that does not start; a pod that is merely slow has none. */
@@ -153,5 +146,5 @@ export const findWorkerStartProblems = (view: JobPodsView): readonly WorkerStart
     return problem === null ? [] : [{ ...problem, worker: getPodWorkerNumber(pod) }]
   })
   const missing = new Set(livePods.map(getPodWorkerNumber)).size < view.workers ? findCreationProblem(view) : null
-  return missing === null ? found : [...found, missing]
+  return missing === null ? found : [...found, { worker: null, ...missing }]
 }

@@ -1,26 +1,28 @@
 // Jobs of kdr's own image in one namespace: starts, follows and removes them.
-import { setTimeout as sleep } from 'node:timers/promises'
-import type { CoreV1Event, V1Job, V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
-import { errorMessage, KdrError } from '../../errors.ts'
+import type { CoreV1Event, V1Job, V1Pod } from '@kubernetes/client-node'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { poll } from '../../ports/retry.ts'
 import type { JobResult, JobRunner, JobState, WorkerEvent } from '../../ports/workers.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import { type KubeClient, openKubeClient } from './client.ts'
+import { systemClock } from '../system/clock.ts'
+import { KDR_FIELD_MANAGER, type KubeClient, openKubeClient } from './client.ts'
 import {
   describeWorkerFailure,
   findWorkerStartProblems,
   getPodWorkerNumber,
-  hasPodEnded,
   hasWorkerRun,
   JOB_NAME_LABEL,
   STARTED_BY_ANNOTATION,
   type WorkerStartProblem,
 } from './job-pods.ts'
 import { createKubectlFormatter, type KubectlFormatter } from './kubectl-commands.ts'
+import { nullIfNotFound } from './objects.ts'
 import type { KubernetesSettings } from './open-kubernetes.ts'
 import { checkKubePermissions } from './permissions.ts'
-import { getPodName } from './read/pods.ts'
-import { getEventTime, listAllPages } from './read/snapshot.ts'
-import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS, retryKubeRequest } from './retry.ts'
+import { getPodName, hasPodEnded } from './read/pods.ts'
+import { getEventTime } from './read/snapshot.ts'
+import { getResource, listResources, requestPodLog } from './resources.ts'
+import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest, withRequestTimeout } from './retry.ts'
 
 // Tails the logs of workers by polling, and returns each line once.
 
@@ -58,7 +60,7 @@ export const takeNewLogLines = (text: string, cursor: Pick<PodLogCursor, 'stamp'
 type PodLogTail = (pod: V1Pod, signal: AbortSignal) => Promise<readonly string[]>
 
 /** Empty for a pod that has not run, or whose log the kubelet no longer has. */
-const openLogTail = ({ call, core, namespace }: KubeClient): PodLogTail => {
+const openLogTail = (client: KubeClient): PodLogTail => {
   const cursors = new Map<string, PodLogCursor>()
   return async (pod, signal) => {
     const name = getPodName(pod)
@@ -66,15 +68,14 @@ const openLogTail = ({ call, core, namespace }: KubeClient): PodLogTail => {
     if (!hasWorkerRun(pod) || before?.complete === true) return []
     const now = performance.now()
     const bounds = before === undefined ? {} : { sinceSeconds: Math.ceil((now - before.at + LOG_OVERLAP_MS) / 1000) }
-    const action = { verb: 'get', resource: 'pods/log', name }
     try {
-      const text = await call(signal, action, (options) => core.readNamespacedPodLog({ name, namespace, timestamps: true, ...bounds }, options))
+      const text = await requestPodLog(client, { name, timestamps: true, ...bounds }, signal)
       const cursor: PodLogCursor = { stamp: '', same: 0, ...before, at: now, complete: hasPodEnded(pod) }
       const lines = takeNewLogLines(text ?? '', cursor)
       cursors.set(name, cursor)
       return lines
     } catch (error) {
-      if (error instanceof KdrError && /not-found|invalid/.test(error.code)) return []
+      if (hasCode(error, 'not-found', 'invalid')) return []
       if (/is waiting to start|unable to retrieve container logs/.test(String(error))) return []
       throw error
     }
@@ -104,16 +105,11 @@ const getJobEnd = ({ status }: V1Job): JobResult | null => {
 
 /** Reads the Job first: if it has ended, the logs that are read afterwards are complete. */
 const readJobSnapshot = async (client: KubeClient, name: string, signal: AbortSignal): Promise<KubeJobSnapshot> => {
-  const { core, batch, call, namespace } = client
-  const job = await call(signal, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options))
-  const pods = await listAllPages<V1Pod>(client, signal, { verb: 'list', resource: 'pods' }, (page, options) =>
-    core.listNamespacedPod({ namespace, labelSelector: `${JOB_NAME_LABEL}=${name}`, ...page }, options),
-  )
+  const job = await getResource(client, 'jobs.batch', name, signal)
+  const pods = await listResources(client, 'pods', signal, { labelSelector: `${JOB_NAME_LABEL}=${name}` })
   const starting = pods.filter((pod) => !hasWorkerRun(pod) && !hasPodEnded(pod)).length
   if (starting === 0 && pods.length >= (job.spec?.completions ?? 1)) return { job, pods, events: [] }
-  const events = await listAllPages<CoreV1Event>(client, signal, { verb: 'list', resource: 'events' }, (page, options) =>
-    core.listNamespacedEvent({ namespace, ...page }, options),
-  )
+  const events = await listResources(client, 'events', signal)
   const own = events.filter(({ involvedObject }) => involvedObject.name === name || involvedObject.name?.startsWith(`${name}-`) === true)
   return { job, pods, events: own.sort((one, other) => getEventTime(one) - getEventTime(other)) }
 }
@@ -164,12 +160,7 @@ export class KubeJobFollower {
     const text = `kdr cannot read the log of worker ${worker ?? 1}: ${errorMessage(why)}`
     if (silentMs >= PROBLEM_GRACE_MS) this.#note(`log ${worker}`, `${text}; its Kubernetes node may be down`)
     if (!ended || silentMs <= UNREACHABLE_TIMEOUT_MS) return
-    throw new KdrError(`Job ${this.#name} has ended, but ${text}`, {
-      code: 'outcome-unknown',
-      exit: 'unknown',
-      hint: this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`),
-      cause: why,
-    })
+    throw kubeOutcomeUnknownError(`Job ${this.#name} has ended, but ${text}`, this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`), why)
   }
 
   /** Returns the end of the Job, or null while it goes on. */
@@ -213,41 +204,41 @@ const followKubeJob = async (
   signal: AbortSignal,
 ): Promise<JobResult> => {
   const follower = new KubeJobFollower(client, kubectl, name, report)
-  for (let lastResponseAt = performance.now(); ; ) {
-    let workers = 1
+  let lastResponseAt = performance.now()
+  let workers = 1
+  const update = async (): Promise<JobResult | null> => {
+    workers = 1
     try {
-      const timeout = AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
+      const timeout = withRequestTimeout(signal)
       const snapshot = await readJobSnapshot(client, name, timeout)
       workers = snapshot.pods.length
       const end = await follower.update(snapshot, timeout)
-      if (end !== null) return end
       lastResponseAt = performance.now()
+      return end
     } catch (error) {
       signal.throwIfAborted()
-      if (error instanceof KdrError && error.code === 'not-found')
+      if (hasCode(error, 'not-found'))
         throw new KdrError(`Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`, {
           code: 'job-gone',
           hint: 'if no other kdr has its result, start it again',
         })
       if (!isTransientKubeError(error)) throw error
       const silentMs = performance.now() - lastResponseAt
-      if (silentMs > UNREACHABLE_TIMEOUT_MS)
-        throw new KdrError(`the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; Job ${name} goes on without kdr`, {
-          code: 'outcome-unknown',
-          exit: 'unknown',
-          hint: kubectl(`get job ${name}`),
-          cause: error,
-        })
+      if (silentMs <= UNREACHABLE_TIMEOUT_MS) return null
+      const message = `the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; Job ${name} goes on without kdr`
+      throw kubeOutcomeUnknownError(message, kubectl(`get job ${name}`), error)
     }
-    await sleep(FOLLOW_INTERVAL_MS + EXTRA_MS_PER_WORKER * workers, undefined, { signal })
   }
+  const every = () => FOLLOW_INTERVAL_MS + EXTRA_MS_PER_WORKER * workers
+  return (await poll(systemClock, update, { until: (end) => end !== null, every, signal })) as JobResult
 }
 
 const DELETE_POLL_INTERVAL_MS: Millis = 500
 /** Workers stop writing to the store before they end: Kubernetes gives them 30 s. */
 const DELETE_TIMEOUT_MS: Millis = 90_000
 
-const deleteJobAndWait = async ({ batch, call, namespace }: KubeClient, kubectl: KubectlFormatter, name: string, signal: AbortSignal): Promise<void> => {
+const deleteJobAndWait = async (client: KubeClient, kubectl: KubectlFormatter, name: string, signal: AbortSignal): Promise<void> => {
+  const { batch, call, namespace } = client
   const deadline = AbortSignal.any([signal, AbortSignal.timeout(DELETE_TIMEOUT_MS)])
   try {
     await retryKubeRequest(deadline, (timeout) =>
@@ -255,14 +246,10 @@ const deleteJobAndWait = async ({ batch, call, namespace }: KubeClient, kubectl:
         batch.deleteNamespacedJob({ name, namespace, propagationPolicy: 'Foreground' }, options),
       ),
     )
-    for (;;) {
-      await retryKubeRequest(deadline, (timeout) =>
-        call(timeout, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options)),
-      )
-      await sleep(DELETE_POLL_INTERVAL_MS, undefined, { signal: deadline })
-    }
+    const readJob = () => retryKubeRequest(deadline, (timeout) => nullIfNotFound(getResource(client, 'jobs.batch', name, timeout)))
+    await poll(systemClock, readJob, { until: (job) => job === null, every: DELETE_POLL_INTERVAL_MS, signal: deadline })
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'not-found') return
+    if (hasCode(error, 'not-found')) return
     signal.throwIfAborted()
     if (!deadline.aborted) throw error
     throw new KdrError(`Job ${name} still has pods ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
@@ -275,37 +262,25 @@ const deleteJobAndWait = async ({ batch, call, namespace }: KubeClient, kubectl:
 
 const getJobState = (job: V1Job): JobState => {
   const end = getJobEnd(job)
-  return end === null ? 'at-work' : end.complete ? 'complete' : 'failed'
+  if (end === null) return 'at-work'
+  return end.complete ? 'complete' : 'failed'
 }
 
 /** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws. */
 export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
   const client = openKubeClient(settings)
-  const { batch, call, core, namespace } = client
+  const { batch, call, namespace } = client
   const kubectl = createKubectlFormatter(settings)
   return {
     permissions: (signal) => checkKubePermissions(client, 'workers', signal),
     claimModes: async (claim, signal) => {
-      const claims = await listAllPages<V1PersistentVolumeClaim>(client, signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (page, options) =>
-        core.listNamespacedPersistentVolumeClaim({ namespace, ...page }, options),
-      )
+      const claims = await listResources(client, 'persistentvolumeclaims', signal)
       const found = claims.find(({ metadata }) => metadata?.name === claim)
       return found === undefined ? null : (found.spec?.accessModes ?? [])
     },
-    state: async (name, signal) => {
-      try {
-        return getJobState(
-          await call(signal, { verb: 'get', resource: 'jobs.batch', name }, (options) => batch.readNamespacedJob({ name, namespace }, options)),
-        )
-      } catch (error) {
-        if (error instanceof KdrError && error.code === 'not-found') return null
-        throw error
-      }
-    },
+    state: (name, signal) => nullIfNotFound(getResource(client, 'jobs.batch', name, signal).then(getJobState)),
     list: async (signal) => {
-      const jobs = await listAllPages<V1Job>(client, signal, { verb: 'list', resource: 'jobs.batch' }, (page, options) =>
-        batch.listNamespacedJob({ namespace, labelSelector: JOB_NAME_LABEL, ...page }, options),
-      )
+      const jobs = await listResources(client, 'jobs.batch', signal, { labelSelector: JOB_NAME_LABEL })
       return jobs
         .filter((job) => getJobState(job) === 'at-work')
         .map(({ metadata }) => ({ job: metadata?.name ?? '', by: metadata?.annotations?.[STARTED_BY_ANNOTATION] ?? null }))
@@ -313,7 +288,7 @@ export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
     start: async (manifest, signal) => {
       const body = manifest as unknown as V1Job
       const action = { verb: 'create', resource: 'jobs.batch', name: body.metadata?.name ?? '' }
-      await call(signal, action, (options) => batch.createNamespacedJob({ namespace, body, fieldManager: 'kdr' }, options))
+      await call(signal, action, (options) => batch.createNamespacedJob({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options))
     },
     follow: (job, report, signal) => followKubeJob(client, kubectl, job, report, signal),
     remove: (job, signal) => deleteJobAndWait(client, kubectl, job, signal),

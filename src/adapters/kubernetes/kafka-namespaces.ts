@@ -1,11 +1,10 @@
 // Finds the namespaces that hold Kafka, by the labels that kdr knows. Reads pods and StatefulSets only, and speaks to no broker.
-import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import { KdrError } from '../../errors.ts'
+import { hasCode } from '../../errors.ts'
+import type { NodeRole } from '../../model/node.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
-import { findMainContainer, getMainContainer } from './read/pods.ts'
-import { getPodRoles, parseRoleSelectors } from './read/roster.ts'
-import { listAllPages } from './read/snapshot.ts'
+import { getRolesOfPod, getTemplateRoles, parseRoleSelectors } from './read/roster.ts'
+import { listResourcePage, readAllPages } from './resources.ts'
 
 export interface KafkaNamespace {
   readonly namespace: string
@@ -24,34 +23,29 @@ export interface KafkaNamespaceSearch {
 const KAFKA_LABEL_SELECTORS = ['app in (kafka,cp-kafka,controller)', 'app.kubernetes.io/name=kafka', 'strimzi.io/kind=Kafka', 'platform.confluent.io/type']
 const DEFAULT_ROLE_SELECTORS = parseRoleSelectors({})
 
-const hasKafkaRole = (roles: ReturnType<typeof getPodRoles>): boolean => roles.includes('broker') || roles.includes('controller')
-
-const isKafkaPod = (pod: V1Pod): boolean => hasKafkaRole(getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), DEFAULT_ROLE_SELECTORS))
-
-const isKafkaStatefulSet = ({ spec }: V1StatefulSet): boolean =>
-  hasKafkaRole(
-    getPodRoles(spec?.template.metadata?.labels ?? {}, findMainContainer(spec?.template.spec, spec?.template.metadata?.annotations), DEFAULT_ROLE_SELECTORS),
-  )
+const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
 
 /** `namespace`: null for all. */
 const listKafkaNamespaces = async (client: KubeClient, namespace: string | null, signal: AbortSignal): Promise<readonly KafkaNamespace[]> => {
-  const { core, apps } = client
+  const { core, apps, call } = client
   const listPods = (labelSelector: string) =>
-    listAllPages<V1Pod>(client, signal, { verb: 'list', resource: 'pods', namespace }, (page, options) =>
+    readAllPages((page) =>
       namespace === null
-        ? core.listPodForAllNamespaces({ labelSelector, ...page }, options)
-        : core.listNamespacedPod({ namespace, labelSelector, ...page }, options),
+        ? call(signal, { verb: 'list', resource: 'pods', namespace }, (options) => core.listPodForAllNamespaces({ labelSelector, ...page }, options))
+        : listResourcePage({ ...client, namespace }, 'pods', signal, { labelSelector, ...page }),
     )
   const listStatefulSets = () =>
-    listAllPages<V1StatefulSet>(client, signal, { verb: 'list', resource: 'statefulsets.apps', namespace }, (page, options) =>
-      namespace === null ? apps.listStatefulSetForAllNamespaces(page, options) : apps.listNamespacedStatefulSet({ namespace, ...page }, options),
+    readAllPages((page) =>
+      namespace === null
+        ? call(signal, { verb: 'list', resource: 'statefulsets.apps', namespace }, (options) => apps.listStatefulSetForAllNamespaces(page, options))
+        : listResourcePage({ ...client, namespace }, 'statefulsets.apps', signal, page),
     )
   const [statefulSets, ...pods] = await Promise.all([listStatefulSets(), ...KAFKA_LABEL_SELECTORS.map(listPods)])
   const brokers = new Map(pods.flat().map((pod) => [pod.metadata?.uid ?? pod.metadata?.name ?? '', pod] as const))
   const podCounts = new Map<string, number>()
   const count = (where: string | undefined, more: number) => podCounts.set(where ?? '', (podCounts.get(where ?? '') ?? 0) + more)
-  for (const statefulSet of statefulSets.filter(isKafkaStatefulSet)) count(statefulSet.metadata?.namespace, 0)
-  for (const pod of [...brokers.values()].filter(isKafkaPod)) count(pod.metadata?.namespace, 1)
+  for (const each of statefulSets) if (hasKafkaRole(getTemplateRoles(each, DEFAULT_ROLE_SELECTORS))) count(each.metadata?.namespace, 0)
+  for (const pod of brokers.values()) if (hasKafkaRole(getRolesOfPod(pod, DEFAULT_ROLE_SELECTORS))) count(pod.metadata?.namespace, 1)
   return [...podCounts].map(([name, found]) => ({ namespace: name, pods: found })).sort((a, b) => a.namespace.localeCompare(b.namespace))
 }
 
@@ -62,7 +56,7 @@ export const findKafkaNamespaces = async (choice: KubeconfigChoice, signal: Abor
   try {
     return { context, namespaces: await listKafkaNamespaces(client, null, signal), only: null }
   } catch (error) {
-    if (!(error instanceof KdrError && error.code === 'forbidden')) throw error
+    if (!hasCode(error, 'forbidden')) throw error
     const own = config.getContextObject(context)?.namespace || 'default'
     return { context, namespaces: await listKafkaNamespaces(client, own, signal), only: own }
   } finally {

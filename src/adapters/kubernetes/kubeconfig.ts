@@ -8,6 +8,7 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
 import { runProgram } from '../system/programs.ts'
+import type { RawKubeconfig } from './api-server.ts'
 import { isRunningInPod, type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.ts'
 
 // Gets credentials from a login program that the kubeconfig names (EKS, GKE, AKS, OIDC), as client-go
@@ -96,14 +97,9 @@ interface KubeLogin {
   withRenewal<T>(work: () => Promise<T>): Promise<T>
 }
 
-interface RawKubeconfigUser {
-  readonly name: string
-  readonly user?: { readonly tokenFile?: string }
-}
-
 /** Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use. */
 const listTokenFiles = (file: string): ReadonlyMap<string, string> => {
-  const { users } = (parse(readFileSync(file, 'utf8')) ?? {}) as { readonly users?: readonly RawKubeconfigUser[] | null }
+  const { users } = (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig
   return new Map((users ?? []).flatMap(({ name, user }) => (!user?.tokenFile ? [] : [[name, path.resolve(path.dirname(file), user.tokenFile)] as const])))
 }
 
@@ -155,25 +151,20 @@ const getExecPlugin = (exec: ExecPluginConfig, context: ExecPluginContext): Retu
   return program
 }
 
-interface KubeLoginSettings {
-  readonly env: Readonly<Record<string, string | undefined>>
-  readonly tokenFile: string | undefined
-  readonly base: string
-}
-
 const buildClusterInfo = (config: KubeConfig): Readonly<Record<string, unknown>> => {
-  const cluster = config.getCurrentCluster()
-  const { server, caData, skipTLSVerify, tlsServerName } = cluster ?? {}
+  const { server, caData, skipTLSVerify, tlsServerName } = config.getCurrentCluster() ?? {}
   return { server, 'certificate-authority-data': caData, 'insecure-skip-tls-verify': skipTLSVerify, 'tls-server-name': tlsServerName }
 }
 
 const isUnauthorized = (error: unknown): boolean => error instanceof ApiException && error.code === 401
 
-/** Takes the current user's login over from the library: its tokenFile, else its exec. */
-const takeOverLogin = (config: KubeConfig, { env, tokenFile, base }: KubeLoginSettings): KubeLogin => {
+/** Takes the current user's login over from the library: its tokenFile, else its exec. It is that of the first file with this user, as in `mergeKubeconfigs`. */
+const takeOverLogin = (config: KubeConfig, files: readonly KubeconfigFile[], env: KubeconfigChoice['env']): KubeLogin => {
   const user = config.getCurrentUser()
+  const own = files.find((each) => each.config.getUser(user?.name ?? '') !== null)
+  const tokenFile = own?.tokenFiles.get(user?.name ?? '')
   const exec = user?.exec as ExecPluginConfig | undefined
-  const context = { env, base, cluster: buildClusterInfo(config), atTerminal: process.stdin.isTTY === true }
+  const context = { env, base: path.dirname(own?.file ?? '.'), cluster: buildClusterInfo(config), atTerminal: process.stdin.isTTY === true }
   const program = tokenFile === undefined && exec !== undefined ? getExecPlugin(exec, context) : null
   const login = tokenFile === undefined ? program : cacheTokenFile(tokenFile)
   if (user === null || login === null) return { ready: async () => {}, withRenewal: (work) => work() }
@@ -248,13 +239,6 @@ const mergeKubeconfigs = (into: KubeConfig, from: KubeConfig): KubeConfig => {
   return into
 }
 
-/** The login of the first file that has this user, as in `mergeKubeconfigs`. */
-const createLogin = (config: KubeConfig, files: readonly KubeconfigFile[], env: KubeconfigChoice['env']): KubeLogin => {
-  const name = config.getCurrentUser()?.name ?? ''
-  const own = files.find((each) => each.config.getUser(name) !== null)
-  return takeOverLogin(config, { env, tokenFile: own?.tokenFiles.get(name), base: path.dirname(own?.file ?? '.') })
-}
-
 const loadInClusterConfig = (env: KubeconfigChoice['env']): KubeConfig | null => {
   if (!isRunningInPod(env)) return null
   const config = new KubeConfig()
@@ -276,13 +260,10 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
     )
   const context = choice.context ?? config.currentContext
   const names = config.contexts.map(({ name }) => name).join(', ')
-  if (!context) throw kubeconfigError('the kubeconfig has no current context', 'no-such-context', `set platform.kubernetes.context to one of ${names}`)
+  const chooseOne = 'set platform.kubernetes.context to one of'
+  if (!context) throw kubeconfigError('the kubeconfig has no current context', 'no-such-context', `${chooseOne} ${names}`)
   if (config.getContextObject(context) === null)
-    throw kubeconfigError(
-      `the kubeconfig has no context ${context}`,
-      'no-such-context',
-      `set platform.kubernetes.context to one of ${names || '(it has none)'}`,
-    )
+    throw kubeconfigError(`the kubeconfig has no context ${context}`, 'no-such-context', `${chooseOne} ${names || '(it has none)'}`)
   config.setCurrentContext(context)
   const cluster = config.getCurrentCluster()
   if (cluster === null) throw kubeconfigError(`context ${context} names no cluster`, 'no-such-context', 'repair the kubeconfig: kubectl config view')
@@ -290,7 +271,7 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
     throw kubeconfigError(`the kubeconfig has no URL as the server of context ${context}`, 'kubeconfig-unreadable', 'write it as https://host:port')
   const proxyUrl = cluster.proxyUrl ?? resolveProxyUrl(cluster.server, choice.env)
   if (proxyUrl !== null) config.clusters = config.clusters.map((each) => (each === cluster ? { ...each, proxyUrl } : each))
-  return { config, context, server: cluster.server, inCluster: fromFiles === null, logins: createLogin(config, files, choice.env) }
+  return { config, context, server: cluster.server, inCluster: fromFiles === null, logins: takeOverLogin(config, files, choice.env) }
 }
 
 /** Waits until a login program that asks the user is done: a survey gives up before a person has typed a device code. */

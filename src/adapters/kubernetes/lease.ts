@@ -3,12 +3,13 @@
 // lock only when a person says so (resume or --take-over).
 import { createHash } from 'node:crypto'
 import { type V1Lease, V1MicroTime } from '@kubernetes/client-node'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import { formatDuration, isInstant, type Millis, seconds } from '../../units.ts'
 import { targetLockedError } from '../system/file-lock.ts'
-import { isKubeError, KDR_FIELD_MANAGER, type KubeAction, type KubeClient, openKubeClient } from './client.ts'
+import { KDR_FIELD_MANAGER, type KubeAction, type KubeClient, kubeUnreachableError, openKubeClient } from './client.ts'
+import { nullIfNotFound } from './objects.ts'
 import type { KubernetesSettings } from './open-kubernetes.ts'
 
 // A lock as a coordination.k8s.io Lease stores it: the holder in annotations, the fence in
@@ -49,12 +50,8 @@ const getLeaseFence = (lease: V1Lease): number => lease.spec?.leaseTransitions ?
 
 /** The lease as this holder writes it, based on `before` if there was one. */
 export const buildHeldLease = (holder: LockHolder, name: string, namespace: string, before: V1Lease | null): V1Lease => {
-  const annotations = Object.fromEntries(
-    Object.entries({ user: holder.user, host: holder.host, pid: holder.pid, 'process-start': holder.processStart, since: holder.since }).map(([key, value]) => [
-      `${ANNOTATION_PREFIX}/${key}`,
-      String(value),
-    ]),
-  )
+  const fields = { user: holder.user, host: holder.host, pid: holder.pid, 'process-start': holder.processStart, since: holder.since }
+  const annotations = Object.fromEntries(Object.entries(fields).map(([key, value]) => [`${ANNOTATION_PREFIX}/${key}`, String(value)]))
   const metadata = { ...before?.metadata, name, namespace, annotations: { ...before?.metadata?.annotations, ...annotations } }
   return {
     apiVersion: 'coordination.k8s.io/v1',
@@ -103,14 +100,11 @@ const openLeaseApi = (client: KubeClient, name: string) => {
   const timeout = () => AbortSignal.timeout(LEASE_REQUEST_TIMEOUT_MS)
   return {
     read: async (): Promise<KubeLeaseReading | null> => {
-      try {
-        const answer = await client.call(timeout(), action('get'), (options) => leases.readNamespacedLeaseWithHttpInfo({ name, namespace }, options))
-        const date = Date.parse(answer.headers['date'] ?? '')
-        return { lease: answer.data, renewalAge: computeRenewalAge(answer.data, Number.isNaN(date) ? Date.now() : date) }
-      } catch (error) {
-        if (isKubeError(error, 'not-found')) return null
-        throw error
-      }
+      const request = client.call(timeout(), action('get'), (options) => leases.readNamespacedLeaseWithHttpInfo({ name, namespace }, options))
+      const answer = await nullIfNotFound(request)
+      if (answer === null) return null
+      const date = Date.parse(answer.headers['date'] ?? '')
+      return { lease: answer.data, renewalAge: computeRenewalAge(answer.data, Number.isNaN(date) ? Date.now() : date) }
     },
     create: (body: V1Lease): Promise<V1Lease> =>
       client.call(timeout(), action('create'), (options) => leases.createNamespacedLease({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options)),
@@ -134,12 +128,12 @@ class HeldKubeLease implements HeldLock {
   readonly #cluster: string
   #lease: V1Lease
   /** By both clocks: the monotonic one stops while a laptop sleeps, and the wall clock may be set back. */
-  #renewedAt: { readonly wall: number; readonly monotonic: number }
+  #renewedAt: ReturnType<typeof readClocks>
   #lost: string | null = null
   #timer: NodeJS.Timeout | null = null
   #renewal: Promise<void> = Promise.resolve()
 
-  constructor(api: KubeLeaseApi, cluster: string, holder: LockHolder, lease: V1Lease, requestedAt: { readonly wall: number; readonly monotonic: number }) {
+  constructor(api: KubeLeaseApi, cluster: string, holder: LockHolder, lease: V1Lease, requestedAt: ReturnType<typeof readClocks>) {
     this.#api = api
     this.#cluster = cluster
     this.holder = holder
@@ -162,7 +156,7 @@ class HeldKubeLease implements HeldLock {
       this.#renewedAt = requestedAt
       this.#schedule(RENEW_INTERVAL_MS)
     } catch (error) {
-      if (isKubeError(error, 'conflict') || isKubeError(error, 'not-found')) await this.#reread().catch(() => {})
+      if (hasCode(error, 'conflict', 'not-found')) await this.#reread().catch(() => {})
       this.#schedule(RENEW_RETRY_MS)
     }
   }
@@ -234,14 +228,8 @@ const lockTakenError = (target: TargetIdentity, holder: LockHolder, renewalAge: 
   return targetLockedError(target, holder, alive, state)
 }
 
-const acquireLease = async (
-  api: KubeLeaseApi,
-  client: KubeClient,
-  target: TargetIdentity,
-  run: string,
-  takeOver: string | null,
-  requester: KubeLockRequester,
-): Promise<HeldLock> => {
+const acquireLease = async (client: KubeClient, target: TargetIdentity, run: string, takeOver: string | null, requester: KubeLockRequester) => {
+  const api = openLeaseApi(client, buildLeaseName(target))
   for (let attempt = 1; ; attempt += 1) {
     const read = await api.read()
     const before = read === null ? null : getLeaseHolder(read.lease)
@@ -259,23 +247,15 @@ const acquireLease = async (
       const lease = await (read === null ? api.create(body) : api.replace(body))
       return new HeldKubeLease(api, target.cluster, holder, lease, requestedAt)
     } catch (error) {
-      if (!isKubeError(error, 'conflict') || attempt >= MAX_ACQUIRE_ATTEMPTS) throw error
+      if (!hasCode(error, 'conflict') || attempt >= MAX_ACQUIRE_ATTEMPTS) throw error
     }
   }
 }
 
-const translateLeaseTimeout = async <T>(work: Promise<T>, client: KubeClient): Promise<T> => {
-  try {
-    return await work
-  } catch (error) {
-    if (error instanceof KdrError) throw error
-    throw new KdrError(`cannot reach the Lease on ${client.server}: ${errorMessage(error)}`, {
-      code: 'kubernetes-unreachable',
-      hint: 'check the network up to the API server: kubectl cluster-info',
-      cause: error,
-    })
-  }
-}
+const translateLeaseTimeout = <T>(work: Promise<T>, client: KubeClient): Promise<T> =>
+  work.catch((error: unknown) => {
+    throw error instanceof KdrError ? error : kubeUnreachableError(`reach the Lease on ${client.server}`, error)
+  })
 
 /** Connects at its first use. Throws `forbidden` where the principal may not write leases, `kubernetes-unreachable`. */
 export const openKubernetesLock = (settings: KubernetesSettings, requester: KubeLockRequester): RunLock => {
@@ -286,8 +266,7 @@ export const openKubernetesLock = (settings: KubernetesSettings, requester: Kube
   }
   return {
     covers: `every kdr that works on namespace ${settings.namespace} of this cluster, by a Lease`,
-    acquire: async (target, run, takeOver) =>
-      translateLeaseTimeout(acquireLease(openLeaseApi(client(), buildLeaseName(target)), client(), target, run, takeOver, requester), client()),
+    acquire: async (target, run, takeOver) => translateLeaseTimeout(acquireLease(client(), target, run, takeOver, requester), client()),
     inspect: async (target) => {
       const read = await translateLeaseTimeout(openLeaseApi(client(), buildLeaseName(target)).read(), client())
       const holder = read === null ? null : getLeaseHolder(read.lease)

@@ -2,8 +2,9 @@
 // goes through here, and not through the typed APIs of the client library: those drop every field that they do not
 // know, and know some only by another name, such as `from` of a NetworkPolicy.
 import type { KubernetesObject, V1ObjectMeta } from '@kubernetes/client-node'
-import { KdrError } from '../../errors.ts'
-import type { KubeClient } from './client.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import { KIB } from '../../units.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 
 export type KubeJsonObject = Readonly<Record<string, unknown>>
 
@@ -27,11 +28,7 @@ export const toKubectlJson = (value: unknown): string => {
   return `{${fields.join(',')}}`
 }
 
-export const nullIfNotFound = <T>(request: Promise<T>): Promise<T | null> =>
-  request.catch((error: unknown) => {
-    if (error instanceof KdrError && error.code === 'not-found') return null
-    throw error
-  })
+export const nullIfNotFound = <T>(request: Promise<T>): Promise<T | null> => request.catch(onCode(null, 'not-found'))
 
 interface KubeApiResource {
   /** `networkpolicies`, `deployments/scale`. */
@@ -85,7 +82,7 @@ interface KubeWriteOptions {
 }
 
 const buildWriteQuery = ({ dryRun, strict }: KubeWriteOptions) => ({
-  fieldManager: 'kdr',
+  fieldManager: KDR_FIELD_MANAGER,
   ...(dryRun === true ? { dryRun: 'All' } : {}),
   ...(strict === true ? { fieldValidation: 'Strict' } : {}),
 })
@@ -96,18 +93,10 @@ export const readKubeObject = async <T = KubeManifest>(client: KubeClient, objec
   return client.request<T>(signal, { verb: 'get', ...action }, { method: 'GET', path })
 }
 
-export const createKubeObject = async (
-  client: KubeClient,
-  object: KubeManifest,
-  signal: AbortSignal,
-  options: KubeWriteOptions = {},
-): Promise<KubeManifest> => {
+export const createKubeObject = async (client: KubeClient, object: KubeManifest, signal: AbortSignal, options: KubeWriteOptions = {}) => {
   const { collection, action } = await resolveObjectPath(client, object, signal)
-  return client.request(
-    signal,
-    { verb: 'create', ...action },
-    { method: 'POST', path: collection, query: buildWriteQuery(options), body: toKubectlJson(object) },
-  )
+  const request = { method: 'POST', path: collection, query: buildWriteQuery(options), body: toKubectlJson(object) } as const
+  return client.request<KubeManifest>(signal, { verb: 'create', ...action }, request)
 }
 
 export interface KubePatch {
@@ -115,26 +104,16 @@ export interface KubePatch {
   readonly body: object
 }
 
-export const patchKubeObject = async (
-  client: KubeClient,
-  object: KubeManifest,
-  patch: KubePatch,
-  signal: AbortSignal,
-  options: KubeWriteOptions = {},
-): Promise<KubeManifest> => {
+export const patchKubeObject = async (client: KubeClient, object: KubeManifest, patch: KubePatch, signal: AbortSignal, options: KubeWriteOptions) => {
   const { path, action } = await resolveObjectPath(client, object, signal)
   const request = { method: 'PATCH', path, query: buildWriteQuery(options), body: toKubectlJson(patch.body), contentType: `application/${patch.type}` } as const
-  return client.request(signal, { verb: 'patch', ...action }, request)
+  return client.request<KubeManifest>(signal, { verb: 'patch', ...action }, request)
 }
 
 export const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'
 
-interface AnnotatedKubeObject {
-  readonly metadata?: V1ObjectMeta
-}
-
 /** The manifest of the last `kubectl apply`; null: the annotation is missing or damaged. */
-export const getLastApplied = ({ metadata }: AnnotatedKubeObject): KubeJsonObject | null => {
+export const getLastApplied = ({ metadata }: KubernetesObject): KubeJsonObject | null => {
   try {
     const manifest: unknown = JSON.parse(metadata?.annotations?.[LAST_APPLIED_ANNOTATION] ?? 'null')
     return isKubeJsonObject(manifest) ? manifest : null
@@ -144,7 +123,7 @@ export const getLastApplied = ({ metadata }: AnnotatedKubeObject): KubeJsonObjec
 }
 
 /** The replicas of the last `kubectl apply`, even if the workload was scaled later; null: the annotation is missing. */
-export const getDeclaredReplicas = (workload: AnnotatedKubeObject): number | null => {
+export const getDeclaredReplicas = (workload: KubernetesObject): number | null => {
   const manifest = getLastApplied(workload) as { readonly spec?: { readonly replicas?: unknown } } | null
   const replicas = manifest === null ? null : (manifest.spec?.replicas ?? 1)
   return typeof replicas === 'number' && Number.isInteger(replicas) ? replicas : null
@@ -156,8 +135,14 @@ export const getDeclaredReplicas = (workload: AnnotatedKubeObject): number | nul
  */
 export const getSpecVersion = (metadata: V1ObjectMeta | undefined): string => `${metadata?.uid ?? ''}/${metadata?.generation ?? ''}`
 
+export const toWorkloadRef = <Kind extends string>(kind: Kind, { metadata }: KubernetesObject) => ({
+  kind,
+  name: metadata?.name ?? '',
+  version: getSpecVersion(metadata),
+})
+
 /** The API server's limit for all annotations of an object. */
-const MAX_ANNOTATION_BYTES = 256 * 1024
+const MAX_ANNOTATION_BYTES = 256 * KIB
 
 /** Records `manifest` on `object`. A manifest that is too large for that is applied without the annotation, as Helm applies it. */
 export const addLastApplied = (object: KubeManifest, manifest: KubeManifest): KubeManifest => {

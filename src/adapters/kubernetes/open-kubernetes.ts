@@ -7,6 +7,7 @@ import { type KubeClient, openKubeClient } from './client.ts'
 import { growVolumeClaim } from './disks/claims.ts'
 import { copyPodData, openPodDiskReader, readReplicasInPod } from './disks/contents.ts'
 import { clearLeftoversOnClaims, openDiskPodRunner, placeCopyOnClaims, readUnmountedDisks } from './disks/disk-pod.ts'
+import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
 import { openKubeDialer } from './network/dial.ts'
 import { execInPod } from './network/exec.ts'
@@ -15,8 +16,8 @@ import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
 import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
 import { readPodNodes } from './read/nodes.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
-import { readKubePrecautions } from './read/precautions.ts'
-import { buildRoster, getPodRoles, parseRoleSelectors, type RosterEntry } from './read/roster.ts'
+import { listKubePrecautions } from './read/precautions.ts'
+import { buildRoster, getOrdinalRange, getRolesOfPod, parseRoleSelectors, type RosterEntry } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
@@ -25,35 +26,33 @@ import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts
 
 // The read half: nothing here changes the cluster.
 
-interface KubeReaderSettings {
-  readonly cluster: string
-  readonly kubeconfig: string | null
-  readonly context: string | null
-  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
-}
-
-type KubePlatformReader = Omit<PlatformReader, 'dial' | 'close'>
-
 const computeScaleUp = ({ name, roles, statefulSet, deployment }: RosterEntry): KubectlNode['scale'] => {
   if (statefulSet === null) return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
-  const first = statefulSet.spec?.ordinals?.start ?? 0
-  const range = extendOrdinalRange({ first, replicas: statefulSet.spec?.replicas ?? 1 }, { name, roles })
+  const { first, replicas } = getOrdinalRange(statefulSet)
+  const range = extendOrdinalRange({ first, replicas }, { name, roles })
   return { kind: 'statefulset', name: statefulSet.metadata?.name ?? '', replicas: range.replicas, first: range.first === first ? null : range.first }
 }
 
-const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): KubectlNode => {
-  return {
-    container: entry?.container?.name ?? null,
-    image: entry?.container?.image ?? '',
-    isBroker: node.roles.includes('broker'),
-    running: node.state.known && node.state.value === 'running',
-    address: node.addresses[0] ?? null,
-    scale: entry?.absent?.reason === 'ScaledDown' ? computeScaleUp(entry) : null,
-  }
-}
+const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): KubectlNode => ({
+  container: entry?.container?.name ?? null,
+  image: entry?.container?.image ?? '',
+  isBroker: node.roles.includes('broker'),
+  running: node.state.known && node.state.value === 'running',
+  address: node.addresses[0] ?? null,
+  scale: entry?.absent?.reason === 'ScaledDown' ? computeScaleUp(entry) : null,
+})
 
 const noSuchNodeError = (cluster: string, name: string, members: Iterable<string>): KdrError =>
   new KdrError(`${cluster} has no node ${name}`, { code: 'no-such-member', exit: 'usage', hint: `its nodes: ${[...members].join(', ') || 'none'}` })
+
+/** Reads the node again, with the fingerprint of its volume claims. Throws `no-such-member`. */
+const readRosterEntry = async (client: KubeClient, { cluster, selectors }: KubernetesSettings, name: string, signal: AbortSignal) => {
+  const snapshot = await takeKubeSnapshot(client, signal)
+  const roster = new Map(buildRoster(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
+  const entry = roster.get(name)
+  if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
+  return { entry, claims: getClaimsFingerprint(entry, snapshot) }
+}
 
 const logGoneError = (name: string): KdrError =>
   new KdrError(`pod ${name} does not exist, and its log is gone with it`, {
@@ -62,7 +61,7 @@ const logGoneError = (name: string): KdrError =>
   })
 
 /** Throws `bad-selector`. Calls with an unknown node name throw `no-such-member`. */
-const createKubeReader = (client: KubeClient, settings: KubeReaderSettings, inspector: PodInspector): KubePlatformReader => {
+const createKubeReader = (client: KubeClient, settings: KubernetesSettings, inspector: PodInspector): Omit<PlatformReader, 'dial' | 'close'> => {
   const { core, namespace } = client
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
@@ -86,8 +85,7 @@ const createKubeReader = (client: KubeClient, settings: KubeReaderSettings, insp
     members: listNodes,
     logs: async (node, { tail, previous }, signal) => {
       const pod = await readPod(client, node, signal)
-      if (pod !== null && getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors).length > 0)
-        return readPodLog(client, pod, { previous, part: { tail } }, signal)
+      if (pod !== null && getRolesOfPod(pod, selectors).length > 0) return readPodLog(client, pod, { previous, part: { tail } }, signal)
       const members = await names(signal)
       throw members.includes(node) ? logGoneError(node) : noSuchNodeError(settings.cluster, node, members)
     },
@@ -98,16 +96,8 @@ const createKubeReader = (client: KubeClient, settings: KubeReaderSettings, insp
       return copyPodData(client, name, paths, signal)
     },
     replicas: async (name, signal) => {
-      const snapshot = await takeKubeSnapshot(client, signal)
-      const roster = buildRoster(snapshot, selectors)
-      const entry = roster.find((each) => each.name === name)
-      if (entry === undefined)
-        throw noSuchNodeError(
-          settings.cluster,
-          name,
-          roster.map((each) => each.name),
-        )
-      return inspector.replicas(entry, getClaimsFingerprint(entry, snapshot)) ?? readReplicasInPod(client, entry, signal)
+      const { entry, claims } = await readRosterEntry(client, settings, name, signal)
+      return inspector.replicas(entry, claims) ?? readReplicasInPod(client, entry, signal)
     },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
     permissions: (need, signal) => checkKubePermissions(client, need, signal),
@@ -125,43 +115,22 @@ const createKubeReader = (client: KubeClient, settings: KubeReaderSettings, insp
 // The write half. Before every write, kdr reads the object again. The write names the version that kdr read, so the API server refuses it if the object has
 // changed since.
 
-interface KubeWriterSettings {
-  readonly cluster: string
-  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
-}
-
-const notInRosterError = (cluster: string, name: string, roster: readonly RosterEntry[]): KdrError =>
-  new KdrError(`${cluster} has no node ${name}`, {
-    code: 'no-such-member',
-    exit: 'usage',
-    hint: `its nodes: ${roster.map((entry) => entry.name).join(', ') || 'none'}`,
-  })
-
 /** Throws `bad-selector`; on calls `no-such-member`, and `forbidden` where a permission is missing. */
-const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriterSettings, inspector: PodInspector): PlatformWriter => {
-  const roles = parseRoleSelectors(selectors)
+const createKubeWriter = (client: KubeClient, settings: KubernetesSettings, inspector: PodInspector): PlatformWriter => {
+  const roles = parseRoleSelectors(settings.selectors)
   const withDiskPod = openDiskPodRunner(client)
-  const findWithClaims = async (name: string, signal: AbortSignal): Promise<{ readonly entry: RosterEntry; readonly claims: string | null }> => {
-    const snapshot = await takeKubeSnapshot(client, signal)
-    const roster = buildRoster(snapshot, roles)
-    const entry = roster.find((candidate) => candidate.name === name)
-    if (entry === undefined) throw notInRosterError(cluster, name, roster)
-    return { entry, claims: getClaimsFingerprint(entry, snapshot) }
-  }
+  const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
   const find = async (name: string, signal: AbortSignal): Promise<RosterEntry> => (await findWithClaims(name, signal)).entry
   const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
     const { pod } = await find(ref.name, signal)
-    const now = pod === null ? null : getPodIncarnation(pod)
+    const now = getPodIncarnation(pod)
     if (now !== ref.uid) throw podChangedError(ref, now)
     const container = pod === null ? undefined : getMainContainer(pod)
     if (now === null || container === undefined) throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
     return execInPod(client, ref.name, container.name, argv, signal)
   }
   return {
-    stop: async (ref, options, signal) => {
-      const { roles: own } = await find(ref.name, signal)
-      await stopNodePod(client, ref, own, options, signal)
-    },
+    stop: async (ref, options, signal) => stopNodePod(client, ref, (await find(ref.name, signal)).roles, options, signal),
     start: (ref, signal) => startNodePod(client, () => find(ref.name, signal), ref, signal),
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, { code: 'not-on-this-platform' })
@@ -171,13 +140,13 @@ const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriter
       const { entry, claims } = await findWithClaims(ref.name, signal)
       // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is attached.
       const ended = entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped'
-      if (!ended || ref.uid !== null) throw podChangedError(ref, entry.pod === null ? null : getPodIncarnation(entry.pod))
+      if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       if (claims === null) throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, { code: 'disk-unreachable' })
       inspector.remember(ref.name, claims, await readUnmountedDisks(withDiskPod, entry, replicas, signal))
     },
     installZooKeeperData: async (ref, files, signal) => {
       const entry = await find(ref.name, signal)
-      if (entry.pod !== null || ref.uid !== null) throw podChangedError(ref, entry.pod === null ? null : getPodIncarnation(entry.pod))
+      if (entry.pod !== null || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
       const { kept, disks } = await placeCopyOnClaims(client, withDiskPod, entry, files, signal)
       const { claims } = await findWithClaims(ref.name, signal)
       if (claims !== null) inspector.remember(ref.name, claims, { disks, replicas: null })
@@ -186,7 +155,7 @@ const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriter
     diskSpace: {
       clear: async (name, signal) => {
         const entry = await find(name, signal)
-        const now = entry.pod === null ? null : getPodIncarnation(entry.pod)
+        const now = getPodIncarnation(entry.pod)
         if (now !== null) throw podChangedError({ name, uid: null }, now)
         return clearLeftoversOnClaims(withDiskPod, entry, signal)
       },
@@ -204,33 +173,32 @@ const createKubeWriter = (client: KubeClient, { cluster, selectors }: KubeWriter
   }
 }
 
-export interface KubernetesSettings {
+export interface KubernetesSettings extends KubeconfigChoice {
   /** The cluster's name in the configuration. */
   readonly cluster: string
-  /** A path; null: KUBECONFIG, ~/.kube/config, or the service account of the pod that kdr runs in. */
-  readonly kubeconfig: string | null
-  /** null: the kubeconfig's current context. */
-  readonly context: string | null
   readonly namespace: string
   /** Label selectors that replace a role's defaults. */
   readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
-  readonly env: Readonly<Record<string, string | undefined>>
 }
 
 /** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws, and `bad-selector` (all exit 2). */
 export const openKubernetes = (settings: KubernetesSettings): PlatformReader & PlatformWriter => {
   const client = openKubeClient(settings)
-  const inside = openPodInspector(client)
-  const dialling = openKubeDialer(client)
-  const reader = createKubeReader(client, settings, inside)
+  const inspector = openPodInspector(client)
+  const dialer = openKubeDialer(client)
+  const reader = createKubeReader(client, settings, inspector)
   return {
     ...reader,
-    ...createKubeWriter(client, settings, inside),
+    ...createKubeWriter(client, settings, inspector),
     disks: openPodDiskReader(client, reader.members),
-    precautions: (signal) => readKubePrecautions(client, settings.selectors, createKubectlFormatter(settings), signal),
-    dial: dialling.dial,
+    precautions: async (signal) =>
+      listKubePrecautions(await takeKubeSnapshot(client, signal), settings.selectors, {
+        kubectl: createKubectlFormatter(settings),
+        namespace: client.namespace,
+      }),
+    dial: dialer.dial,
     close: async () => {
-      dialling.close()
+      dialer.close()
       client.close()
     },
   }

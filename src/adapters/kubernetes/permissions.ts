@@ -1,7 +1,7 @@
 // The permissions that kdr needs on Kubernetes, and whether this principal has them: one SelfSubjectAccessReview for each.
 import { omitUndefined } from '../../collections.ts'
-import { errorMessage } from '../../errors.ts'
-import { known, unknown } from '../../model/known.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { KubeClient } from './client.ts'
 
@@ -79,14 +79,8 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   workers: WORKER_VERBS,
 }
 
-interface RbacVerb {
-  readonly verb: string
-  readonly resource: string
-  readonly scope: 'namespace' | 'cluster'
-}
-
-export const listRequiredRbacVerbs = (need: PermissionScope): readonly RbacVerb[] =>
-  VERBS_BY_NEED[need].flatMap(([resource, verbs, scope = 'namespace' as const]) => verbs.map((verb): RbacVerb => ({ verb, resource, scope })))
+export const listRequiredRbacVerbs = (need: PermissionScope) =>
+  VERBS_BY_NEED[need].flatMap(([resource, verbs, scope = 'namespace' as const]) => verbs.map((verb) => ({ verb, resource, scope })))
 
 /** `statefulsets.apps/scale` → group, resource, subresource. */
 const parseResource = (text: string): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
@@ -102,16 +96,12 @@ const reviewAccess = async (client: KubeClient, verb: string, resource: string, 
   const resourceAttributes = { verb, ...parseResource(resource), ...name, ...(namespace === null ? {} : { namespace }) }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   const action = { verb: 'create', resource: 'selfsubjectaccessreviews.authorization.k8s.io', namespace: null }
-  try {
+  const review = async (): Promise<Known<boolean>> => {
     const { status } = await client.call(signal, action, (options) => client.authorization.createSelfSubjectAccessReview({ body }, options))
     const error = status?.evaluationError
-    const allowed =
-      status === undefined || (!status.allowed && error !== undefined) ? unknown<boolean>(error ?? 'no status came back', by) : known(status.allowed, by)
-    return { verb, resource, namespace, allowed }
-  } catch (error) {
-    signal.throwIfAborted()
-    return { verb, resource, namespace, allowed: unknown(errorMessage(error), by) }
+    return status === undefined || (!status.allowed && error !== undefined) ? unknown(error ?? 'no status came back', by) : known(status.allowed, by)
   }
+  return { verb, resource, namespace, allowed: await review().catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by))) }
 }
 
 /** Asks for all at once; a permission whose check fails is unknown. Rejects only with the signal's reason. */

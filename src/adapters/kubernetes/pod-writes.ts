@@ -1,16 +1,16 @@
 // Stops and starts a node. On Kubernetes, kdr does that by deleting the pod, which its controller then recreates, or by
 // scaling the StatefulSet. Before every deletion, kdr reads the pod once more.
-import { setTimeout as sleep } from 'node:timers/promises'
-import type { V1Deployment, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
-import { KdrError } from '../../errors.ts'
+import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { KdrError, onCode } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import { GRACEFUL_STOP_MS, type NodeRef } from '../../ports/platform.ts'
-import { formatDuration, type Millis } from '../../units.ts'
-import { isKubeError, type KubeClient } from './client.ts'
-import { getSpecVersion } from './objects.ts'
-import { getMainContainerStatus, getPodController, getPodIncarnation, getPodWaitReason, podOutcomeUnknownError, readPod, tryReadPod } from './read/pods.ts'
-import { type RosterEntry, STATEFUL_POD_ROLES } from './read/roster.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
+import type { KubeClient } from './client.ts'
+import { toWorkloadRef } from './objects.ts'
+import { getMainContainerStatus, getPodIncarnation, getPodWaitReason, hasPodEnded, podOutcomeUnknownError, pollPod, readPod } from './read/pods.ts'
+import { getOrdinalRange, hasStatefulRole, type RosterEntry } from './read/roster.ts'
+import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange } from './workload-writes.ts'
 
 const POLL_INTERVAL_MS: Millis = 500
@@ -42,34 +42,21 @@ const OVERLAPPING_CONTROLLERS = ['ReplicaSet', 'ReplicationController']
 
 /** Why kdr must not delete this pod to have it recreated; null when it may. */
 export const checkPodReplaceable = (pod: V1Pod, roles: readonly NodeRole[]): KdrError | null => {
-  const controller = getPodController(pod)
+  const controller = getControllerRef(pod.metadata)
   if (controller === undefined) return noControllerError(pod)
-  if (!OVERLAPPING_CONTROLLERS.includes(controller.kind) || !roles.some((role) => STATEFUL_POD_ROLES.includes(role))) return null
-  return new KdrError(
-    `pod ${pod.metadata?.name} belongs to ${controller.kind} ${controller.name}: the new pod would start while the old one still uses the same disk`,
-    {
-      code: 'replica-set',
-      exit: 'refused',
-      hint: 'scale the Deployment to 0, wait until the pod is gone, scale it to 1',
-    },
-  )
+  if (!OVERLAPPING_CONTROLLERS.includes(controller.kind) || !hasStatefulRole(roles)) return null
+  const message = `pod ${pod.metadata?.name} belongs to ${controller.kind} ${controller.name}: the new pod would start while the old one still uses the same disk`
+  return new KdrError(message, { code: 'replica-set', exit: 'refused', hint: 'scale the Deployment to 0, wait until the pod is gone, scale it to 1' })
 }
 
 /**
  * Deletes exactly the pod that was just read. Its resourceVersion must match, too, because a container that
  * was restarted in place is another incarnation under the same pod UID. False when the pod has changed.
  */
-const deleteExactPod = async (client: KubeClient, pod: V1Pod, graceSeconds: number, signal: AbortSignal): Promise<boolean> => {
-  const { core, namespace } = client
+const deleteExactPod = (client: KubeClient, pod: V1Pod, graceSeconds: number, signal: AbortSignal): Promise<boolean> => {
   const { name = '', uid = '', resourceVersion = '' } = pod.metadata ?? {}
   const body = { gracePeriodSeconds: graceSeconds, preconditions: { uid, resourceVersion } }
-  try {
-    await client.call(signal, { verb: 'delete', resource: 'pods', name }, (options) => core.deleteNamespacedPod({ name, namespace, body }, options))
-    return true
-  } catch (error) {
-    if (isKubeError(error, 'conflict') || isKubeError(error, 'not-found')) return false
-    throw error
-  }
+  return requestPodDeletion(client, name, body, signal).then(() => true, onCode(false, 'conflict', 'not-found'))
 }
 
 const notStoppedError = (pod: V1Pod, waited: Millis): KdrError => {
@@ -81,16 +68,13 @@ const notStoppedError = (pod: V1Pod, waited: Millis): KdrError => {
 }
 
 /** Waits until no pod has that UID. Throws `not-stopped`; `outcome-unknown` if the API server does not answer at the end. */
-const waitForPodGone = async (client: KubeClient, pod: V1Pod, timeoutMs: Millis, signal: AbortSignal): Promise<void> => {
+const waitForPodGone = async (client: KubeClient, pod: V1Pod, graceSeconds: number, signal: AbortSignal): Promise<void> => {
   const { name = '', uid } = pod.metadata ?? {}
-  const deadline = performance.now() + timeoutMs
-  for (;;) {
-    const result = await tryReadPod(client, name, signal)
-    if ('pod' in result && result.pod?.metadata?.uid !== uid) return
-    if (performance.now() >= deadline)
-      throw 'trouble' in result ? podOutcomeUnknownError(`pod ${name} is gone`, timeoutMs, result.trouble) : notStoppedError(pod, timeoutMs)
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
-  }
+  const timeout = seconds(graceSeconds) + KILL_TIMEOUT_MS
+  const isGone = (now: V1Pod | null) => now?.metadata?.uid !== uid
+  const last = await pollPod(client, name, isGone, { every: POLL_INTERVAL_MS, timeout, signal })
+  if ('error' in last) throw podOutcomeUnknownError(`pod ${name} is gone`, timeout, last.error)
+  if (!isGone(last.pod)) throw notStoppedError(pod, timeout)
 }
 
 const podUnstableError = (name: string): KdrError =>
@@ -110,13 +94,13 @@ export const stopNodePod = async (
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
     const pod = await readPod(client, ref.name, signal)
-    const now = pod === null ? null : getPodIncarnation(pod)
+    const now = getPodIncarnation(pod)
     if (now !== ref.uid) throw podChangedError(ref, now)
     if (pod === null || now === null) return
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
     const graceSeconds = hopeless === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)
-    if (await deleteExactPod(client, pod, graceSeconds, signal)) return waitForPodGone(client, pod, graceSeconds * 1000 + KILL_TIMEOUT_MS, signal)
+    if (await deleteExactPod(client, pod, graceSeconds, signal)) return waitForPodGone(client, pod, graceSeconds, signal)
   }
   throw podUnstableError(ref.name)
 }
@@ -124,8 +108,7 @@ export const stopNodePod = async (
 /** The container has ended, and the kubelet waits longer and longer before each new try; or the pod has ended for good. */
 const hasContainerEnded = (pod: V1Pod): boolean => {
   const { terminated, waiting } = getMainContainerStatus(pod)?.state ?? {}
-  const { phase } = pod.status ?? {}
-  return phase === 'Failed' || phase === 'Succeeded' || terminated !== undefined || waiting?.reason === 'CrashLoopBackOff'
+  return hasPodEnded(pod) || terminated !== undefined || waiting?.reason === 'CrashLoopBackOff'
 }
 
 /**
@@ -138,12 +121,11 @@ const replaceEndedPod = async (client: KubeClient, firstRead: V1Pod, roles: read
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
     if (pod === null || pod.metadata?.uid !== uid) return
     const terminating: boolean = pod.metadata?.deletionTimestamp !== undefined
-    if (!terminating && (!hasContainerEnded(pod) || getPodController(pod) === undefined)) return
+    if (!terminating && (!hasContainerEnded(pod) || getControllerRef(pod.metadata) === undefined)) return
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
     const graceSeconds = terminating ? (pod.metadata?.deletionGracePeriodSeconds ?? 0) : computeGraceSeconds(pod, GRACEFUL_STOP_MS)
-    if (terminating || (await deleteExactPod(client, pod, graceSeconds, signal)))
-      return waitForPodGone(client, pod, graceSeconds * 1000 + KILL_TIMEOUT_MS, signal)
+    if (terminating || (await deleteExactPod(client, pod, graceSeconds, signal))) return waitForPodGone(client, pod, graceSeconds, signal)
     pod = await readPod(client, name, signal)
   }
   throw podUnstableError(name)
@@ -186,51 +168,29 @@ const notStartedError = (name: string, waits: string, waited: Millis): KdrError 
     hint: `see more: kubectl describe pod ${shellQuote(name)}`,
   })
 
-const tryScale = async (scaling: Promise<void>): Promise<boolean> => {
-  try {
-    await scaling
-    return true
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'workload-changed') return false
-    throw error
-  }
-}
+/** False when the workload has changed meanwhile. */
+const tryScale = (scaling: Promise<void>): Promise<boolean> => scaling.then(() => true, onCode(false, 'workload-changed'))
 
-/** Scales the StatefulSet so that it includes this ordinal, and never down. False when the StatefulSet has changed meanwhile. */
-const scaleToInclude = async (
-  client: KubeClient,
-  statefulSet: V1StatefulSet,
-  node: Pick<RosterEntry, 'name' | 'roles'>,
-  signal: AbortSignal,
-): Promise<boolean> => {
-  const first = statefulSet.spec?.ordinals?.start ?? 0
-  const range = extendOrdinalRange({ first, replicas: statefulSet.spec?.replicas ?? 1 }, node)
-  const workload = { kind: 'StatefulSet', name: statefulSet.metadata?.name ?? '', version: getSpecVersion(statefulSet.metadata) }
-  return tryScale(range.first === first ? scaleKubeWorkload(client, workload, range.replicas, signal) : setOrdinalRange(client, workload, range, signal))
+/** Scales the StatefulSet so that it includes this ordinal, and never down. */
+const scaleToInclude = (client: KubeClient, statefulSet: V1StatefulSet, node: Pick<RosterEntry, 'name' | 'roles'>, signal: AbortSignal): Promise<boolean> => {
+  const before = getOrdinalRange(statefulSet)
+  const range = extendOrdinalRange(before, node)
+  const workload = toWorkloadRef('StatefulSet', statefulSet)
+  return tryScale(range.first === before.first ? scaleKubeWorkload(client, workload, range.replicas, signal) : setOrdinalRange(client, workload, range, signal))
 }
-
-/** Scales to 1: one instance can serve, and the former number is unknown. False when the Deployment has changed. */
-const scaleDeploymentToOne = async (client: KubeClient, { metadata }: V1Deployment, signal: AbortSignal): Promise<boolean> =>
-  tryScale(scaleKubeWorkload(client, { kind: 'Deployment', name: metadata?.name ?? '', version: getSpecVersion(metadata) }, 1, signal))
 
 /** `before`: the pod as kdr first read it, whose earlier runs do not count; null: there was none. */
 const waitForPodStart = async (client: KubeClient, name: string, before: V1Pod | null, signal: AbortSignal): Promise<void> => {
-  const begin = performance.now()
   let stuckSince: number | null = null
-  for (;;) {
-    const result = await tryReadPod(client, name, signal)
-    const now = performance.now()
-    if ('trouble' in result) {
-      if (now - begin >= START_TIMEOUT_MS) throw podOutcomeUnknownError(`pod ${name} has started`, now - begin, result.trouble)
-      await sleep(POLL_INTERVAL_MS, undefined, { signal })
-      continue
-    }
-    const { started, waits } = getPodStartProgress(result.pod, before)
-    if (started) return
-    stuckSince = STUCK_REASON_PATTERN.test(waits) ? (stuckSince ?? now) : null
-    if (now - begin >= START_TIMEOUT_MS || (stuckSince !== null && now - stuckSince >= STUCK_TIMEOUT_MS)) throw notStartedError(name, waits, now - begin)
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
+  const isStartedOrStuck = (pod: V1Pod | null): boolean => {
+    const { started, waits } = getPodStartProgress(pod, before)
+    stuckSince = STUCK_REASON_PATTERN.test(waits) ? (stuckSince ?? performance.now()) : null
+    return started || (stuckSince !== null && performance.now() - stuckSince >= STUCK_TIMEOUT_MS)
   }
+  const last = await pollPod(client, name, isStartedOrStuck, { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
+  if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
+  const { started, waits } = getPodStartProgress(last.pod, before)
+  if (!started) throw notStartedError(name, waits, last.waited)
 }
 
 /**
@@ -241,7 +201,7 @@ const waitForPodStart = async (client: KubeClient, name: string, before: V1Pod |
 export const startNodePod = async (client: KubeClient, find: () => Promise<RosterEntry>, ref: NodeRef, signal: AbortSignal): Promise<void> => {
   for (let attempt = 0; attempt < MAX_SCALE_ATTEMPTS; attempt += 1) {
     const { pod, statefulSet, deployment, absent, roles } = await find()
-    const now = pod === null ? null : getPodIncarnation(pod)
+    const now = getPodIncarnation(pod)
     if (now !== null || ref.uid !== null) throw podChangedError(ref, now)
     if (pod !== null) {
       await replaceEndedPod(client, pod, roles, signal)
@@ -249,7 +209,8 @@ export const startNodePod = async (client: KubeClient, find: () => Promise<Roste
     }
     if (deployment !== null) {
       // Its pods get new names. While there was none, the node had the name of its Deployment.
-      if (await scaleDeploymentToOne(client, deployment, signal)) return
+      // One instance can serve, and the former number is unknown.
+      if (await tryScale(scaleKubeWorkload(client, toWorkloadRef('Deployment', deployment), 1, signal))) return
     } else if (statefulSet === null || absent?.reason !== 'ScaledDown' || (await scaleToInclude(client, statefulSet, { name: ref.name, roles }, signal)))
       return waitForPodStart(client, ref.name, null, signal)
   }

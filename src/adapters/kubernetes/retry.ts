@@ -1,8 +1,9 @@
 // Retries requests after transient failures: a run must survive an API server that restarts, or that is busy while all its clients reconnect.
-import { setTimeout as sleep } from 'node:timers/promises'
 import { ApiException } from '@kubernetes/client-node'
 import { KdrError } from '../../errors.ts'
+import { retry } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 
 /** As in client-go (rest/with_retry.go). */
 const MAX_RETRIES = 10
@@ -10,6 +11,11 @@ const MAX_RETRY_AFTER_MS: Millis = 30_000
 const RETRY_INTERVAL_MS: Millis = 500
 /** The library has no time limit for a request; an API server answers within 1 s. */
 export const KUBE_REQUEST_TIMEOUT_MS: Millis = 10_000
+
+export const withRequestTimeout = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
+
+export const kubeOutcomeUnknownError = (message: string, hint: string, cause?: unknown): KdrError =>
+  new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
 
 /** No response, too many requests, and the API server's own errors (5xx). */
 export const isTransientKubeError = (error: unknown): boolean => {
@@ -28,29 +34,25 @@ const getRetryAfter = (error: unknown): Millis | null => {
 }
 
 /** Retries a request when the API server sends Retry-After, ten times at most. */
-export const honourRetryAfter = async <T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> => {
-  for (let retries = 0; ; retries += 1) {
-    try {
-      return await work()
-    } catch (error) {
-      const delay = getRetryAfter(error)
-      if (delay === null || retries >= MAX_RETRIES) throw error
-      await sleep(delay, undefined, { signal })
-    }
-  }
-}
+export const honourRetryAfter = <T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> =>
+  retry(systemClock, work, {
+    when: (error) => getRetryAfter(error) !== null,
+    every: (_, error) => getRetryAfter(error) ?? 0,
+    attempts: 1 + MAX_RETRIES,
+    signal,
+  })
 
 /** Retries transient errors until the deadline; then rejects with the last error. */
-export const retryKubeRequest = async <T>(deadline: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
-  for (;;) {
-    const timeout = AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)
-    try {
-      return await work(AbortSignal.any([deadline, timeout]))
-    } catch (error) {
-      if (deadline.aborted || !(timeout.aborted || isTransientKubeError(error))) throw error
-      await sleep(RETRY_INTERVAL_MS, undefined, { signal: deadline }).catch(() => {
-        throw error
-      })
-    }
+export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+  let timeout: AbortSignal
+  let lastError: unknown
+  const attempt = () => {
+    timeout = AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)
+    return work(AbortSignal.any([deadline, timeout]))
   }
+  const when = (error: unknown): boolean => {
+    lastError = error
+    return !deadline.aborted && (timeout.aborted || isTransientKubeError(error))
+  }
+  return retry(systemClock, attempt, { when, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() => Promise.reject(lastError))
 }

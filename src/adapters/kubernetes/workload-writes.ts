@@ -1,21 +1,25 @@
 // Changes StatefulSets and Deployments: their replicas, their first ordinal, and recreation. Each write names the
 // version of the spec that kdr saw, and is refused if the spec has changed since. The resourceVersion would not do:
 // it also rises with the status, which the controller writes whenever a pod becomes ready.
-import { setTimeout as sleep } from 'node:timers/promises'
 import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet } from '@kubernetes/client-node'
-import { omitUndefined } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { omitUndefined, pick } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import type { WorkloadWriter } from '../../ports/platform.ts'
+import { poll, retry } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
-import { isKubeError, KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
+import { systemClock } from '../system/clock.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, readKubeObject } from './objects.ts'
-import { isTransientKubeError, retryKubeRequest } from './retry.ts'
+import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest } from './retry.ts'
 
 export interface KubeWorkloadRef {
   readonly kind: string
   readonly name: string
   readonly version: string
 }
+
+export type KubeWorkloadObject = V1StatefulSet | V1Deployment
 
 /** Between two tries, so that the controller can finish its writes of the status. */
 const CONFLICT_RETRY_MS: Millis = 100
@@ -41,15 +45,11 @@ const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, now: str
  * Lists instead of getting: every role that may see workloads may list them. The workload is plain JSON with every field, also those that
  * the client library does not know, so it can be written back.
  */
-export const readKubeWorkload = async (
-  client: KubeClient,
-  workload: Pick<KubeWorkloadRef, 'kind' | 'name'>,
-  signal: AbortSignal,
-): Promise<V1StatefulSet | V1Deployment | null> => {
+export const readKubeWorkload = async (client: KubeClient, workload: Omit<KubeWorkloadRef, 'version'>, signal: AbortSignal) => {
   const { namespace } = client
   const resource = getWorkloadResource(workload)
   const path = `/apis/apps/v1/namespaces/${encodeURIComponent(namespace)}/${resource.replace('.apps', '')}`
-  const { items } = await client.request<{ readonly items: readonly (V1StatefulSet | V1Deployment)[] }>(
+  const { items } = await client.request<{ readonly items: readonly KubeWorkloadObject[] }>(
     signal,
     { verb: 'list', resource, name: workload.name, namespace },
     { method: 'GET', path, query: { fieldSelector: `metadata.name=${workload.name}` } },
@@ -61,24 +61,20 @@ export const readKubeWorkload = async (
  * Calls `write` with the present resourceVersion and the object that has it. Calls it again if anything
  * but the spec has changed meanwhile. Throws `workload-changed`, and what `write` throws.
  */
-export const writeAtSpecVersion = async <T>(
+export const writeAtSpecVersion = <T>(
   client: KubeClient,
   workload: KubeWorkloadRef,
   signal: AbortSignal,
-  write: (resourceVersion: string, now: V1StatefulSet | V1Deployment) => Promise<T>,
+  write: (resourceVersion: string, now: KubeWorkloadObject) => Promise<T>,
 ): Promise<T> => {
-  for (;;) {
+  const readAndWrite = async (): Promise<T> => {
     const now = await readKubeWorkload(client, workload, signal)
     if (now === null) throw workloadChangedError(workload, 'gone')
     const { metadata } = now
     if (getSpecVersion(metadata) !== workload.version) throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
-    try {
-      return await write(metadata?.resourceVersion ?? '', now)
-    } catch (error) {
-      if (!(error instanceof KdrError && error.code === 'conflict')) throw error
-      await sleep(CONFLICT_RETRY_MS, undefined, { signal })
-    }
+    return write(metadata?.resourceVersion ?? '', now)
   }
+  return retry(systemClock, readAndWrite, { when: (error) => hasCode(error, 'conflict'), every: CONFLICT_RETRY_MS, signal })
 }
 
 /** Throws `workload-changed`. */
@@ -118,15 +114,11 @@ export const setOrdinalRange = async (
   }
   await writeAtSpecVersion(client, workload, signal, async (resourceVersion) => {
     const { spec } = await patch(resourceVersion, 'All')
-    if ((spec?.ordinals?.start ?? 0) !== first)
-      throw new KdrError(
-        `this API server has no start ordinals (Kubernetes 1.27 and later), so StatefulSet ${name} would create other pods than the one to start`,
-        {
-          code: 'no-start-ordinals',
-          exit: 'refused',
-          hint: 'scale it up by hand, as soon as all brokers that it will create may start',
-        },
-      )
+    if ((spec?.ordinals?.start ?? 0) !== first) {
+      const message = `this API server has no start ordinals (Kubernetes 1.27 and later), so StatefulSet ${name} would create other pods than the one to start`
+      const hint = 'scale it up by hand, as soon as all brokers that it will create may start'
+      throw new KdrError(message, { code: 'no-start-ordinals', exit: 'refused', hint })
+    }
     await patch(resourceVersion)
   })
 }
@@ -137,21 +129,16 @@ export const setOrdinalRange = async (
 const POLL_INTERVAL_MS: Millis = 200
 /** For the deletion and for the creation, each. */
 const RECREATE_TIMEOUT_MS: Millis = 60_000
-const STATEFUL_SET_RESOURCE = 'statefulsets.apps'
 
-interface StatefulSetSpecChange {
-  readonly podManagementPolicy: 'Parallel' | 'OrderedReady'
-  readonly replicas: number
-}
+type StatefulSetSpecChange = Parameters<WorkloadWriter['recreate']>[1]
 
 /** The manifest as written, without the API server's own fields, so that it can be created again. */
-const toCreatableManifest = ({ metadata, spec }: V1StatefulSet): V1StatefulSet => {
-  const { name, namespace, labels, annotations, ownerReferences, finalizers } = metadata ?? {}
-  const kept = Object.fromEntries(
-    Object.entries({ name, namespace, labels, annotations, ownerReferences, finalizers }).filter(([, value]) => value !== undefined),
-  )
-  return { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: kept, ...omitUndefined({ spec }) }
-}
+const toCreatableManifest = ({ metadata = {}, spec }: V1StatefulSet): V1StatefulSet => ({
+  apiVersion: 'apps/v1',
+  kind: 'StatefulSet',
+  metadata: pick(metadata, ['name', 'namespace', 'labels', 'annotations', 'ownerReferences', 'finalizers']),
+  ...omitUndefined({ spec }),
+})
 
 const withSpecChange = (statefulSet: V1StatefulSet, change: StatefulSetSpecChange): V1StatefulSet => ({
   ...statefulSet,
@@ -182,21 +169,20 @@ const deleteOrphaningPods = async (client: KubeClient, { metadata }: V1StatefulS
   }
   await retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
     try {
-      await client.call(signal, { verb: 'delete', resource: STATEFUL_SET_RESOURCE, name }, send)
+      await client.call(signal, { verb: 'delete', resource: 'statefulsets.apps', name }, send)
     } catch (error) {
       // An earlier try succeeded, though its answer was lost: the StatefulSet is gone or being deleted.
-      const now = sent > 1 && (isKubeError(error, 'not-found') || isKubeError(error, 'conflict')) ? await readStatefulSet(client, name, signal) : undefined
+      const now = sent > 1 && hasCode(error, 'not-found', 'conflict') ? await readStatefulSet(client, name, signal) : undefined
       if (now === undefined || (now?.metadata?.uid === uid && now.metadata.deletionTimestamp === undefined)) throw error
     }
   })
 }
 
-const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet): Promise<void> => {
-  const deadline = AbortSignal.timeout(RECREATE_TIMEOUT_MS)
-  return retryKubeRequest(deadline, async (signal) => {
-    while ((await readStatefulSet(client, metadata?.name ?? '', signal))?.metadata?.uid === metadata?.uid) await sleep(POLL_INTERVAL_MS, undefined, { signal })
+const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet): Promise<unknown> =>
+  retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), (signal) => {
+    const read = () => readStatefulSet(client, metadata?.name ?? '', signal)
+    return poll(systemClock, read, { until: (now) => now?.metadata?.uid !== metadata?.uid, every: POLL_INTERVAL_MS, signal })
   })
-}
 
 /** If the name is taken, an earlier try has created the StatefulSet, unless another client has created a different one. */
 const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promise<void> =>
@@ -204,7 +190,7 @@ const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promis
     try {
       await createStatefulSet(client, statefulSet, signal)
     } catch (error) {
-      const now = isKubeError(error, 'conflict') ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal) : null
+      const now = hasCode(error, 'conflict') ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal) : null
       if (now === null || now.spec?.podManagementPolicy !== statefulSet.spec?.podManagementPolicy) throw error
     }
   })
@@ -218,12 +204,11 @@ const workloadLostError = (name: string, cause: unknown): KdrError =>
   })
 
 const deletionUnknownError = (name: string, cause: unknown): KdrError =>
-  new KdrError(`cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`, {
-    code: 'outcome-unknown',
-    exit: 'unknown',
-    hint: `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: kubectl create -f FILE`,
+  kubeOutcomeUnknownError(
+    `cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`,
+    `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: kubectl create -f FILE`,
     cause,
-  })
+  )
 
 /**
  * Pods and claims stay and keep their UIDs: the new StatefulSet adopts them by its selector. Throws

@@ -1,14 +1,17 @@
 // Volume claims: their size, and growing them. Whether a claim can grow depends on its StorageClass, and on who sets its size.
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { valueOr } from '../../../model/known.ts'
 import type { VolumeClaimSize } from '../../../ports/platform.ts'
+import { poll } from '../../../ports/retry.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
-import type { KubeClient } from '../client.ts'
+import { systemClock } from '../../system/clock.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { readKubeObject } from '../objects.ts'
-import { buildClaimName } from '../read/roster.ts'
+import { isStatefulSetClaim } from '../read/roster.ts'
 import { listObjectEvents } from '../read/snapshot.ts'
+import { listResourcePage } from '../resources.ts'
 
 const QUANTITY_UNITS: Readonly<Record<string, number>> = {
   '': 1,
@@ -40,10 +43,7 @@ const parseClaimBytes = (quantity: string | undefined, claim: string): number =>
 
 /** Uses `list`, which kdr may do anyway. Throws `not-found`. */
 export const readVolumeClaim = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolumeClaim> => {
-  const { core, namespace } = client
-  const { items } = await client.call(signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (options) =>
-    core.listNamespacedPersistentVolumeClaim({ namespace, fieldSelector: `metadata.name=${name}` }, options),
-  )
+  const { items } = await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` })
   const claim = items.find(({ metadata }) => metadata?.name === name)
   if (claim === undefined) throw new KdrError(`there is no volume claim ${name}`, { code: 'not-found' })
   return claim
@@ -83,15 +83,8 @@ const checkClassExpansion = async (client: KubeClient, { spec }: V1PersistentVol
 
 /** Only the claim grows. The template cannot be changed, so it keeps the old size. */
 const findClaimStatefulSet = async (client: KubeClient, name: string, signal: AbortSignal): Promise<string | null> => {
-  const { apps, namespace } = client
-  const { items } = await client.call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
-    apps.listNamespacedStatefulSet({ namespace }, options),
-  )
-  const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
-  const owner = items.find(({ metadata, spec }) =>
-    spec?.volumeClaimTemplates?.some((template) => buildClaimName(template.metadata?.name ?? '', metadata?.name ?? '', ordinal) === name),
-  )
-  return owner?.metadata?.name ?? null
+  const { items } = await listResourcePage(client, 'statefulsets.apps', signal)
+  return items.find((statefulSet) => isStatefulSetClaim(statefulSet, name))?.metadata?.name ?? null
 }
 
 /** Throws `not-found`, `claim-unreadable`, and what the API refuses. */
@@ -124,14 +117,9 @@ const getResizeFailure = ({ status }: V1PersistentVolumeClaim): string | null =>
   return /(?:Failed|Infeasible)$/.test(storage ?? '') ? `its driver cannot grow it to that size (${storage})` : null
 }
 
-const readLastResizeEvent = async (
-  client: KubeClient,
-  name: string,
-  signal: AbortSignal,
-): Promise<{ readonly words: string; readonly failed: boolean } | null> => {
-  const events = await listObjectEvents(client, signal, name)
-  const last = events.known ? events.value.findLast(({ reason }) => /Resiz|Expand/.test(reason ?? '')) : undefined
-  return last === undefined ? null : { words: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }
+const readLastResizeEvent = async (client: KubeClient, name: string, signal: AbortSignal) => {
+  const last = valueOr(await listObjectEvents(client, signal, name), []).findLast(({ reason }) => /Resiz|Expand/.test(reason ?? ''))
+  return last === undefined ? null : { text: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }
 }
 
 const notGrownError = (name: string, why: string): KdrError =>
@@ -142,22 +130,21 @@ const notGrownError = (name: string, why: string): KdrError =>
 
 const waitForGrowth = async (client: KubeClient, name: string, targetBytes: number, timeouts: ClaimGrowTimeouts, signal: AbortSignal): Promise<void> => {
   const begin = performance.now()
-  for (;;) {
+  const hasGrown = async (): Promise<boolean> => {
     const claim = await readVolumeClaim(client, name, signal)
     const { bytes, pending } = getClaimSize(claim)
     const waited = performance.now() - begin
-    if (bytes >= targetBytes && (!pending || waited >= timeouts.mounted)) return
+    if (bytes >= targetBytes && (!pending || waited >= timeouts.mounted)) return true
     const refused = getResizeFailure(claim)
     if (refused !== null) throw notGrownError(name, refused)
-    if (waited >= timeouts.failing) {
-      const event = await readLastResizeEvent(client, name, signal)
-      if (event?.failed === true) throw notGrownError(name, event.words)
-      if (waited >= timeouts.total) throw notGrownError(name, `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.words}`}`)
-    }
-    await sleep(GROW_POLL_INTERVAL_MS, undefined, { signal }).catch(() => {
-      throw notGrownError(name, 'kdr has stopped waiting')
-    })
+    if (waited < timeouts.failing) return false
+    const event = await readLastResizeEvent(client, name, signal)
+    if (event?.failed === true) throw notGrownError(name, event.text)
+    if (waited >= timeouts.total) throw notGrownError(name, `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.text}`}`)
+    return false
   }
+  const sleep = (duration: Millis) => systemClock.sleep(duration, signal).catch(() => Promise.reject(notGrownError(name, 'kdr has stopped waiting')))
+  await poll({ ...systemClock, sleep }, hasGrown, { until: Boolean, every: GROW_POLL_INTERVAL_MS })
 }
 
 const requestClaimSize = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, targetBytes: number, signal: AbortSignal): Promise<void> => {
@@ -168,7 +155,7 @@ const requestClaimSize = async (client: KubeClient, { metadata }: V1PersistentVo
     { op: 'replace', path: '/spec/resources/requests/storage', value: String(targetBytes) },
   ]
   await client.call(signal, { verb: 'patch', resource: 'persistentvolumeclaims', name }, (options) =>
-    core.patchNamespacedPersistentVolumeClaim({ name, namespace, body, fieldManager: 'kdr' }, options),
+    core.patchNamespacedPersistentVolumeClaim({ name, namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
   )
 }
 

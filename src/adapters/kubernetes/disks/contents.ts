@@ -1,9 +1,9 @@
 // Reads what is on a node's disks by shell commands inside a running pod: its id, its free space, its data directories
 // as tar archives, what they hold of each partition, and what fills them.
-import { KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
 import type { ClusterNode } from '../../../model/node.ts'
-import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader, ExecResult } from '../../../ports/platform.ts'
+import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import { parseDfLine } from '../../log-dir/shell.ts'
@@ -59,13 +59,7 @@ done
 `
 
 /** The same for volumes that are mounted whole. Each path is the volume's root, two slashes, and the folder in it. */
-export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => [
-  'sh',
-  '-c',
-  `${FOLDER_OR_ROOT_SCRIPT}${DISK_SCRIPT}`,
-  'kdr',
-  ...paths,
-]
+export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', FOLDER_OR_ROOT_SCRIPT + DISK_SCRIPT, 'kdr', ...paths]
 
 const parsePropertyLine = (line: string): readonly [string, string][] => {
   const [, key, value] = /^\s*([^#!\s=:][^\s=:]*)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? []
@@ -90,8 +84,8 @@ const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
 }
 
 /** Parses the script's output, by mount path. */
-export const parseDiskScriptOutput = ({ stdout }: Pick<ExecResult, 'stdout'>): readonly PodDisk[] =>
-  stdout
+export const parseDiskScriptOutput = ({ stdout }: { readonly stdout: string | Buffer }): readonly PodDisk[] =>
+  String(stdout)
     .split(/^@/m)
     .slice(1)
     .map((part) => {
@@ -117,17 +111,18 @@ async function* streamArchive(client: KubeClient, podName: string, container: st
   yield stdout.subarray(0, -ARCHIVE_END_MARKER.length)
 }
 
+const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
+
 /** Throws `data-unreachable`, also where kdr may not run a command in the pod. */
 export const readReplicasInPod = async (client: KubeClient, entry: RosterEntry, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
   const { name, pod, container } = entry
-  const refused = (why: string): KdrError => new KdrError(`cannot read the disks of ${name}: ${why}`, { code: 'data-unreachable' })
+  const refused = (why: string): KdrError => dataUnreachableError(`cannot read the disks of ${name}: ${why}`)
   if (pod?.status?.phase !== 'Running' || container === undefined) throw refused('its pod does not run, and kdr has not mounted its volume claims yet')
   const paths = listDataMounts(entry).map(({ path }) => path)
   try {
     return await readReplicasByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
   } catch (error) {
-    if (error instanceof KdrError && ['forbidden', 'exec-failed'].includes(error.code)) throw refused(error.message)
-    throw error
+    throw hasCode(error, 'forbidden', 'exec-failed') ? refused(errorMessage(error)) : error
   }
 }
 
@@ -139,17 +134,13 @@ export const copyPodData = async (client: KubeClient, podName: string, paths: re
   return paths.map((path) => ({ path, tar: streamArchive(client, podName, container.name, path, signal) }))
 }
 
-const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
-
 const readDiskUsage = async (client: KubeClient, { name, volumes, state }: ClusterNode, signal: AbortSignal): Promise<BrokerDiskUsage> => {
   const pod = await readPod(client, name, signal)
   const container = pod === null ? undefined : getMainContainer(pod)
   if (container === undefined || !state.known || state.value !== 'running')
     throw dataUnreachableError(`pod ${name} does not run, so kdr cannot read its disk from inside`)
-  return measureDiskUsageByShell(
-    (argv) => execInPodRaw(client, name, container.name, argv, signal),
-    volumes.map(({ path }) => path),
-  )
+  const paths = volumes.map(({ path }) => path)
+  return measureDiskUsageByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
 }
 
 export const openPodDiskReader = (client: KubeClient, listNodes: (signal: AbortSignal) => Promise<readonly ClusterNode[]>): DiskUsageReader => ({

@@ -1,24 +1,25 @@
 // A short-lived pod of kdr's own that mounts the volume claims of a node whose own pod does not run. kdr runs commands
 // in it and then removes it. There is no other way to read, clear or write such a volume claim.
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
-import { KdrError } from '../../../errors.ts'
+import { omitUndefined, pick } from '../../../collections.ts'
+import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { ZooKeeperFile } from '../../../model/zookeeper-data.ts'
+import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
-import type { DiskShell, DiskShellOutput } from '../../log-dir/shell.ts'
+import type { DiskShell } from '../../log-dir/shell.ts'
 import { installZkDataByShell } from '../../zookeeper/install-data.ts'
-import type { KubeClient } from '../client.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress } from '../pod-writes.ts'
-import { podOutcomeUnknownError, tryReadPod } from '../read/pods.ts'
-import { buildClaimName, getContainerEnv, type RosterEntry } from '../read/roster.ts'
-import { listAllPages } from '../read/snapshot.ts'
+import { getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
+import { buildClaimName, formatLabelSelector, getContainerEnv, type RosterEntry } from '../read/roster.ts'
+import { listResources, requestPodDeletion } from '../resources.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput } from './contents.ts'
 import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
@@ -32,8 +33,6 @@ const MAX_LIFETIME_MS: Millis = 900_000
 const CONTAINER_NAME = 'kdr'
 const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
 const PURPOSE_LABEL = 'kdr.dev/purpose'
-
-const decodeStdout = ({ stdout }: Pick<DiskShellOutput, 'stdout'>): { readonly stdout: string } => ({ stdout: stdout.toString('utf8') })
 
 const NAME_PREFIXES = { 'look-at-disks': 'kdr-look', 'place-copy': 'kdr-place', 'clear-leftovers': 'kdr-clear' } as const
 
@@ -57,24 +56,28 @@ const listClaimMounts = (entry: RosterEntry): readonly ClaimMount[] =>
     throw new KdrError(`${entry.name} keeps its data in a folder whose name comes from its pod's environment (${subPathExpr})`, { code: 'disk-unreachable' })
   })
 
-const buildPodName = ({ purpose }: DiskPodRequest, { name }: RosterEntry): string => `${NAME_PREFIXES[purpose]}-${name}`
+/** Mounts the claims at the node's own paths, for writing. */
+const mountForWriting = (purpose: DiskPodRequest['purpose'], claims: readonly ClaimMount[]): DiskPodRequest => {
+  const names = [...new Set(claims.map(({ claim }) => claim))]
+  return {
+    purpose,
+    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
+    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
+  }
+}
+
+/** The service account may be what allows the pod to pull the image, or to run as that user (OpenShift). */
+const INHERITED_FIELDS = ['tolerations', 'nodeSelector', 'imagePullSecrets', 'securityContext', 'serviceAccountName', 'schedulerName'] as const
 
 /** Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod. */
-const buildDiskPod = (entry: RosterEntry, request: DiskPodRequest): V1Pod => {
-  const { tolerations, nodeSelector, affinity, imagePullSecrets, securityContext, serviceAccountName, schedulerName } =
-    entry.statefulSet?.spec?.template?.spec ?? {}
-  // The first pod that mounts a new claim may decide the volume's Kubernetes node, so the affinity must hold, too.
-  const where = request.purpose === 'place-copy' ? { affinity } : {}
-  // A pod that crashes keeps its volumes attached to its Kubernetes node.
-  const { nodeName } = entry.pod?.spec ?? {}
-  // The service account may be what allows the pod to pull the image, or to run as that user (OpenShift).
-  const inherited = Object.entries({ tolerations, nodeSelector, imagePullSecrets, securityContext, serviceAccountName, schedulerName, nodeName, ...where })
-  const defined = Object.fromEntries(inherited.filter(([, value]) => value !== undefined))
-  const { container } = entry
-  const own = container?.securityContext === undefined ? {} : { securityContext: container.securityContext }
-  const pull = container?.imagePullPolicy === undefined ? {} : { imagePullPolicy: container.imagePullPolicy }
+const buildDiskPod = ({ name, pod, container, statefulSet }: RosterEntry, request: DiskPodRequest): V1Pod => {
+  const template: Partial<V1PodSpec> = statefulSet?.spec?.template?.spec ?? {}
   const spec: V1PodSpec = {
-    ...defined,
+    ...pick(template, INHERITED_FIELDS),
+    // A pod that crashes keeps its volumes attached to its Kubernetes node.
+    ...omitUndefined({ nodeName: pod?.spec?.nodeName }),
+    // The first pod that mounts a new claim may decide the volume's Kubernetes node, so the affinity must hold, too.
+    ...(request.purpose === 'place-copy' ? pick(template, ['affinity']) : {}),
     restartPolicy: 'Never',
     activeDeadlineSeconds: MAX_LIFETIME_MS / 1000,
     terminationGracePeriodSeconds: 1,
@@ -83,8 +86,7 @@ const buildDiskPod = (entry: RosterEntry, request: DiskPodRequest): V1Pod => {
       {
         name: CONTAINER_NAME,
         image: container?.image ?? '',
-        ...pull,
-        ...own,
+        ...(container && pick(container, ['imagePullPolicy', 'securityContext'])),
         command: ['sh', '-c', `exec sleep ${MAX_LIFETIME_MS / 1000}`],
         resources: { requests: { cpu: '10m', memory: '32Mi' }, limits: { cpu: '500m', memory: '128Mi' } },
         volumeMounts: [...request.mounts],
@@ -92,24 +94,17 @@ const buildDiskPod = (entry: RosterEntry, request: DiskPodRequest): V1Pod => {
     ],
     volumes: [...request.volumes],
   }
-  return { metadata: { name: buildPodName(request, entry), labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose } }, spec }
+  return { metadata: { name: `${NAME_PREFIXES[request.purpose]}-${name}`, labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose } }, spec }
 }
 
 /** Resolves when the pod is gone, so that the next pod finds the disk free. Throws `not-removed`. */
 const deletePodAndWait = async (client: KubeClient, name: string): Promise<void> => {
-  const { core, namespace } = client
   const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
   try {
-    await client.call(signal, { verb: 'delete', resource: 'pods', name }, (options) =>
-      core.deleteNamespacedPod({ name, namespace, body: { gracePeriodSeconds: 1 } }, options),
-    )
-    for (;;) {
-      const result = await tryReadPod(client, name, signal)
-      if ('pod' in result && result.pod === null) return
-      await sleep(POLL_INTERVAL_MS, undefined, { signal })
-    }
+    await requestPodDeletion(client, name, { gracePeriodSeconds: 1 }, signal)
+    await pollPod(client, name, (pod) => pod === null, { every: POLL_INTERVAL_MS, signal })
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'not-found') return
+    if (hasCode(error, 'not-found')) return
     if (!signal.aborted) throw error
     throw new KdrError(`pod ${name}, which kdr created to mount a disk, still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
       code: 'not-removed',
@@ -125,48 +120,30 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
  * is an error only if it has the name that is needed now.
  */
 const deleteLeftoverPods = async (client: KubeClient, name: string, spared: Set<string>, signal: AbortSignal): Promise<void> => {
-  const { core, namespace } = client
-  const labelSelector = [...Object.entries(KDR_LABELS).map(([key, value]) => `${key}=${value}`), PURPOSE_LABEL].join()
-  const left = await listAllPages(client, signal, { verb: 'list', resource: 'pods' }, (page, options) =>
-    core.listNamespacedPod({ namespace, labelSelector, ...page }, options),
-  )
+  const left = await listResources(client, 'pods', signal, { labelSelector: `${formatLabelSelector(KDR_LABELS)},${PURPOSE_LABEL}` })
   const names = left.flatMap(({ metadata }) => metadata?.name ?? []).filter((each) => each === name || !spared.has(each))
-  const sweep = async (each: string): Promise<void> => {
-    try {
-      await deletePodAndWait(client, each)
-    } catch (error) {
+  const sweep = (each: string): Promise<void> =>
+    deletePodAndWait(client, each).catch((error: unknown) => {
       if (each === name) throw error
       spared.add(each)
-    }
-  }
+    })
   await Promise.all(names.map(sweep))
 }
 
 const createPod = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promise<V1Pod> =>
   client.call(signal, { verb: 'create', resource: 'pods', name: body.metadata?.name ?? '' }, (options) =>
-    client.core.createNamespacedPod({ namespace: client.namespace, body, fieldManager: 'kdr' }, options),
+    client.core.createNamespacedPod({ namespace: client.namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
   )
 
 const waitForRunning = async (client: KubeClient, name: string, signal: AbortSignal): Promise<void> => {
-  const begin = performance.now()
-  for (;;) {
-    const result = await tryReadPod(client, name, signal)
-    const waited = performance.now() - begin
-    if ('trouble' in result) {
-      if (waited >= START_TIMEOUT_MS) throw podOutcomeUnknownError(`pod ${name} runs`, waited, result.trouble)
-    } else {
-      const phase = result.pod?.status?.phase
-      if (phase === 'Running') return
-      if (waited >= START_TIMEOUT_MS || phase === 'Failed' || phase === 'Succeeded')
-        throw new KdrError(
-          `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(waited)}: ${getPodStartProgress(result.pod, null).waits}`,
-          {
-            code: 'disk-unreachable',
-          },
-        )
-    }
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
-  }
+  const runsOrRan = (pod: V1Pod | null) => pod !== null && (pod.status?.phase === 'Running' || hasPodEnded(pod))
+  const last = await pollPod(client, name, runsOrRan, { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
+  if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, last.waited, last.error)
+  if (last.pod?.status?.phase === 'Running') return
+  const { waits } = getPodStartProgress(last.pod, null)
+  throw new KdrError(`pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waits}`, {
+    code: 'disk-unreachable',
+  })
 }
 
 /** Settles when the disk pod is gone again. Throws `disk-unreachable`, `outcome-unknown`, `not-removed`, and what the API refuses. */
@@ -175,21 +152,16 @@ type DiskPodRunner = <T>(entry: RosterEntry, request: DiskPodRequest, work: (run
 /** Several disk pods may run in parallel. Open one runner for each opening of the platform: it tells its own pods from leftovers. */
 export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
   const spared = new Set<string>()
-  let queue: Promise<unknown> = Promise.resolve()
-  // One after the other: between the search for leftovers and the creation of a pod, no other search may run.
-  const begin = (body: V1Pod, name: string, signal: AbortSignal): Promise<void> => {
-    const begun = queue.then(async () => {
+  const enqueue = createSerialQueue()
+  return async (entry, request, work, signal) => {
+    const body = buildDiskPod(entry, request)
+    const name = getPodName(body)
+    // One after the other: between the search for leftovers and the creation of a pod, no other search may run.
+    await enqueue(async () => {
       await deleteLeftoverPods(client, name, spared, signal)
       await createPod(client, body, signal)
       spared.add(name)
     })
-    queue = begun.catch(() => undefined)
-    return begun
-  }
-  return async (entry, request, work, signal) => {
-    const body = buildDiskPod(entry, request)
-    const name = body.metadata?.name ?? ''
-    await begin(body, name, signal)
     try {
       await waitForRunning(client, name, signal)
       return await work((argv, input) => execInPodRaw(client, name, CONTAINER_NAME, argv, signal, input))
@@ -223,7 +195,7 @@ export const readUnmountedDisks = async (
     volumes: claims.map(({ claim }, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim, readOnly: true } })),
   }
   const readDisks = async (run: DiskShell): Promise<UnmountedDiskContents> => {
-    const parsed = parseDiskScriptOutput(decodeStdout(await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`)))))
+    const parsed = parseDiskScriptOutput(await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`))))
     if (parsed.length !== claims.length)
       throw new KdrError(`the script in kdr's pod did not report every disk of ${claims.map(({ claim }) => claim).join(', ')}`, { code: 'disk-unreachable' })
     const disks = parsed.map((disk, at) => ({ ...disk, path: claims[at]?.path ?? disk.path }))
@@ -236,14 +208,8 @@ export const readUnmountedDisks = async (
 /** Throws `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws. */
 export const clearLeftoversOnClaims = (withDiskPod: DiskPodRunner, entry: RosterEntry, signal: AbortSignal): Promise<DiskCleanupResult> => {
   const claims = listClaimMounts(entry)
-  const names = [...new Set(claims.map(({ claim }) => claim))]
   const paths = claims.map(({ path }) => path)
-  const request = {
-    purpose: 'clear-leftovers' as const,
-    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
-    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
-  }
-  return withDiskPod(entry, request, (run) => deleteLeftoversByShell(run, paths), signal)
+  return withDiskPod(entry, mountForWriting('clear-leftovers', claims), (run) => deleteLeftoversByShell(run, paths), signal)
 }
 
 // Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears whole under its name or not at all, and
@@ -270,12 +236,7 @@ const findZooKeeperDirs = ({ name, container }: RosterEntry, claims: readonly Cl
 }
 
 /** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
-const createMissingClaims = async (
-  client: KubeClient,
-  { name, statefulSet }: RosterEntry,
-  claims: readonly ClaimMount[],
-  signal: AbortSignal,
-): Promise<void> => {
+const createMissingClaims = async (client: KubeClient, { name, statefulSet }: RosterEntry, claims: readonly ClaimMount[], signal: AbortSignal) => {
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
   if (statefulSet?.metadata?.name === undefined) return
   // Read again as plain JSON: a claim needs every field of its template.
@@ -284,11 +245,9 @@ const createMissingClaims = async (
     const claim = buildClaimName(metadata?.name ?? '', statefulSet.metadata.name, ordinal)
     if (!claims.some((each) => each.claim === claim)) continue
     const labels = { ...metadata?.labels, ...statefulSet.spec?.selector.matchLabels }
-    const annotations = metadata?.annotations === undefined ? {} : { annotations: metadata.annotations }
-    const body = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: claim, labels, ...annotations }, spec }
-    await createKubeObject(client, body, signal).catch((error: unknown) => {
-      if (!(error instanceof KdrError && error.code === 'conflict')) throw error
-    })
+    const annotations = metadata?.annotations
+    const body = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: claim, labels, ...omitUndefined({ annotations }) }, spec }
+    await createKubeObject(client, body, signal).catch(onCode(null, 'conflict'))
   }
 }
 
@@ -309,15 +268,9 @@ export const placeCopyOnClaims = async (
   const claims = listClaimMounts(entry)
   const { log, data } = findZooKeeperDirs(entry, claims)
   await createMissingClaims(client, entry, claims, signal)
-  const names = [...new Set(claims.map(({ claim }) => claim))]
-  const request = {
-    purpose: 'place-copy' as const,
-    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
-    volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
-  }
   const place = async (run: DiskShell): Promise<ClaimCopyResult> => {
     const kept = await installZkDataByShell(run, { log, data }, files)
-    return { kept, disks: parseDiskScriptOutput(decodeStdout(await run(buildDiskCommand(claims.map(({ path }) => path))))) }
+    return { kept, disks: parseDiskScriptOutput(await run(buildDiskCommand(claims.map(({ path }) => path)))) }
   }
-  return withDiskPod(entry, request, place, signal)
+  return withDiskPod(entry, mountForWriting('place-copy', claims), place, signal)
 }

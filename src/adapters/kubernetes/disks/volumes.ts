@@ -1,7 +1,7 @@
 // A node's volumes: while it runs, what its disks hold; otherwise, the state of its volume claims and their volumes.
 // Only a claim that is proven absent makes a volume `gone`, and such a claim may have left a volume with its data.
 import type { V1PersistentVolume, V1PersistentVolumeClaim, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
-import { compact } from '../../../collections.ts'
+import { compact, omitUndefined } from '../../../collections.ts'
 import {
   classifyKafkaDirs,
   classifyUnusedZooKeeperDir,
@@ -15,6 +15,7 @@ import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
 import { buildClaimName, getContainerEnv, type RosterEntry } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
+import { findByName } from '../resources.ts'
 
 export interface PodDisk {
   readonly path: string
@@ -71,7 +72,7 @@ const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: K
     ),
   )
   if (host === undefined || others.length > 0) return null
-  const named = nodes.known ? nodes.value.find(({ metadata }) => metadata?.labels?.['kubernetes.io/hostname'] === host) : undefined
+  const named = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.['kubernetes.io/hostname'] === host)
   return named?.metadata?.name ?? host
 }
 
@@ -92,8 +93,8 @@ const listReleasedVolumes = (name: string, namespace: string, { volumes }: KubeS
 /** For a claim that is gone, this still names the volume that it left behind. */
 const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot): VolumeBacking => {
   const { claims, volumes } = snapshot
-  const claim = claims.known ? claims.value.find(({ metadata }) => metadata?.name === name) : undefined
-  const bound = volumes.known ? volumes.value.find(({ metadata }) => metadata?.name === claim?.spec?.volumeName) : undefined
+  const claim = findByName(claims, name)
+  const bound = findByName(volumes, claim?.spec?.volumeName)
   const [released] = claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []
   const volume = bound ?? released
   const absent = !claims.known ? 'Unknown' : released === undefined ? 'Missing' : 'Released'
@@ -145,8 +146,7 @@ const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
 const isDedicatedDisk = (name: string | null, roles: RosterEntry['roles'], { claims, volumes }: KubeSnapshot): boolean => {
   if (name === null || roles.includes('controller')) return name !== null
   if (!volumes.known) return false
-  const claim = claims.known ? claims.value.find(({ metadata }) => metadata?.name === name) : undefined
-  const volume = volumes.value.find(({ metadata }) => metadata?.name === claim?.spec?.volumeName)
+  const volume = findByName(volumes, findByName(claims, name)?.spec?.volumeName)
   const provisioner = volume?.metadata?.annotations?.[PROVISIONER_ANNOTATION]
   const onNode = volume?.spec?.local !== undefined || volume?.spec?.hostPath !== undefined
   return !onNode || (provisioner !== undefined && !STATIC_PROVISIONER_PATTERN.test(provisioner))
@@ -176,13 +176,8 @@ const getKafkaDiskStates = (
     .flatMap(({ path, claim }): DataDirListing[] => {
       const disk = disks.value.find((each) => each.path === path)
       if (disk === undefined) return []
-      return [
-        {
-          path,
-          own: isDedicatedDisk(claim, roles, snapshot),
-          ...(disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }),
-        },
-      ]
+      const listing = disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }
+      return [{ path, own: isDedicatedDisk(claim, roles, snapshot), ...listing }]
     })
     .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
   const metadataDir = metadata !== undefined ? findContainingMount(metadata, mounts) : logDirs === undefined ? findMetadataLogDir(dirs) : null
@@ -203,37 +198,30 @@ const getStateFromBacking = (backing: VolumeBacking | null, why: string, { volum
 
 const toKnownBytes = (value: number | null | undefined, why: string, by: string): Known<number> => (value == null ? unknown(why, by) : known(value, by))
 
-const buildVolume = (mount: PodDataMount, isZooKeeper: boolean, context: PodVolumeContext, backing: VolumeBacking | null): NodeVolume => {
-  const { disks, kafka, snapshot } = context
-  const disk = disks.known ? disks.value.find(({ path }) => path === mount.path) : undefined
-  const why = disks.known ? 'kdr did not read this disk' : disks.why
-  const kafkaState = kafka.get(mount.path)
-  const state =
-    disk === undefined
-      ? getStateFromBacking(backing, why, snapshot)
-      : isZooKeeper
-        ? getZooKeeperDiskState(disk, mount.claim, context, disks.by)
-        : (kafkaState?.state ?? unknown(why, disks.by))
+const getKafkaClusterId = (disk: PodDisk | undefined, state: NodeVolume['state'], why: string, by: string): NodeVolume['clusterId'] => {
   const clusterId = disk?.meta?.get('cluster.id')
-  const { name, path } = mount
-  const by = disks.by
-  const intact = state.known && state.value === 'intact'
+  if (clusterId !== undefined) return known(clusterId, by)
+  if (!state.known) return unknown(why, by)
+  return state.value === 'intact' ? unknown('its meta.properties has no cluster.id', by) : known(null, state.by)
+}
+
+const buildVolume = ({ name, path, claim }: PodDataMount, isZooKeeper: boolean, context: PodVolumeContext, backing: VolumeBacking | null): NodeVolume => {
+  const { disks, kafka, snapshot } = context
+  const { by } = disks
+  const disk = valueOr(disks, []).find((each) => each.path === path)
+  const why = disks.known ? 'kdr did not read this disk' : disks.why
+  const kafkaState = kafka.get(path)
+  const getDiskState = (read: PodDisk) => (isZooKeeper ? getZooKeeperDiskState(read, claim, context, by) : (kafkaState?.state ?? unknown(why, by)))
+  const state = disk === undefined ? getStateFromBacking(backing, why, snapshot) : getDiskState(disk)
   return {
     name,
     path,
     state,
     usableBytes: toKnownBytes(disk?.usableBytes, why, by),
     totalBytes: toKnownBytes(disk?.totalBytes, why, by),
-    clusterId: isZooKeeper
-      ? known(null, 'a ZooKeeper disk has no cluster id')
-      : clusterId !== undefined
-        ? known(clusterId, by)
-        : !state.known || intact
-          ? unknown(intact ? 'its meta.properties has no cluster.id' : why, by)
-          : known(null, state.by),
+    clusterId: isZooKeeper ? known(null, 'a ZooKeeper disk has no cluster id') : getKafkaClusterId(disk, state, why, by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
-    ...(kafkaState?.metadata === undefined ? {} : { metadata: kafkaState.metadata }),
-    ...(kafkaState?.partitionFolder === undefined ? {} : { partitionFolder: kafkaState.partitionFolder }),
+    ...omitUndefined({ metadata: kafkaState?.metadata, partitionFolder: kafkaState?.partitionFolder }),
     backing,
   }
 }

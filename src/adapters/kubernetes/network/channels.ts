@@ -7,8 +7,8 @@ import { connect } from 'node:net'
 import { ApiException } from '@kubernetes/client-node'
 import WebSocket from 'ws'
 import { errorMessage, KdrError } from '../../../errors.ts'
-import type { Millis } from '../../../units.ts'
-import { KUBE_UNAUTHORIZED, type KubeClient } from '../client.ts'
+import { KIB, MIB, type Millis } from '../../../units.ts'
+import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
 
 /** How a connection ended. `clean`: the other side closed it after it had sent everything. */
 export interface ChannelsEnd {
@@ -37,14 +37,14 @@ export interface PodChannels {
 const HANDSHAKE_TIMEOUT_MS: Millis = 20_000
 const CLOSE_TIMEOUT_MS: Millis = 2_000
 /** Frames of an API server are much smaller; a longer one is from another program. */
-const MAX_FRAME_BYTES = 32 << 20
-const MAX_ERROR_BODY_LENGTH = 64 << 10
+const MAX_FRAME_BYTES = 32 * MIB
+const MAX_ERROR_BODY_LENGTH = 64 * KIB
 
 const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = { 403: 'forbidden', 404: 'not-found' }
 
 /** Why the API server refused to upgrade the connection: its Status, else the bare text. */
 const upgradeRefusedError = (what: string, { code: status, body }: ApiException<string>): KdrError => {
-  if (status === 401) return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.words}`, { code: 'forbidden', hint: KUBE_UNAUTHORIZED.hint })
+  if (status === 401) return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.text}`, { code: 'forbidden', hint: KUBE_UNAUTHORIZED.hint })
   let reasonText = body.trim()
   try {
     reasonText = String((JSON.parse(body) as { readonly message?: unknown }).message ?? reasonText)
@@ -55,13 +55,6 @@ const upgradeRefusedError = (what: string, { code: status, body }: ApiException<
   const hint = code === 'forbidden' ? { hint: 'kdr doctor prints the Role that is missing' } : {}
   return new KdrError(`cannot ${what}: ${reasonText === '' ? `HTTP ${status}` : reasonText}`, { code, ...hint })
 }
-
-const unreachableError = (what: string, cause: unknown): KdrError =>
-  new KdrError(`cannot ${what}: ${errorMessage(cause)}`, {
-    code: 'kubernetes-unreachable',
-    hint: 'check the network up to the API server: kubectl cluster-info',
-    cause,
-  })
 
 const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
   const options: RequestOptions = {}
@@ -158,7 +151,7 @@ export const openPodChannels = async (
   } catch (error) {
     if (signal.aborted) throw signal.reason
     if (error instanceof KdrError) throw error
-    throw error instanceof ApiException ? upgradeRefusedError(what, error) : unreachableError(what, error)
+    throw error instanceof ApiException ? upgradeRefusedError(what, error) : kubeUnreachableError(what, error)
   }
 }
 

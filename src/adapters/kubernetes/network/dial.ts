@@ -4,12 +4,13 @@ import { lookup } from 'node:dns'
 import { connect, isIP, type LookupFunction } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { V1Pod, V1Service } from '@kubernetes/client-node'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import type { Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
-import { isPodReady } from '../read/pods.ts'
-import type { KubeCallOptions } from '../read/snapshot.ts'
+import { isPodReady, readPod } from '../read/pods.ts'
+import { formatLabelSelector } from '../read/roster.ts'
+import { getResource, listResourcePage } from '../resources.ts'
 import { type PodPort, PodTunnel, tunnelError } from './tunnel.ts'
 
 // Which pod or service a name inside the cluster stands for, by the rules of its DNS.
@@ -96,8 +97,6 @@ interface KubeDialer {
   close(): void
 }
 
-type DnsTargetOfKind<K extends ClusterDnsTarget['kind']> = Extract<ClusterDnsTarget, { kind: K }>
-
 const toPodPort = ({ metadata }: V1Pod, port: number): PodPort => ({
   namespace: metadata?.namespace ?? '',
   pod: metadata?.name ?? '',
@@ -129,28 +128,23 @@ const noReadyPodError = (name: string, pods: readonly V1Pod[]): KdrError => {
 /** Finds the pod that a host name stands for. */
 const createPodResolver = (client: KubeClient) => {
   let turn = 0
-  const resolvePod = async ({ namespace, pod, subdomain }: DnsTargetOfKind<'pod'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
-    const action = { verb: 'get', resource: 'pods', name: pod, namespace }
-    const found = await nullIfNotFound(client.call(signal, action, (options) => client.core.readNamespacedPod({ name: pod, namespace }, options)))
+  const resolvePod = async ({ namespace, pod, subdomain }: PodDnsName, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const found = await readPod({ ...client, namespace }, pod, signal)
     return found === null || (subdomain !== null && found.spec?.subdomain !== subdomain) ? null : toPodPort(found, port)
   }
-  const resolveIp = async ({ namespace, ip }: DnsTargetOfKind<'address'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
-    const list = (options: KubeCallOptions) => client.core.listNamespacedPod({ namespace, fieldSelector: `status.podIP=${ip}` }, options)
-    const { items } = await client.call(signal, { verb: 'list', resource: 'pods', namespace }, list)
+  const resolveIp = async ({ namespace, ip }: PodIpAddress, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, { fieldSelector: `status.podIP=${ip}` })
     // A pod that has ended keeps its address in its status, while another pod may already have that address.
     const found = items.find(({ status }) => status?.phase === 'Running' || status?.phase === 'Pending')
     return found === undefined ? null : toPodPort(found, port)
   }
-  const resolveService = async ({ namespace, service: name }: DnsTargetOfKind<'service'>, port: number, signal: AbortSignal): Promise<PodPort | null> => {
-    const action = { verb: 'get', resource: 'services', name, namespace }
-    const service = await nullIfNotFound(client.call(signal, action, (options) => client.core.readNamespacedService({ name, namespace }, options)))
+  const resolveService = async ({ namespace, service: name }: ServiceDnsName, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+    const service = await nullIfNotFound(getResource({ ...client, namespace }, 'services', name, signal))
     if (service === null) return null
-    const labels = Object.entries(service.spec?.selector ?? {})
+    const labelSelector = formatLabelSelector(service.spec?.selector ?? {})
     const publishesUnready = service.spec?.publishNotReadyAddresses === true
-    if (labels.length === 0) throw new KdrError(`service ${name} selects no pods`, { code: 'nobody-ready' })
-    const labelSelector = labels.map(([key, value]) => `${key}=${value}`).join(',')
-    const list = (options: KubeCallOptions) => client.core.listNamespacedPod({ namespace, labelSelector }, options)
-    const { items } = await client.call(signal, { verb: 'list', resource: 'pods', namespace }, list)
+    if (labelSelector === '') throw new KdrError(`service ${name} selects no pods`, { code: 'nobody-ready' })
+    const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, { labelSelector })
     const ready = items
       .filter((pod) => pod.metadata?.deletionTimestamp === undefined && (isPodReady(pod) || (publishesUnready && pod.status?.phase === 'Running')))
       .sort((a, b) => String(a.metadata?.name).localeCompare(String(b.metadata?.name)))
@@ -170,9 +164,7 @@ const createPodResolver = (client: KubeClient) => {
       if (podPort !== null) return podPort
     }
     if (host !== '' && !isClusterDnsName(host)) return null
-    throw new KdrError(`${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`, {
-      code: NO_SUCH_NAME,
-    })
+    throw new KdrError(`${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`, { code: NO_SUCH_NAME })
   }
 }
 
@@ -226,7 +218,7 @@ export const openKubeDialer = (client: KubeClient): KubeDialer => {
       pods.add(podPort, tunnel)
       await tunnel.connect(client, podPort)
     } catch (error) {
-      tunnel.destroy(tunnelError(errorMessage(error), error instanceof KdrError && error.code === NO_SUCH_NAME ? 'ENOTFOUND' : 'ETUNNEL'))
+      tunnel.destroy(tunnelError(errorMessage(error), hasCode(error, NO_SUCH_NAME) ? 'ENOTFOUND' : 'ETUNNEL'))
     }
   }
   const dialTunnel = (host: string, port: number): PodTunnel => {

@@ -2,16 +2,19 @@
 // succeeded: when the connection ends without one, the outcome is unknown.
 import { KdrError } from '../../../errors.ts'
 import { KAFKA_TOOL_ENV_PREFIX } from '../../../model/kafka-tools.ts'
+import { awaitedLater, raceAbort } from '../../../ports/async.ts'
 import type { ExecResult } from '../../../ports/platform.ts'
+import { KIB, MIB } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { openPodChannels, type PodChannels } from './channels.ts'
+import { kubeOutcomeUnknownError } from '../retry.ts'
+import { type ChannelListener, type ChannelsEnd, openPodChannels, type PodChannels } from './channels.ts'
 
 const STDIN_CHANNEL = 0
 const STDOUT_CHANNEL = 1
 const STDERR_CHANNEL = 2
 const STATUS_CHANNEL = 3
 /** Far more than any tool of Kafka prints. Without a limit, a command that never stops printing would fill the memory. */
-const MAX_OUTPUT_BYTES = 64 << 20
+const MAX_OUTPUT_BYTES = 64 * MIB
 
 /** With the raw output, which may be binary. */
 export interface PodExecRawResult extends Omit<ExecResult, 'stdout'> {
@@ -43,13 +46,8 @@ export const parseExecExitCode = (pod: string, text: string): number => {
   throw new KdrError(`cannot run a command in pod ${pod}: ${status?.message ?? status?.reason ?? text}`, { code: 'exec-failed' })
 }
 
-const outcomeUnknownError = (pod: string, why: string, cause?: unknown): KdrError =>
-  new KdrError(`cannot tell how the command in pod ${pod} ended: ${why}`, {
-    code: 'outcome-unknown',
-    exit: 'unknown',
-    hint: 'it may have run, and may still run: check before you try again',
-    cause,
-  })
+const outcomeUnknownError = (pod: string, why: string): KdrError =>
+  kubeOutcomeUnknownError(`cannot tell how the command in pod ${pod} ended: ${why}`, 'it may have run, and may still run: check before you try again')
 
 const buildExecPath = (namespace: string, pod: string, container: string, argv: readonly string[], input: boolean): string => {
   const query = new URLSearchParams({ container, stdout: 'true', stderr: 'true', ...(input ? { stdin: 'true' } : {}) })
@@ -57,31 +55,29 @@ const buildExecPath = (namespace: string, pod: string, container: string, argv: 
   return `/api/v1/namespaces/${namespace}/pods/${pod}/exec?${query}`
 }
 
-/** Collects the output until the end; calls `settle` once. */
-const collectOutput = (pod: string, settle: (result: () => PodExecRawResult) => void) => {
+/** Collects the output. `result` settles when the connection ends, or when there is too much output. */
+const collectOutput = (pod: string) => {
   const parts: Record<number, Buffer[]> = { [STDOUT_CHANNEL]: [], [STDERR_CHANNEL]: [], [STATUS_CHANNEL]: [] }
   let length = 0
   const bytes = (channel: number) => Buffer.concat(parts[channel] ?? [])
-  const text = (channel: number) => bytes(channel).toString('utf8')
-  const fail = (error: KdrError) =>
-    settle(() => {
-      throw error
-    })
-  return {
-    data: (channel: number, chunk: Buffer): void => {
+  let listener!: ChannelListener
+  const end = new Promise<ChannelsEnd>((ended, fail) => {
+    const data = (channel: number, chunk: Buffer): void => {
       parts[channel]?.push(chunk)
       length += chunk.length
-      if (length > MAX_OUTPUT_BYTES) fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES >> 20} MiB, and kdr stopped reading`))
-    },
-    ended: ({ why }: { readonly why: string }): void => {
-      const status = text(STATUS_CHANNEL)
-      if (status === '') fail(outcomeUnknownError(pod, why))
-      else settle(() => ({ code: parseExecExitCode(pod, status), stdout: bytes(STDOUT_CHANNEL), stderr: text(STDERR_CHANNEL) }))
-    },
-  }
+      if (length > MAX_OUTPUT_BYTES) fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`))
+    }
+    listener = { data, ended }
+  })
+  const result = end.then(({ why }): PodExecRawResult => {
+    const status = String(bytes(STATUS_CHANNEL))
+    if (status === '') throw outcomeUnknownError(pod, why)
+    return { code: parseExecExitCode(pod, status), stdout: bytes(STDOUT_CHANNEL), stderr: String(bytes(STDERR_CHANNEL)) }
+  })
+  return { listener, result: awaitedLater(result) }
 }
 
-const STDIN_FRAME_BYTES = 256 << 10
+const STDIN_FRAME_BYTES = 256 * KIB
 
 /** Sends one frame after the other, each when the operating system has accepted the one before. */
 const sendInput = (channels: PodChannels, input: Buffer, at = 0): void => {
@@ -96,37 +92,20 @@ const sendInput = (channels: PodChannels, input: Buffer, at = 0): void => {
  * the connection before the status arrives: so the command must know how much to read. The signal is the deadline; after it,
  * the command may still run. Throws the signal's reason, `outcome-unknown`, `exec-failed`, and what `openPodChannels` throws.
  */
-export const execInPodRaw = (
+export const execInPodRaw = async (
   client: KubeClient,
   pod: string,
   container: string,
   argv: readonly string[],
   signal: AbortSignal,
   input?: Buffer,
-): Promise<PodExecRawResult> =>
-  new Promise((resolve, reject) => {
-    let channels: PodChannels | null = null
-    const abort = () => settle(() => Promise.reject(signal.reason))
-    const settle = (result: () => PodExecRawResult | Promise<never>) => {
-      signal.removeEventListener('abort', abort)
-      channels?.drop()
-      try {
-        resolve(result())
-      } catch (error) {
-        reject(error)
-      }
-    }
-    const path = buildExecPath(client.namespace, pod, container, argv, input !== undefined)
-    openPodChannels(client, `run a command in pod ${pod}`, path, ['v5.channel.k8s.io', 'v4.channel.k8s.io'], collectOutput(pod, settle), signal).then(
-      (opened) => {
-        channels = opened
-        if (signal.aborted) return abort()
-        signal.addEventListener('abort', abort, { once: true })
-        if (input !== undefined) sendInput(opened, input)
-      },
-      reject,
-    )
-  })
+): Promise<PodExecRawResult> => {
+  const path = buildExecPath(client.namespace, pod, container, argv, input !== undefined)
+  const { listener, result } = collectOutput(pod)
+  const channels = await openPodChannels(client, `run a command in pod ${pod}`, path, ['v5.channel.k8s.io', 'v4.channel.k8s.io'], listener, signal)
+  if (input !== undefined && !signal.aborted) sendInput(channels, input)
+  return raceAbort(result, signal).finally(channels.drop)
+}
 
 /** The same for a command that prints text. */
 export const execInPod = async (client: KubeClient, pod: string, container: string, argv: readonly string[], signal: AbortSignal): Promise<ExecResult> => {

@@ -2,7 +2,7 @@
 // backpressure in both directions, and ends when either side ends.
 import { Duplex } from 'node:stream'
 import { errorMessage } from '../../../errors.ts'
-import type { Millis } from '../../../units.ts'
+import { KIB, type Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { type ChannelListener, type ChannelsEnd, type ExternalAddress, openDirectChannel, openPodChannels, type PodChannels } from './channels.ts'
 
@@ -19,7 +19,7 @@ const DATA_CHANNEL = 0
 const ERROR_CHANNEL = 1
 const PORT_BYTES = 2
 /** Well below the limit of one frame. */
-const CHUNK_BYTES = 256 << 10
+const CHUNK_BYTES = 256 * KIB
 /** The protocol cannot close one direction only. After kdr's end, the tunnel stays open until it was silent for this long. */
 const LINGER_MS: Millis = 1_000
 
@@ -37,6 +37,7 @@ const brokenPipeError = (): Error => Object.assign(new Error('the other side has
 export class PodTunnel extends Duplex {
   /** As in net.Socket: true until `connect` is emitted. */
   connecting = true
+  /** Aborted when the tunnel is destroyed before it is open. */
   readonly #opening = new AbortController()
   #channels: PodChannels | null = null
   #closed = false
@@ -51,17 +52,12 @@ export class PodTunnel extends Duplex {
     super({ allowHalfOpen: false })
   }
 
-  /** Aborted when the tunnel is destroyed before it is open. */
-  get openSignal(): AbortSignal {
-    return this.#opening.signal
-  }
-
   /** Port-forward over websocket, with one port for each connection: /pods/…/portforward, protocol v4.channel.k8s.io. */
   async connect(client: KubeClient, podPort: PodPort): Promise<void> {
     const path = `/api/v1/namespaces/${podPort.namespace}/pods/${podPort.pod}/portforward?ports=${podPort.port}`
     const listener = this.#createListener((text) => toPortForwardError(podPort, text))
     try {
-      this.#opened(await openPodChannels(client, `reach pod ${podPort.pod}, port ${podPort.port}`, path, ['v4.channel.k8s.io'], listener, this.openSignal))
+      this.#opened(await openPodChannels(client, `reach pod ${podPort.pod}, port ${podPort.port}`, path, ['v4.channel.k8s.io'], listener, this.#opening.signal))
     } catch (error) {
       this.destroy(tunnelError(errorMessage(error), 'ETUNNEL'))
     }
@@ -72,7 +68,7 @@ export class PodTunnel extends Duplex {
     this.#skip = [0, 0]
     const listener = this.#createListener((text) => tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'))
     try {
-      this.#opened(await openDirectChannel(target, DATA_CHANNEL, listener, this.openSignal))
+      this.#opened(await openDirectChannel(target, DATA_CHANNEL, listener, this.#opening.signal))
     } catch (error) {
       this.destroy(error instanceof Error ? error : tunnelError(errorMessage(error), 'ETUNNEL'))
     }

@@ -2,16 +2,17 @@
 // incarnation: kdr surveys every few seconds, and a command in a pod costs it CPU.
 import { performance } from 'node:perf_hooks'
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode } from '../../../errors.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeRole } from '../../../model/node.ts'
-import { seconds } from '../../../units.ts'
+import { KIB, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { buildDiskCommand, parseDiskScriptOutput } from '../disks/contents.ts'
 import type { UnmountedDiskContents } from '../disks/disk-pod.ts'
 import { listDataMounts, type PodDisk } from '../disks/volumes.ts'
 import { execInPod } from '../network/exec.ts'
+import { findByName } from '../resources.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import { getContainerEnv, type RosterEntry } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
@@ -36,13 +37,7 @@ const ZOOKEEPER_ID_PATTERNS = [/\[myid:(\d+)\]/]
 /** The one id in these lines; null when they have none, or several. */
 export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRole[]): number | null => {
   const patterns = roles.includes('zookeeper') ? ZOOKEEPER_ID_PATTERNS : KAFKA_ID_PATTERNS
-  const found = new Set<number>()
-  for (const line of lines) {
-    for (const pattern of patterns) {
-      const id = pattern.exec(line)?.[1]
-      if (id !== undefined) found.add(Number(id))
-    }
-  }
+  const found = new Set(lines.flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? [])).map(Number))
   const [only, ...others] = found
   return only === undefined || others.length > 0 ? null : only
 }
@@ -64,15 +59,10 @@ const KUBELET_BACKOFF_MS = seconds(10)
 const CACHE_TTL_MS = seconds(30)
 const LOG_TAIL_LINES = 2000
 /** A broker prints its configuration with its id at start, well within this. */
-const LOG_HEAD_BYTES = 256 << 10
-
-interface InspectorCacheEntry<T> {
-  readonly value: T
-  readonly until: number
-}
+const LOG_HEAD_BYTES = 256 * KIB
 
 const createTtlCache = <T>() => {
-  const cache = new Map<string, InspectorCacheEntry<T>>()
+  const cache = new Map<string, { readonly value: T; readonly until: number }>()
   return {
     get: (key: string): T | null => {
       const found = cache.get(key)
@@ -85,7 +75,7 @@ const createTtlCache = <T>() => {
   }
 }
 
-interface PodInspection {
+export interface PodInspection {
   readonly disks: Known<readonly PodDisk[]>
   readonly id: Known<number>
 }
@@ -102,7 +92,7 @@ export interface PodInspector {
 /** The UIDs of a node's volume claims; null where one is missing, or kdr cannot see them. */
 export const getClaimsFingerprint = (entry: RosterEntry, { claims }: KubeSnapshot): string | null => {
   const names = listDataMounts(entry).flatMap(({ claim }) => claim ?? [])
-  const uids = names.map((name) => (claims.known ? claims.value.find(({ metadata }) => metadata?.name === name)?.metadata?.uid : undefined))
+  const uids = names.map((name) => findByName(claims, name)?.metadata?.uid)
   return uids.length === 0 || uids.includes(undefined) ? null : uids.join()
 }
 
@@ -139,9 +129,9 @@ const createDiskReader = (client: KubeClient) => {
   // A missing permission stays missing for this command; the next command asks again.
   let refused: Known<never> | null = null
   const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
-  const getCached = ({ pod }: RosterEntry): Known<readonly PodDisk[]> | null => cache.get((pod === null ? null : getPodIncarnation(pod)) ?? '')
+  const getCached = ({ pod }: RosterEntry): Known<readonly PodDisk[]> | null => cache.get(getPodIncarnation(pod) ?? '')
   const getUnmounted = ({ name, pod }: RosterEntry, claims: string | null): Known<readonly PodDisk[]> | null => {
-    const runs = pod !== null && getPodIncarnation(pod) !== null
+    const runs = getPodIncarnation(pod) !== null
     const found = unmounted.get(name)
     if (!runs && found !== undefined && found.claims === claims) {
       // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
@@ -158,13 +148,12 @@ const createDiskReader = (client: KubeClient) => {
     const by = `disks of ${entry.name}, from inside it`
     const contents = getUnmounted(entry, claims)
     if (contents !== null) return contents
-    const uid = entry.pod === null ? null : getPodIncarnation(entry.pod)
+    const uid = getPodIncarnation(entry.pod)
     const paths = listDataMounts(entry).map(({ path }) => path)
     if (!running || uid === null || entry.container === undefined) return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
     if (paths.length === 0) return unknown('no volume is mounted that could hold its data', by)
-    const before = getCached(entry)
+    const before = getCached(entry) ?? refused
     if (before !== null) return before
-    if (refused !== null) return refused
     try {
       const result = await execInPod(client, entry.name, entry.container.name, buildDiskCommand(paths), signals.signal)
       const disks = parseDiskScriptOutput(result)
@@ -174,13 +163,12 @@ const createDiskReader = (client: KubeClient) => {
       return cache.set(uid, known(disks, by), CACHE_TTL_MS)
     } catch (error) {
       if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', by)
-      if (!(error instanceof KdrError && error.code === 'forbidden'))
-        return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
-      refused = unknown(`pods/exec is not permitted: ${error.message}`, by)
+      if (!hasCode(error, 'forbidden')) return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
+      refused = unknown(`pods/exec is not permitted: ${errorMessage(error)}`, by)
       return refused
     }
   }
-  return { read, recall: getCached, remember, replicas }
+  return { read, getCached, remember, replicas }
 }
 
 /** Pod UID and restart counts identify an incarnation: a container that has ended has no id of its own to go by. */
@@ -223,7 +211,7 @@ export const openPodInspector = (client: KubeClient): PodInspector => {
       const { pod, container, roles } = entry
       const timeout = AbortSignal.timeout(INSPECT_TIMEOUT_MS)
       const logAbort = new AbortController()
-      const before = diskReader.recall(entry)
+      const before = diskReader.getCached(entry)
       const needsLog = reporting && (before === null || findNodeIdOnDisk(entry, before) === null)
       const inLog = needsLog && pod !== null ? readId(pod, roles, { signal: AbortSignal.any([signal, timeout, logAbort.signal]), timeout }) : null
       const disks = await diskReader.read(entry, running, claims, { signal: AbortSignal.any([signal, timeout]), timeout })

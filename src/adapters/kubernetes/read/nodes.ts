@@ -1,17 +1,17 @@
 // Builds every node of the Kafka cluster from one snapshot of the API, from its disks and logs, and, for nodes that do
 // not run, from their events.
 import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
-import { compact } from '../../../collections.ts'
+import { compact, sumBy } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
 import { type ClusterNode, type NodeRole, type NodeSettings, type NodeVolume, readContainerSettings } from '../../../model/node.ts'
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
-import { getClaimsFingerprint, type PodInspector } from './inspector.ts'
+import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
 import { findEntryManager, getEntryWorkload, getRevivalPolicy } from './owners.ts'
 import { type EventsByObject, explainPodWaiting, findKubeletProblem, findKubeNodeProblem, findPodKubeNode, listEventObjectNames } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
-import { buildRoster, getContainerEnv, matchesObjectSelector, type RoleSelectors, type RosterEntry } from './roster.ts'
+import { buildRoster, getContainerEnv, hasStatefulRole, matchesObjectSelector, type RoleSelectors, type RosterEntry } from './roster.ts'
 import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
 
 // Every name by which clients inside the cluster may know a node, so that kdr recognises what a broker
@@ -117,7 +117,7 @@ const getLifecycle = ({ pod, name }: RosterEntry, kubeletProblem: string | null)
       restarts: known(0, API_SOURCE),
       lastExit: unknown('its pod is gone, and so is its exit code', API_SOURCE),
     }
-  const restarts = pod.status?.containerStatuses?.reduce((sum, { restartCount }) => sum + restartCount, 0) ?? 0
+  const restarts = sumBy(pod.status?.containerStatuses ?? [], ({ restartCount }) => restartCount)
   const state = getPodState(pod, kubeletProblem)
   const by = `status of pod ${name}`
   if (!state.known) return { uid: state, state, startedAt: state, restarts: known(restarts, by), lastExit: state }
@@ -144,12 +144,7 @@ const getNetworkIdentity = ({ pod, statefulSet, name }: RosterEntry, namespace: 
   ip: pod?.status?.podIP ?? null,
 })
 
-const hasStatefulRole = ({ roles }: RosterEntry): boolean => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
-
-const STATELESS_INSPECTION: Awaited<ReturnType<PodInspector['inspect']>> = {
-  disks: unknown('it keeps no data', API_SOURCE),
-  id: unknown('services have no id', API_SOURCE),
-}
+const STATELESS_INSPECTION: PodInspection = { disks: unknown('it keeps no data', API_SOURCE), id: unknown('services have no id', API_SOURCE) }
 
 const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promise<ClusterNode> => {
   const { client, snapshot, inspector, signal } = context
@@ -158,10 +153,10 @@ const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promi
   const kubeletProblem = findKubeletProblem(entry, snapshot)
   const lifecycle = getLifecycle(entry, kubeletProblem)
   const running = lifecycle.state.known && lifecycle.state.value === 'running'
-  const { disks, id } = hasStatefulRole(entry)
+  const { disks, id } = hasStatefulRole(roles)
     ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
     : STATELESS_INSPECTION
-  const volumes = hasStatefulRole(entry) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
+  const volumes = hasStatefulRole(roles) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
   const events: EventsByObject = running && pod?.metadata?.deletionTimestamp === undefined ? new Map() : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
   const node = findPodKubeNode(entry, backings, events)
@@ -187,12 +182,14 @@ const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promi
 
 const ZOOKEEPER_OVERRIDE_PATTERN = /^(?:--override=)?zookeeper\.connect=(.+)$/
 
+const listCommandWords = (container: V1Container | undefined): readonly string[] =>
+  [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/))
+
 /** From its variables or its command line; kdr does not read mounted files. */
 const getZooKeeperConnect = ({ container, roles }: RosterEntry): Pick<ClusterNode, 'zookeeperConnect'> => {
-  const args = [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/))
   const own =
     getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') ??
-    args.flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
+    listCommandWords(container).flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
   return roles.includes('broker') && own !== undefined ? { zookeeperConnect: own } : {}
 }
 
@@ -204,18 +201,13 @@ export const getContainerSettings = (container: RosterEntry['container'], roles:
   return readContainerSettings(roles, {
     variable: (name) => env.find((each) => each.name === name)?.value,
     mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
-    args: [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/)),
+    args: listCommandWords(container),
     unread: compact([...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])), (container?.envFrom ?? []).length > 0 && '*']),
   })
 }
 
 /** Throws what listing the pods throws. Also returns the roster, for callers that need more than the nodes. */
-export const readPodNodes = async (
-  client: KubeClient,
-  inspector: PodInspector,
-  selectors: RoleSelectors,
-  signal: AbortSignal,
-): Promise<{ readonly members: readonly ClusterNode[]; readonly roster: readonly RosterEntry[] }> => {
+export const readPodNodes = async (client: KubeClient, inspector: PodInspector, selectors: RoleSelectors, signal: AbortSignal) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const context = { client, snapshot, inspector, signal }
   const roster = buildRoster(snapshot, selectors)

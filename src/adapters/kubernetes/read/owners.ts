@@ -1,12 +1,13 @@
 // Which workload recreates a node, and what else manages it: an operator that restarts it in its own way, or a tool
 // that restores what was declared. Reads owner references, labels and annotations only. kdr does not work against such
 // a manager.
-import type { V1ObjectMeta } from '@kubernetes/client-node'
+import type { V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
-import { getSpecVersion } from '../objects.ts'
-import type { RosterEntry } from './roster.ts'
+import { toWorkloadRef } from '../objects.ts'
+import { getControllerRef } from '../resources.ts'
+import { getOrdinalRange, type RosterEntry } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 /** Metadata of the pod, then of its controller, and so on. */
@@ -44,21 +45,15 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
   }
 }
 
-/** platform.confluent.io/type → the kind of its custom resource. */
-const CONFLUENT_KINDS: Readonly<Record<string, string>> = {
-  kafka: 'kafka',
-  kraftcontroller: 'kraftcontroller',
-  zookeeper: 'zookeeper',
-  schemaregistry: 'schemaregistry',
-  connect: 'connect',
-}
+/** These values of platform.confluent.io/type are also the kind of their custom resource. */
+const CONFLUENT_KINDS = ['kafka', 'kraftcontroller', 'zookeeper', 'schemaregistry', 'connect']
 
 /** Kafka and KRaft controllers restart only when a pod template annotation changes (docs: co-roll-cluster). */
 const detectConfluent: ManagerDetector = (chain, namespace) => {
   const type = findLabel(chain, 'platform.confluent.io/type')
   const controller = findController(chain, 'platform.confluent.io')
   if (type === undefined && controller === null) return null
-  const kind = CONFLUENT_KINDS[type ?? ''] ?? controller?.kind.toLowerCase() ?? 'kafka'
+  const kind = CONFLUENT_KINDS.find((each) => each === type) ?? controller?.kind.toLowerCase() ?? 'kafka'
   const name = controller?.name ?? chain.find((owned) => owned.kind === 'StatefulSet')?.name ?? kind
   const roll = `{"spec":{"podTemplate":{"annotations":{"kafkacluster-manual-roll":"<a value it did not have before>"}}}}`
   return {
@@ -145,63 +140,32 @@ export const detectManager = (chain: readonly OwnerChainLink[], namespace: strin
   return null
 }
 
-const getControllerRef = (metadata: V1ObjectMeta | undefined): OwnerChainLink['controller'] => {
-  const owner = metadata?.ownerReferences?.find(({ controller }) => controller === true)
-  return owner === undefined ? null : { kind: owner.kind, name: owner.name, apiVersion: owner.apiVersion }
+const UNORDERED_WORKLOAD = { first: 0, ordered: false, deletesClaims: { whenScaled: false, whenDeleted: false } }
+
+const toStatefulSetWorkload = (statefulSet: V1StatefulSet): NodeWorkload => {
+  const { first, replicas } = getOrdinalRange(statefulSet)
+  const { whenScaled, whenDeleted } = statefulSet.spec?.persistentVolumeClaimRetentionPolicy ?? {}
+  const deletesClaims = { whenScaled: whenScaled === 'Delete', whenDeleted: whenDeleted === 'Delete' }
+  return { ...toWorkloadRef('StatefulSet', statefulSet), replicas, first, ordered: statefulSet.spec?.podManagementPolicy !== 'Parallel', deletesClaims }
 }
 
 /**
  * A ReplicaSet without a Deployment, or whose Deployment kdr may not read. Its replicas are the pods
  * that kdr sees. kdr never changes a ReplicaSet.
  */
-const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWorkload => ({
-  kind: 'ReplicaSet',
-  name,
-  version: '',
-  replicas: pods.filter(({ metadata }) => getControllerRef(metadata)?.name === name).length,
-  first: 0,
-  ordered: false,
-  deletesClaims: { whenScaled: false, whenDeleted: false },
-})
+const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWorkload => {
+  const replicas = pods.filter(({ metadata }) => getControllerRef(metadata)?.name === name).length
+  return { kind: 'ReplicaSet', name, version: '', replicas, ...UNORDERED_WORKLOAD }
+}
 
-export const getEntryWorkload = (
-  { pod, statefulSet, deployment }: RosterEntry,
-  { pods, statefulSets, deployments }: KubeSnapshot,
-): Known<NodeWorkload | null> => {
-  if (statefulSet !== null) {
-    const { whenScaled, whenDeleted } = statefulSet.spec?.persistentVolumeClaimRetentionPolicy ?? {}
-    return known(
-      {
-        kind: 'StatefulSet',
-        name: statefulSet.metadata?.name ?? '',
-        version: getSpecVersion(statefulSet.metadata),
-        replicas: statefulSet.spec?.replicas ?? 1,
-        first: statefulSet.spec?.ordinals?.start ?? 0,
-        ordered: statefulSet.spec?.podManagementPolicy !== 'Parallel',
-        deletesClaims: { whenScaled: whenScaled === 'Delete', whenDeleted: whenDeleted === 'Delete' },
-      },
-      statefulSets.by,
-    )
-  }
-  if (deployment !== null) {
-    const { metadata, spec } = deployment
-    const none = { whenScaled: false, whenDeleted: false }
-    return known(
-      {
-        kind: 'Deployment',
-        name: metadata?.name ?? '',
-        version: getSpecVersion(metadata),
-        replicas: spec?.replicas ?? 1,
-        first: 0,
-        ordered: false,
-        deletesClaims: none,
-      },
-      deployments.by,
-    )
-  }
+export const getEntryWorkload = ({ pod, statefulSet, deployment }: RosterEntry, snapshot: KubeSnapshot): Known<NodeWorkload | null> => {
+  const { pods, statefulSets, deployments } = snapshot
+  if (statefulSet !== null) return known(toStatefulSetWorkload(statefulSet), statefulSets.by)
+  if (deployment !== null)
+    return known({ ...toWorkloadRef('Deployment', deployment), replicas: deployment.spec?.replicas ?? 1, ...UNORDERED_WORKLOAD }, deployments.by)
   const owner = getControllerRef(pod?.metadata)
   const by = 'owner references of the pod'
-  if (owner === null) return known(null, by)
+  if (owner === undefined) return known(null, by)
   if (owner.kind === 'ReplicaSet') return known(toReplicaSetWorkload(owner.name, pods), by)
   const list = owner.kind === 'StatefulSet' ? statefulSets : null
   return unknown(list === null || list.known ? `${owner.kind} ${owner.name} recreates it, and kdr does not read that kind` : list.why, list?.by ?? by)
@@ -212,13 +176,13 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
   name: metadata?.name ?? '',
   labels: metadata?.labels ?? {},
   annotations: metadata?.annotations ?? {},
-  controller: getControllerRef(metadata),
+  controller: getControllerRef(metadata) ?? null,
 })
 
 /** null only if kdr could also read the pod's controller: Argo CD and Flux label the controller, not the pod. */
 export const findEntryManager = (
   { name, pod, statefulSet, deployment }: RosterEntry,
-  { statefulSets, deployments }: KubeSnapshot,
+  snapshot: KubeSnapshot,
   namespace: string,
 ): Known<ManagingTool | null> => {
   const template = pod === null ? statefulSet?.spec?.template?.metadata : pod.metadata
@@ -229,15 +193,14 @@ export const findEntryManager = (
   ])
   const found = detectManager(chain, namespace)
   const by = 'labels, annotations and owner references'
-  const controllerKind = getControllerRef(pod?.metadata)?.kind
-  const ownerList =
-    statefulSet !== null || deployment !== null ? null : controllerKind === 'StatefulSet' ? statefulSets : controllerKind === 'ReplicaSet' ? deployments : null
-  return found === null && ownerList !== null && !ownerList.known ? unknown(ownerList.why, ownerList.by) : known(found, by)
+  if (found !== null || statefulSet !== null || deployment !== null) return known(found, by)
+  const owners = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }[getControllerRef(pod?.metadata)?.kind ?? '']
+  return owners?.known === false ? unknown(owners.why, owners.by) : known(null, by)
 }
 
 /** The kubelet restarts a container in place; only a controller recreates a deleted pod. */
 export const getRevivalPolicy = ({ pod, absent }: RosterEntry): ClusterNode['revives'] => {
   if (absent !== null) return absent.reason === 'ScaledDown' ? 'never' : 'always'
-  if (getControllerRef(pod?.metadata) !== null) return 'always'
+  if (getControllerRef(pod?.metadata) !== undefined) return 'always'
   return pod?.spec?.restartPolicy === 'Never' ? 'never' : 'crashes'
 }

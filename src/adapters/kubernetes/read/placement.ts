@@ -3,9 +3,10 @@
 // ready, the state of its pods is out of date.
 import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
 import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
+import { findByName } from '../resources.ts'
 import { getPodWaitReason, getUnschedulableReason, type PodWaitReason } from './pods.ts'
 import type { RosterEntry } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
@@ -43,23 +44,23 @@ const describeKubeNodeProblem = (node: V1Node): string | null => {
   return parts.length === 0 ? null : parts.join('; ')
 }
 
+const NODE_GONE = 'gone: the cluster no longer has this Kubernetes node'
+
 /** For a Kubernetes node by name; a name that the API server does not know means that it is gone. */
 export const findKubeNodeProblem = (name: Known<string | null>, nodes: Known<readonly V1Node[]>): Known<string | null> => {
   if (!name.known) return unknown(name.why, name.by)
   if (name.value === null) return known(null, name.by)
   if (!nodes.known) return unknown(nodes.why, nodes.by)
-  const node = nodes.value.find(({ metadata }) => metadata?.name === name.value)
-  return known(node === undefined ? 'gone: the cluster no longer has this Kubernetes node' : describeKubeNodeProblem(node), nodes.by)
+  const node = findByName(nodes, name.value)
+  return known(node === undefined ? NODE_GONE : describeKubeNodeProblem(node), nodes.by)
 }
 
 /** Every Kubernetes node with trouble, for a pod that cannot be scheduled. */
 const listKubeNodeProblems = (nodes: Known<readonly V1Node[]>): readonly string[] =>
-  nodes.known
-    ? nodes.value.flatMap((node) => {
-        const problem = describeKubeNodeProblem(node)
-        return problem === null ? [] : [`${node.metadata?.name}: ${problem}`]
-      })
-    : []
+  valueOr(nodes, []).flatMap((node) => {
+    const problem = describeKubeNodeProblem(node)
+    return problem === null ? [] : [`${node.metadata?.name}: ${problem}`]
+  })
 
 /** Events of the pod, of its StatefulSet and of its claims that are not bound, by the object's name. */
 export type EventsByObject = ReadonlyMap<string, Known<readonly CoreV1Event[]>>
@@ -97,15 +98,15 @@ export const findPodKubeNode = ({ name, pod }: RosterEntry, backings: readonly V
 export const findKubeletProblem = ({ pod }: RosterEntry, { nodes }: KubeSnapshot): string | null => {
   const name = pod?.spec?.nodeName
   if (name === undefined || !nodes.known) return null
-  const node = nodes.value.find(({ metadata }) => metadata?.name === name)
-  return node === undefined ? 'gone: the cluster no longer has this Kubernetes node' : describeNotReady(node)
+  const node = findByName(nodes, name)
+  return node === undefined ? NODE_GONE : describeNotReady(node)
 }
 
 const describeClaim = ({ claim, phase, volume }: VolumeBacking, { claims }: KubeSnapshot, objectEvents: EventsByObject): string => {
   if (phase === 'Missing') return `PersistentVolumeClaim ${claim} does not exist`
   if (phase === 'Released') return `PersistentVolumeClaim ${claim} does not exist, but its volume ${volume} still exists and is kept for it`
   if (phase === 'Lost') return `PersistentVolumeClaim ${claim} is Lost: its volume ${volume} no longer exists`
-  const found = claims.known ? claims.value.find(({ metadata }) => metadata?.name === claim) : undefined
+  const found = findByName(claims, claim)
   const events = getEventsByUid(objectEvents, found?.metadata)
   const event = findLastWarning(events) ?? events.at(-1)
   const text = event === undefined ? '' : `: ${event.reason}: ${event.message}`

@@ -4,11 +4,13 @@ import type { V1Container, V1ContainerStateTerminated, V1ContainerStatus, V1Pod,
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
-import { formatDuration, formatInstant, type Instant, type Millis, toInstantOrNull } from '../../../units.ts'
+import { poll } from '../../../ports/retry.ts'
+import { formatDuration, formatInstant, type Instant, MIB, type Millis, toInstantOrNull } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
-import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS } from '../retry.ts'
-
-type PodAnnotations = Readonly<Record<string, string>>
+import { nullIfNotFound } from '../objects.ts'
+import { getResource, requestPodLog } from '../resources.ts'
+import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS, kubeOutcomeUnknownError, withRequestTimeout } from '../retry.ts'
 
 /** Names that charts, operators and manifests give the main container; a service mesh may put its own container first. */
 const MAIN_CONTAINER_NAMES = [
@@ -30,7 +32,7 @@ const MAIN_CONTAINER_PATTERN = /kafka|broker|controller|zookeeper|registry|conne
 const SIDECAR_PATTERN = /exporter|jmx|metric|agent|proxy|sidecar/i
 
 /** First kubectl's rule (the default-container annotation), then the usual names, then similar ones, then the first. */
-export const findMainContainer = (spec: V1PodSpec | undefined, annotations: PodAnnotations = {}): V1Container | undefined => {
+export const findMainContainer = (spec: V1PodSpec | undefined, annotations: Readonly<Record<string, string>> = {}): V1Container | undefined => {
   const containers = spec?.containers ?? []
   const named = annotations['kubectl.kubernetes.io/default-container']
   return (
@@ -52,13 +54,16 @@ export const getMainContainerStatus = (pod: V1Pod): V1ContainerStatus | undefine
 const shortenContainerId = (containerId: string): string => containerId.replace(/^.*:\/\//, '').slice(0, 12)
 
 /** Pod UID and container id: a restart in place changes only the container id. null when the node's container does not run. */
-export const getPodIncarnation = (pod: V1Pod): string | null => {
+export const getPodIncarnation = (pod: V1Pod | null): string | null => {
+  if (pod === null) return null
   const status = getMainContainerStatus(pod)
   const uid = pod.metadata?.uid
   return uid === undefined || status?.state?.running === undefined || !status.containerID ? null : `${uid}/${shortenContainerId(status.containerID)}`
 }
 
 export const isPodReady = (pod: V1Pod): boolean => (pod.status?.conditions ?? []).some(({ type, status }) => type === 'Ready' && status === 'True')
+
+export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succeeded' || pod.status?.phase === 'Failed'
 
 // What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When the kubelet no longer reports, the
 // status is out of date and counts as unknown.
@@ -83,7 +88,7 @@ export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<No
   const placed = pod.spec?.nodeName
   if (placed !== undefined && (kubeletProblem !== null || reason === 'NodeLost' || phase === 'Unknown'))
     return unknown(`its Kubernetes node ${placed} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`, formatStatusSource(pod))
-  if (phase === 'Failed' || phase === 'Succeeded') return known('stopped', formatStatusSource(pod))
+  if (hasPodEnded(pod)) return known('stopped', formatStatusSource(pod))
   const { running, terminated, waiting } = getMainContainerStatus(pod)?.state ?? {}
   if (running !== undefined) return known('running', formatStatusSource(pod))
   if (terminated !== undefined || RESTART_PENDING_REASONS.includes(waiting?.reason ?? '')) return known('stopped', formatStatusSource(pod))
@@ -172,7 +177,7 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
 // deleted, its log is gone, too.
 
 /** Enough for any `tail` that kdr asks for; a line may be very long. */
-const MAX_LOG_BYTES = 8 << 20
+const MAX_LOG_BYTES = 8 * MIB
 
 interface PodLogQuery {
   readonly previous: boolean
@@ -201,10 +206,7 @@ export const readPodLog = async (client: KubeClient, pod: V1Pod, { previous, par
   const bounds = 'tail' in part ? { tailLines: part.tail, limitBytes: MAX_LOG_BYTES } : { limitBytes: part.head }
   if ('tail' in part && part.tail <= 0) return []
   try {
-    const params = { name, namespace: client.namespace, container, previous, ...bounds }
-    return splitLogLines(
-      (await client.call(signal, { verb: 'get', resource: 'pods/log', name }, (options) => client.core.readNamespacedPodLog(params, options))) ?? '',
-    )
+    return splitLogLines((await requestPodLog(client, { name, container, previous, ...bounds }, signal)) ?? '')
   } catch (error) {
     const text = error instanceof KdrError ? error.message : ''
     // 400: the container was restarted in between or waits for its first start, or the kubelet has removed the dead container.
@@ -217,39 +219,41 @@ export const readPodLog = async (client: KubeClient, pod: V1Pod, { previous, par
 // a request, must not end such a wait.
 
 /** null when there is no such pod. */
-export const readPod = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1Pod | null> => {
-  const { core, namespace } = client
-  try {
-    return await client.call(signal, { verb: 'get', resource: 'pods', name }, (options) => core.readNamespacedPod({ name, namespace }, options))
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'not-found') return null
-    throw error
-  }
-}
+export const readPod = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1Pod | null> =>
+  nullIfNotFound(getResource(client, 'pods', name, signal))
 
-type PodReadResult = { readonly pod: V1Pod | null } | { readonly trouble: KdrError }
+type PodReadResult = { readonly pod: V1Pod | null } | { readonly error: KdrError }
 
-/** For polling: returns a transient error instead of throwing it. Rejects with the signal's reason, and with every other error. */
-export const tryReadPod = async (client: KubeClient, name: string, signal: AbortSignal): Promise<PodReadResult> => {
+/** Returns a transient error instead of throwing it. Rejects with the signal's reason, and with every other error. */
+const tryReadPod = async (client: KubeClient, name: string, signal: AbortSignal): Promise<PodReadResult> => {
   try {
-    return { pod: await readPod(client, name, AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])) }
+    return { pod: await readPod(client, name, withRequestTimeout(signal)) }
   } catch (error) {
     signal.throwIfAborted()
     if (!isTransientKubeError(error)) throw error
-    if (error instanceof KdrError) return { trouble: error }
+    if (error instanceof KdrError) return { error }
     const text = `cannot get pods ${name}: no answer within ${formatDuration(KUBE_REQUEST_TIMEOUT_MS)}: ${errorMessage(error)}`
-    return { trouble: new KdrError(text, { code: 'kubernetes-unreachable', cause: error }) }
+    return { error: new KdrError(text, { code: 'kubernetes-unreachable', cause: error }) }
   }
 }
 
+/** The last read, once `until` accepts the pod or the time is up, and how long that took. */
+export const pollPod = async (
+  client: KubeClient,
+  name: string,
+  until: (pod: V1Pod | null) => boolean,
+  schedule: { readonly every: Millis; readonly timeout?: Millis; readonly signal: AbortSignal },
+): Promise<PodReadResult & { readonly waited: Millis }> => {
+  const begin = performance.now()
+  const last = await poll(systemClock, () => tryReadPod(client, name, schedule.signal), { ...schedule, until: (read) => 'pod' in read && until(read.pod) })
+  return { ...last, waited: performance.now() - begin }
+}
+
 /** The error for a time limit that passed while the API server did not answer. */
-export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError =>
-  new KdrError(`cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`, {
-    code: 'outcome-unknown',
-    exit: 'unknown',
-    hint: 'once the API server answers, check the cluster: kdr diagnose',
-    cause,
-  })
+export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError => {
+  const hint = 'once the API server answers, check the cluster: kdr diagnose'
+  return kubeOutcomeUnknownError(`cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`, hint, cause)
+}
 
 /** A pod may end once or twice while others do not serve yet. */
 const MAX_STARTUP_RESTARTS = 5
@@ -257,21 +261,16 @@ const FAILURE_LOG_LINES = 8
 const PULL_ERROR_PATTERN = /^(?:ErrImagePull|ImagePullBackOff|InvalidImageName|ErrImageNeverPull)$/
 
 /** Why a new pod will not become ready, as soon as its status shows it: `image-missing` or `start-failed`. null: it may still become ready. */
-export const findPodStartFailure = async ({ core, call, namespace }: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<KdrError | null> => {
-  const name = pod.metadata?.name ?? ''
+export const findPodStartFailure = async (client: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<KdrError | null> => {
+  const name = getPodName(pod)
   const status = getMainContainerStatus(pod)
   const waiting = status?.state?.waiting
   if (waiting?.reason !== undefined && PULL_ERROR_PATTERN.test(waiting.reason))
     return new KdrError(`${name} has no image: ${waiting.message ?? waiting.reason}`, {
       code: 'image-missing',
-      hint: `kubectl -n ${namespace} describe pod ${name}`,
+      hint: `kubectl -n ${client.namespace} describe pod ${name}`,
     })
   if ((status?.restartCount ?? 0) < MAX_STARTUP_RESTARTS) return null
-  const action = { verb: 'get', resource: 'pods/log', name }
-  const log = await call(signal, action, (options) =>
-    core.readNamespacedPodLog({ name, namespace, previous: true, tailLines: FAILURE_LOG_LINES }, options),
-  ).catch(errorMessage)
+  const log = await requestPodLog(client, { name, previous: true, tailLines: FAILURE_LOG_LINES }, signal).catch(errorMessage)
   return new KdrError(`${name} exits right after each start; the last lines of its log:\n${log}`, { code: 'start-failed' })
 }
-
-export const getPodController = (pod: V1Pod) => pod.metadata?.ownerReferences?.find(({ controller }) => controller === true)

@@ -1,18 +1,18 @@
 // How Kubernetes runs the nodes that keep data: probes, grace periods, limits, placement and disruption budgets, with
 // the kubectl command that changes each. A pod that another tool manages gets no command: that tool would undo it.
-import type { V1Container, V1Node, V1PersistentVolumeClaim, V1Pod, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
+import type { V1Container, V1Node, V1PersistentVolumeClaim, V1Pod, V1PodAffinityTerm, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
+import { pick } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
 import type { ManagingTool, NodePrecautions, NodeRole, PlatformRemedy } from '../../../model/node.ts'
 import { seconds } from '../../../units.ts'
 import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
-import type { KubeClient } from '../client.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
 import { listDataMounts } from '../disks/volumes.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findEntryManager } from './owners.ts'
-import { buildRoster, type KubeLabels, matchesObjectSelector, parseRoleSelectors, type RosterEntry } from './roster.ts'
-import { type KubeSnapshot, takeKubeSnapshot } from './snapshot.ts'
+import { buildRoster, formatLabelSelector, hasStatefulRole, type KubeLabels, matchesObjectSelector, parseRoleSelectors, type RosterEntry } from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
 
 interface KubeRemedyContext {
   readonly kubectl: KubectlFormatter
@@ -32,18 +32,7 @@ interface KubeRemedySubject {
 /** 30 min at one probe every 10 s. */
 const SLOW_STARTUP_PROBE = { periodSeconds: 10, failureThreshold: 180 }
 
-/** The labels that tell this StatefulSet's pods from others: those of its selector, without those that change with each revision. */
-const getSelectorLabels = ({ entry: { statefulSet }, labels }: KubeRemedySubject): KubeLabels => statefulSet?.spec?.selector?.matchLabels ?? labels
-
-const formatSelector = (labels: KubeLabels): string =>
-  Object.entries(labels)
-    .map(([key, value]) => `${key}=${value}`)
-    .join(',')
-
-const buildStartupProbe = ({ livenessProbe }: V1Container) => {
-  const { httpGet, tcpSocket, grpc, exec } = livenessProbe ?? {}
-  return { ...(httpGet && { httpGet }), ...(tcpSocket && { tcpSocket }), ...(grpc && { grpc }), ...(exec && { exec }), ...SLOW_STARTUP_PROBE }
-}
+const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({ ...pick(livenessProbe, ['httpGet', 'tcpSocket', 'grpc', 'exec']), ...SLOW_STARTUP_PROBE })
 
 const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
   const { entry, own, owner } = subject
@@ -57,10 +46,11 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
   }
   const patch = (spec: object): string => kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
   const template = (spec: object): string => patch({ template: { spec } })
-  const selectorLabels = getSelectorLabels(subject)
-  const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: selectorLabels } }
+  // The labels that tell this StatefulSet's pods from others: those of its selector, without those that change with each revision.
+  const selectorLabels = entry.statefulSet?.spec?.selector?.matchLabels ?? subject.labels
+  const term = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
   const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
-  const claims = subject.claims.known ? subject.claims.value.filter(({ metadata }) => mounted.has(metadata?.name ?? '')) : []
+  const claims = valueOr(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
   const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
   const retain = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
   return {
@@ -78,7 +68,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
     evictions: remedy(
       'let a PodDisruptionBudget allow one pod at a time',
       subject.budget === null
-        ? kubectl(`create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 --selector=${shellQuote(formatSelector(selectorLabels))}`)
+        ? kubectl(`create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 --selector=${shellQuote(formatLabelSelector(selectorLabels))}`)
         : kubectl(
             `patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))}`,
           ),
@@ -110,17 +100,12 @@ const computeStartTimeout = ({ startupProbe, livenessProbe }: V1Container): NonN
 
 /** Whether the scheduler keeps pods with these labels on different Kubernetes nodes. */
 const getAntiAffinity = (spec: V1PodSpec, labels: KubeLabels): NonNullable<NodePrecautions['apart']> => {
+  const separates = ({ topologyKey, labelSelector }: V1PodAffinityTerm) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels)
   const anti = spec.affinity?.podAntiAffinity
-  const spread = (spec.topologySpreadConstraints ?? []).filter(
-    ({ topologyKey, labelSelector }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels),
-  )
-  const required = anti?.requiredDuringSchedulingIgnoredDuringExecution ?? []
-  if (required.some(({ topologyKey, labelSelector }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels))) return 'always'
+  const spread = (spec.topologySpreadConstraints ?? []).filter(separates)
+  if (anti?.requiredDuringSchedulingIgnoredDuringExecution?.some(separates)) return 'always'
   if (spread.some(({ whenUnsatisfiable }) => whenUnsatisfiable === 'DoNotSchedule')) return 'always'
-  const preferred = anti?.preferredDuringSchedulingIgnoredDuringExecution ?? []
-  const prefersApart = preferred.some(
-    ({ podAffinityTerm: { topologyKey, labelSelector } }) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels),
-  )
+  const prefersApart = anti?.preferredDuringSchedulingIgnoredDuringExecution?.some(({ podAffinityTerm }) => separates(podAffinityTerm))
   return prefersApart || spread.length > 0 ? 'preferred' : 'never'
 }
 
@@ -164,7 +149,7 @@ const buildNodePrecautions = (entry: RosterEntry, snapshot: KubeSnapshot, contex
   const labels = template?.metadata?.labels ?? pod?.metadata?.labels ?? {}
   // Reads the template, not the pod: a change counts even before it has reached the pods, which follow one by one.
   const own = spec.containers.find((each) => each.name === container.name) ?? container
-  const budget = (snapshot.budgets.known ? findBudget(labels, snapshot.budgets.value) : undefined)?.metadata?.name ?? null
+  const budget = findBudget(labels, valueOr(snapshot.budgets, []))?.metadata?.name ?? null
   return {
     member: name,
     grace: known(seconds(spec.terminationGracePeriodSeconds ?? 30), SPEC_SOURCE),
@@ -183,16 +168,7 @@ export const listKubePrecautions = (
   selectors: Readonly<Partial<Record<NodeRole, string>>>,
   context: KubeRemedyContext,
 ): readonly NodePrecautions[] => {
-  const keepsData = ({ roles }: RosterEntry) => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
-  const present = buildRoster(snapshot, parseRoleSelectors(selectors)).filter((entry) => keepsData(entry) && entry.absent?.reason !== 'ScaledDown')
+  const present = buildRoster(snapshot, parseRoleSelectors(selectors)).filter(({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown')
   return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])
 }
-
-/** Throws what listing the pods throws. */
-export const readKubePrecautions = async (
-  client: KubeClient,
-  selectors: Readonly<Partial<Record<NodeRole, string>>>,
-  kubectl: KubectlFormatter,
-  signal: AbortSignal,
-): Promise<readonly NodePrecautions[]> => listKubePrecautions(await takeKubeSnapshot(client, signal), selectors, { kubectl, namespace: client.namespace })

@@ -1,9 +1,11 @@
 // Which pods are nodes of the Kafka cluster: label selectors, the roles that they give, and the roster of all nodes.
-import type { V1Container, V1Deployment, V1LabelSelector, V1PersistentVolumeClaim, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
+import { valueOr } from '../../../model/known.ts'
 import type { NodeRole } from '../../../model/node.ts'
 import { getDeclaredReplicas } from '../objects.ts'
-import { findMainContainer, getMainContainer, getPodController, getPodName, isPodReady, type PodWaitReason } from './pods.ts'
+import { getControllerRef } from '../resources.ts'
+import { findMainContainer, getMainContainer, getPodName, hasPodEnded, isPodReady, type PodWaitReason } from './pods.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 // Label selectors, as kubectl writes them and as objects carry them. kdr finds nodes, and the pods that
@@ -46,6 +48,8 @@ export const parseLabelSelector = (text: string): LabelSelector => {
     })
   })
 }
+
+export const formatLabelSelector = (labels: KubeLabels): string => Array.from(Object.entries(labels), ([key, value]) => `${key}=${value}`).join(',')
 
 const meetsRequirement = (labels: KubeLabels, { key, operator, values }: LabelRequirement): boolean => {
   const value = labels[key]
@@ -108,10 +112,7 @@ const getStrimziRoles = (labels: KubeLabels): readonly NodeRole[] | null => {
   if (labels['strimzi.io/kind'] !== 'Kafka') return null
   const [cluster, name] = [labels['strimzi.io/cluster'] ?? '', labels['strimzi.io/name'] ?? '']
   if (name === `${cluster}-zookeeper`) return ['zookeeper']
-  const labelled: NodeRole[] = [
-    ...(labels['strimzi.io/broker-role'] === 'true' ? (['broker'] as const) : []),
-    ...(labels['strimzi.io/controller-role'] === 'true' ? (['controller'] as const) : []),
-  ]
+  const labelled = (['broker', 'controller'] as const).filter((role) => labels[`strimzi.io/${role}-role`] === 'true')
   // Before node pools (0.36), brokers carried no role label.
   return labelled.length === 0 && labels['strimzi.io/broker-role'] === undefined && name === `${cluster}-kafka` ? ['broker'] : labelled
 }
@@ -138,6 +139,18 @@ export const getPodRoles = (labels: KubeLabels, container: V1Container | undefin
   return isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
 }
 
+export const getRolesOfPod = (pod: V1Pod, selectors: RoleSelectors): readonly NodeRole[] =>
+  getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors)
+
+export const getTemplateContainer = ({ spec }: V1Deployment | V1StatefulSet): V1Container | undefined =>
+  findMainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
+
+export const getTemplateRoles = (workload: V1Deployment | V1StatefulSet, selectors: RoleSelectors): readonly NodeRole[] =>
+  getPodRoles(workload.spec?.template?.metadata?.labels ?? {}, getTemplateContainer(workload), selectors)
+
+/** Whether such a node keeps data of the cluster itself. */
+export const hasStatefulRole = (roles: readonly NodeRole[]): boolean => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
+
 // Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
 // pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
 
@@ -154,43 +167,41 @@ export interface RosterEntry {
 
 /** Pods of jobs, and evicted pods that a ReplicaSet leaves behind, are no nodes of the cluster. */
 const isNodePod = (pod: V1Pod): boolean => {
-  const kind = getPodController(pod)?.kind
-  const ended = pod.status?.phase === 'Failed' || pod.status?.phase === 'Succeeded'
-  return kind !== 'Job' && !(kind === 'ReplicaSet' && ended)
+  const kind = getControllerRef(pod.metadata)?.kind
+  return kind !== 'Job' && !(kind === 'ReplicaSet' && hasPodEnded(pod))
 }
 
 const findOwningStatefulSet = (pod: V1Pod, { statefulSets }: KubeSnapshot): V1StatefulSet | null => {
-  const owner = getPodController(pod)
+  const owner = getControllerRef(pod.metadata)
   if (owner?.kind !== 'StatefulSet' || !statefulSets.known) return null
   return statefulSets.value.find(({ metadata }) => metadata?.uid === owner.uid) ?? null
 }
 
 /** A Deployment owns a ReplicaSet, which owns the pods; its name is <deployment>-<pod-template-hash>. */
 const findOwningDeployment = (pod: V1Pod, { deployments }: KubeSnapshot): V1Deployment | null => {
-  const owner = getPodController(pod)
+  const owner = getControllerRef(pod.metadata)
   if (owner?.kind !== 'ReplicaSet' || !deployments.known) return null
   const hash = pod.metadata?.labels?.['pod-template-hash'] ?? ''
   return deployments.value.find(({ metadata }) => `${metadata?.name}-${hash}` === owner.name) ?? null
 }
 
-/** Ordinals that the StatefulSet should have now, beginning at `spec.ordinals.start`. */
-const listDesiredOrdinals = ({ spec }: V1StatefulSet): readonly number[] =>
-  Array.from({ length: spec?.replicas ?? 1 }, (_, at) => (spec?.ordinals?.start ?? 0) + at)
+export const getOrdinalRange = ({ spec }: V1StatefulSet) => ({ first: spec?.ordinals?.start ?? 0, replicas: spec?.replicas ?? 1 })
+
+/** The ordinals of a StatefulSet with so many replicas; by default, those that it should have now. */
+const listOrdinals = (statefulSet: V1StatefulSet, replicas = getOrdinalRange(statefulSet).replicas): readonly number[] =>
+  Array.from({ length: replicas }, (_, at) => getOrdinalRange(statefulSet).first + at)
 
 export const buildClaimName = (template: string, statefulSet: string, ordinal: number): string => `${template}-${statefulSet}-${ordinal}`
 
-/** Ordinals whose claims exist: <template>-<set>-<ordinal>. */
-const listClaimedOrdinals = (statefulSet: V1StatefulSet, claims: readonly V1PersistentVolumeClaim[]): readonly number[] => {
-  const names = new Set(claims.map(({ metadata }) => metadata?.name ?? ''))
-  const prefixes = (statefulSet.spec?.volumeClaimTemplates ?? []).map(({ metadata }) =>
-    buildClaimName(metadata?.name ?? '', statefulSet.metadata?.name ?? '', 0).slice(0, -1),
-  )
-  const found = [...names].flatMap((name) => {
-    const prefix = prefixes.find((candidate) => name.startsWith(candidate) && /^\d+$/.test(name.slice(candidate.length)))
-    return prefix === undefined ? [] : [Number(name.slice(prefix.length))]
-  })
-  return [...new Set(found)]
-}
+/** Empty, or the number that follows the prefix. */
+const parseOrdinalAfter = (prefix: string, name: string): readonly number[] =>
+  name.startsWith(prefix) && /^\d+$/.test(name.slice(prefix.length)) ? [Number(name.slice(prefix.length))] : []
+
+/** Empty for another claim. By the claim's name, <template>-<set>-<ordinal>: nothing else in a claim names its StatefulSet. */
+const parseClaimOrdinal = ({ metadata, spec }: V1StatefulSet, claim: string): readonly number[] =>
+  (spec?.volumeClaimTemplates ?? []).flatMap((template) => parseOrdinalAfter(`${template.metadata?.name ?? ''}-${metadata?.name ?? ''}-`, claim))
+
+export const isStatefulSetClaim = (statefulSet: V1StatefulSet, claim: string): boolean => parseClaimOrdinal(statefulSet, claim).length > 0
 
 /** Variables that name the nodes of the quorum, in the images of ZooKeeper and Kafka. */
 const PEERS_VARIABLE_PATTERN = /^(?:ZOOKEEPER_SERVERS|ZOO_SERVERS|KAFKA_(?:CFG_)?CONTROLLER_QUORUM_VOTERS)$/
@@ -199,9 +210,7 @@ const PEERS_VARIABLE_PATTERN = /^(?:ZOOKEEPER_SERVERS|ZOO_SERVERS|KAFKA_(?:CFG_)
 export const listPeerOrdinals = (statefulSet: V1StatefulSet, container: V1Container | undefined): readonly number[] => {
   const peerLists = (container?.env ?? []).filter(({ name }) => PEERS_VARIABLE_PATTERN.test(name)).map(({ value }) => value ?? '')
   const hosts = peerLists.flatMap((value) => value.split(/[^\w.-]+/)).map((host) => host.split('.')[0] ?? '')
-  const prefix = `${statefulSet.metadata?.name}-`
-  const ordinals = hosts.filter((host) => host.startsWith(prefix) && /^\d+$/.test(host.slice(prefix.length))).map((host) => Number(host.slice(prefix.length)))
-  return [...new Set(ordinals)]
+  return [...new Set(hosts.flatMap((host) => parseOrdinalAfter(`${statefulSet.metadata?.name}-`, host)))]
 }
 
 const formatReplicas = ({ metadata, spec }: V1StatefulSet): string => `StatefulSet ${metadata?.name} has ${spec?.replicas ?? 1} replicas`
@@ -209,7 +218,7 @@ const formatReplicas = ({ metadata, spec }: V1StatefulSet): string => `StatefulS
 /** Under OrderedReady, a pod is created only after every pod with a lower ordinal is ready. */
 const describeNotCreated = (statefulSet: V1StatefulSet, ordinal: number, pods: ReadonlyMap<string, V1Pod>): PodWaitReason => {
   const name = statefulSet.metadata?.name ?? ''
-  const before = statefulSet.spec?.podManagementPolicy === 'Parallel' ? [] : listDesiredOrdinals(statefulSet).filter((other) => other < ordinal)
+  const before = statefulSet.spec?.podManagementPolicy === 'Parallel' ? [] : listOrdinals(statefulSet).filter((other) => other < ordinal)
   const blocking = before
     .map((other) => `${name}-${other}`)
     .find((other) => {
@@ -225,26 +234,23 @@ const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed
   message: `${formatReplicas(statefulSet)}, too few for ${statefulSet.metadata?.name}-${ordinal}; its volume claims ${claimed ? 'still exist' : 'are gone'}`,
 })
 
-const listAbsentEntries = (
-  statefulSet: V1StatefulSet,
-  snapshot: KubeSnapshot,
-  pods: ReadonlyMap<string, V1Pod>,
-  selectors: RoleSelectors,
-): readonly RosterEntry[] => {
-  const template = statefulSet.spec?.template
-  const container = findMainContainer(template?.spec, template?.metadata?.annotations)
-  const roles = getPodRoles(template?.metadata?.labels ?? {}, container, selectors)
+const toAbsentEntry = (statefulSet: V1StatefulSet, roles: readonly NodeRole[], ordinal: number, absent: PodWaitReason): RosterEntry => {
+  const name = `${statefulSet.metadata?.name}-${ordinal}`
+  return { name, roles, pod: null, container: getTemplateContainer(statefulSet), statefulSet, deployment: null, absent }
+}
+
+const listAbsentEntries = (statefulSet: V1StatefulSet, { claims }: KubeSnapshot, pods: ReadonlyMap<string, V1Pod>, selectors: RoleSelectors): RosterEntry[] => {
+  const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
-  const desired = listDesiredOrdinals(statefulSet)
-  const claimed = snapshot.claims.known ? listClaimedOrdinals(statefulSet, snapshot.claims.value) : []
-  const leftover = [...new Set([...claimed, ...listPeerOrdinals(statefulSet, container)])].filter((ordinal) => !desired.includes(ordinal))
-  return [...desired, ...leftover].flatMap((ordinal): RosterEntry[] => {
-    const name = `${statefulSet.metadata?.name}-${ordinal}`
-    if (pods.has(name)) return []
+  const desired = listOrdinals(statefulSet)
+  const claimed = valueOr(claims, []).flatMap(({ metadata }) => parseClaimOrdinal(statefulSet, metadata?.name ?? ''))
+  const ordinals = new Set([...desired, ...claimed, ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet))])
+  return [...ordinals].flatMap((ordinal) => {
+    if (pods.has(`${statefulSet.metadata?.name}-${ordinal}`)) return []
     const absent = desired.includes(ordinal)
       ? describeNotCreated(statefulSet, ordinal, pods)
-      : describeScaledDown(statefulSet, ordinal, !snapshot.claims.known || claimed.includes(ordinal))
-    return [{ name, roles, pod: null, container, statefulSet, deployment: null, absent }]
+      : describeScaledDown(statefulSet, ordinal, !claims.known || claimed.includes(ordinal))
+    return [toAbsentEntry(statefulSet, roles, ordinal, absent)]
   })
 }
 
@@ -254,54 +260,32 @@ const listAbsentEntries = (
  */
 const listScaledDownRegistry = (deployment: V1Deployment, present: readonly RosterEntry[], selectors: RoleSelectors): readonly RosterEntry[] => {
   const { metadata, spec } = deployment
-  const container = findMainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
-  const roles = getPodRoles(spec?.template?.metadata?.labels ?? {}, container, selectors)
+  const roles = getTemplateRoles(deployment, selectors)
   const name = metadata?.name ?? ''
   if (!roles.includes('schema-registry') || (spec?.replicas ?? 1) > 0 || present.some((entry) => entry.deployment?.metadata?.uid === metadata?.uid)) return []
   const absent = { reason: 'ScaledDown', message: `Deployment ${name} has 0 replicas` }
-  return [{ name, roles, pod: null, container, statefulSet: null, deployment, absent }]
+  return [{ name, roles, pod: null, container: getTemplateContainer(deployment), statefulSet: null, deployment, absent }]
 }
 
 /** When no broker and no claim of one is left: the brokers that the StatefulSets were declared with. */
 const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] =>
   (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): RosterEntry[] => {
-    const template = statefulSet.spec?.template
-    const container = findMainContainer(template?.spec, template?.metadata?.annotations)
-    const roles = getPodRoles(template?.metadata?.labels ?? {}, container, selectors)
-    if (!roles.includes('broker')) return []
-    const first = statefulSet.spec?.ordinals?.start ?? 0
-    return Array.from({ length: getDeclaredReplicas(statefulSet) ?? 0 }, (_, at): RosterEntry => {
-      const ordinal = first + at
-      return {
-        name: `${statefulSet.metadata?.name}-${ordinal}`,
-        roles,
-        pod: null,
-        container,
-        statefulSet,
-        deployment: null,
-        absent: describeScaledDown(statefulSet, ordinal, false),
-      }
-    })
+    const roles = getTemplateRoles(statefulSet, selectors)
+    const declared = roles.includes('broker') ? listOrdinals(statefulSet, getDeclaredReplicas(statefulSet) ?? 0) : []
+    return declared.map((ordinal) => toAbsentEntry(statefulSet, roles, ordinal, describeScaledDown(statefulSet, ordinal, false)))
   })
 
 /** Sorted by name. */
 export const buildRoster = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
   const present = snapshot.pods.filter(isNodePod).flatMap((pod): RosterEntry[] => {
-    const container = getMainContainer(pod)
-    const roles = getPodRoles(pod.metadata?.labels ?? {}, container, selectors)
+    const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
-    return roles.length === 0 ? [] : [{ name: getPodName(pod), roles, pod, container, statefulSet, deployment, absent: null }]
+    return roles.length === 0 ? [] : [{ name: getPodName(pod), roles, pod, container: getMainContainer(pod), statefulSet, deployment, absent: null }]
   })
-  const absent = snapshot.statefulSets.known
-    ? snapshot.statefulSets.value.flatMap((statefulSet) => listAbsentEntries(statefulSet, snapshot, pods, selectors))
-    : []
-  const scaledDown = snapshot.deployments.known
-    ? snapshot.deployments.value.flatMap((deployment) => listScaledDownRegistry(deployment, present, selectors))
-    : []
+  const absent = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) => listAbsentEntries(statefulSet, snapshot, pods, selectors))
+  const scaledDown = valueOr(snapshot.deployments, []).flatMap((deployment) => listScaledDownRegistry(deployment, present, selectors))
   const found = [...present, ...absent, ...scaledDown]
   const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
   return [...found, ...lost].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }
-
-export const STATEFUL_POD_ROLES: readonly NodeRole[] = ['broker', 'controller', 'zookeeper']

@@ -10,12 +10,11 @@ import type {
   V1PodDisruptionBudget,
   V1StatefulSet,
 } from '@kubernetes/client-node'
-import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
-import type { PlatformReader } from '../../../ports/platform.ts'
+import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
 import type { Instant } from '../../../units.ts'
-import type { KubeAction, KubeClient } from '../client.ts'
+import type { KubeClient } from '../client.ts'
+import { type ListableResource, listResources } from '../resources.ts'
 
 export interface KubeSnapshot {
   readonly pods: readonly V1Pod[]
@@ -25,34 +24,6 @@ export interface KubeSnapshot {
   readonly volumes: Known<readonly V1PersistentVolume[]>
   readonly nodes: Known<readonly V1Node[]>
   readonly budgets: Known<readonly V1PodDisruptionBudget[]>
-}
-
-export type KubeCallOptions = Parameters<Parameters<KubeClient['call']>[2]>[0]
-type KubeListPage<T> = { readonly items: T[]; readonly metadata?: { readonly _continue?: string } }
-
-/** Big clusters answer in pages; kubectl uses the same size. */
-const PAGE_SIZE = 500
-
-/** All objects of one kind. Throws what `call` throws. */
-export const listAllPages = async <T>(
-  client: KubeClient,
-  signal: AbortSignal,
-  action: KubeAction,
-  list: (page: { limit: number; _continue?: string }, options: KubeCallOptions) => Promise<KubeListPage<T>>,
-): Promise<readonly T[]> => {
-  let all: T[] = []
-  for (let next: string | undefined; ; ) {
-    const page = await client
-      .call(signal, action, (options) => list({ limit: PAGE_SIZE, ...omitUndefined({ _continue: next }) }, options))
-      .catch((error: unknown) => {
-        // The list has become too old to continue (410): start again.
-        if (next === undefined || !(error instanceof KdrError && error.code === 'gone')) throw error
-        return null
-      })
-    all = page === null ? [] : [...all, ...page.items]
-    next = page?.metadata?._continue || undefined
-    if (page !== null && next === undefined) return all
-  }
 }
 
 /** Unknown when the objects cannot be listed, for example for lack of permission. Throws after an abort. */
@@ -67,64 +38,23 @@ const toKnownList = async <T>(signal: AbortSignal, by: string, work: Promise<rea
 
 /** Throws when the pods themselves cannot be listed. */
 export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal): Promise<KubeSnapshot> => {
-  const { core, apps, policy, namespace } = client
-  const listNamespaced = <T>(resource: string, list: Parameters<typeof listAllPages<T>>[3]) => listAllPages<T>(client, signal, { verb: 'list', resource }, list)
-  const listClusterWide = <T>(resource: string, list: Parameters<typeof listAllPages<T>>[3]) =>
-    listAllPages<T>(client, signal, { verb: 'list', resource, namespace: null }, list)
-  const inNamespace = (page: { limit: number; _continue?: string }) => ({ namespace, ...page })
+  const listOrUnknown = <Resource extends ListableResource>(by: string, resource: Resource) => toKnownList(signal, by, listResources(client, resource, signal))
   const [pods, statefulSets, deployments, claims, volumes, nodes, budgets] = await Promise.all([
-    listNamespaced<V1Pod>('pods', (page, options) => core.listNamespacedPod(inNamespace(page), options)),
-    toKnownList(
-      signal,
-      'StatefulSets',
-      listNamespaced<V1StatefulSet>('statefulsets.apps', (page, options) => apps.listNamespacedStatefulSet(inNamespace(page), options)),
-    ),
-    toKnownList(
-      signal,
-      'Deployments',
-      listNamespaced<V1Deployment>('deployments.apps', (page, options) => apps.listNamespacedDeployment(inNamespace(page), options)),
-    ),
-    toKnownList(
-      signal,
-      'PersistentVolumeClaims',
-      listNamespaced<V1PersistentVolumeClaim>('persistentvolumeclaims', (page, options) =>
-        core.listNamespacedPersistentVolumeClaim(inNamespace(page), options),
-      ),
-    ),
-    toKnownList(
-      signal,
-      'PersistentVolumes',
-      listClusterWide<V1PersistentVolume>('persistentvolumes', (page, options) => core.listPersistentVolume(page, options)),
-    ),
-    toKnownList(
-      signal,
-      'Nodes',
-      listClusterWide<V1Node>('nodes', (page, options) => core.listNode(page, options)),
-    ),
-    toKnownList(
-      signal,
-      'PodDisruptionBudgets',
-      listNamespaced<V1PodDisruptionBudget>('poddisruptionbudgets.policy', (page, options) =>
-        policy.listNamespacedPodDisruptionBudget(inNamespace(page), options),
-      ),
-    ),
+    listResources(client, 'pods', signal),
+    listOrUnknown('StatefulSets', 'statefulsets.apps'),
+    listOrUnknown('Deployments', 'deployments.apps'),
+    listOrUnknown('PersistentVolumeClaims', 'persistentvolumeclaims'),
+    listOrUnknown('PersistentVolumes', 'persistentvolumes'),
+    listOrUnknown('Nodes', 'nodes'),
+    listOrUnknown('PodDisruptionBudgets', 'poddisruptionbudgets.policy'),
   ])
   return { pods, statefulSets, deployments, claims, volumes, nodes, budgets }
 }
 
 /** Events of one object by name (a pod, a claim), oldest first. Kubernetes keeps them for about an hour. */
 export const listObjectEvents = async (client: KubeClient, signal: AbortSignal, name: string): Promise<Known<readonly CoreV1Event[]>> => {
-  const { core, namespace } = client
-  const work = listAllPages<CoreV1Event>(client, signal, { verb: 'list', resource: 'events' }, (page, options) =>
-    core.listNamespacedEvent({ namespace, fieldSelector: `involvedObject.name=${name}`, ...page }, options),
-  )
-  const events = await toKnownList(signal, 'Events', work)
-  return events.known
-    ? known(
-        [...events.value].sort((a, b) => getEventTime(a) - getEventTime(b)),
-        events.by,
-      )
-    : events
+  const events = await toKnownList(signal, 'Events', listResources(client, 'events', signal, { fieldSelector: `involvedObject.name=${name}` }))
+  return mapKnown(events, (all) => all.toSorted((a, b) => getEventTime(a) - getEventTime(b)))
 }
 
 /** When the event was last seen; the old and the new event API keep it in different fields. */
@@ -132,8 +62,6 @@ export const getEventTime = (event: CoreV1Event): number =>
   new Date(event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? 0).getTime()
 
 // The events of the namespace. Each is about one object; the API server merges repeated ones and keeps them for about an hour.
-
-type NamespaceEvent = Awaited<ReturnType<PlatformReader['events']>>[number]
 
 const formatEvent = ({ involvedObject, type, reason, message, count, series }: CoreV1Event): string => {
   const times = series?.count ?? count ?? 1
@@ -148,18 +76,8 @@ const findEventNode = ({ involvedObject: { kind, name = '' } }: CoreV1Event, nod
 }
 
 /** Oldest first. The API cannot filter by time, so kdr reads all events. */
-export const readNamespaceEvents = async (
-  client: KubeClient,
-  since: Instant,
-  nodeNames: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly NamespaceEvent[]> => {
-  const { core, namespace } = client
-  const all = await listAllPages<CoreV1Event>(client, signal, { verb: 'list', resource: 'events' }, (page, options) =>
-    core.listNamespacedEvent({ namespace, ...page }, options),
-  )
-  return all
+export const readNamespaceEvents = async (client: KubeClient, since: Instant, nodeNames: readonly string[], signal: AbortSignal) =>
+  (await listResources(client, 'events', signal))
     .map((event) => ({ at: getEventTime(event), member: findEventNode(event, nodeNames), what: formatEvent(event) }))
     .filter(({ at }) => at >= since)
     .sort((a, b) => a.at - b.at)
-}

@@ -1,18 +1,19 @@
 // Finds the programs that use a cluster, and scales them to 0 and up again: Schema Registry, Connect, and workloads
 // that the operator names or whose settings name an address that leads to the cluster's brokers.
 import { PatchStrategy, setHeaderOptions, type V1Pod, type V1PodSpec, type V1Service, type V2HorizontalPodAutoscaler } from '@kubernetes/client-node'
-import { KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
 import type { ManagingTool } from '../../../model/node.ts'
-import type { ApplicationRole, KafkaApplication } from '../../../model/rebuild.ts'
-import type { KubeClient } from '../client.ts'
+import type { KafkaApplication } from '../../../model/rebuild.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
 import { detectManager, toOwnerChainLink } from '../read/owners.ts'
-import { getPodRoles, type KubeLabels, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
-import { listAllPages } from '../read/snapshot.ts'
-import { getWorkloadResource, type KubeWorkloadRef, writeAtSpecVersion } from '../workload-writes.ts'
-import { getTemplateRoles, isClusterWorkload, listDeployments, listStatefulSets, type ScalableKubeWorkload } from './statefulsets.ts'
+import { hasPodEnded } from '../read/pods.ts'
+import { getPodRoles, getTemplateRoles, type KubeLabels, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
+import { getControllerRef, getResource, listResources } from '../resources.ts'
+import { getWorkloadResource, type KubeWorkloadObject, type KubeWorkloadRef, writeAtSpecVersion } from '../workload-writes.ts'
+import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
 
 // Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
 
@@ -40,23 +41,9 @@ export const parseWorkloadName = (text: string, defaultNamespace: string): KubeW
   return name === '' || namespace === '' || kind === undefined || more.length > 0 ? null : { namespace, kind, name }
 }
 
-/** In the form that `kubectl get` takes. */
-const formatWorkloadName = ({ kind, name }: Pick<KubeWorkloadName, 'kind' | 'name'>): string => `${kind.toLowerCase()}/${name}`
-
-/** The same connection for another namespace. */
-const withNamespace = (client: KubeClient, namespace: string): KubeClient =>
-  namespace === client.namespace
-    ? client
-    : { ...client, namespace, call: (signal, action, fn) => client.call(signal, action.namespace === undefined ? { ...action, namespace } : action, fn) }
-
 // Finds what would scale a program up again after kdr has scaled it to 0. A HorizontalPodAutoscaler alone does not: it ignores 0.
 
 type PodAutoscaler = V2HorizontalPodAutoscaler
-
-const listAutoscalers = (client: KubeClient, signal: AbortSignal): Promise<readonly PodAutoscaler[]> =>
-  listAllPages<PodAutoscaler>(client, signal, { verb: 'list', resource: 'horizontalpodautoscalers.autoscaling' }, (page, options) =>
-    client.autoscaling.listNamespacedHorizontalPodAutoscaler({ namespace: client.namespace, ...page }, options),
-  )
 
 /** KEDA itself scales up from 0, and keeps an autoscaler of its own for other numbers. */
 const detectKeda = ({ kind, object }: ScalableKubeWorkload, scalers: readonly PodAutoscaler[], namespace: string): ManagingTool | null => {
@@ -71,7 +58,7 @@ const detectKeda = ({ kind, object }: ScalableKubeWorkload, scalers: readonly Po
 
 /** An operator that kdr does not know: it restores what its own resource says. */
 const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null => {
-  const owner = object.metadata?.ownerReferences?.find(({ controller }) => controller === true)
+  const owner = getControllerRef(object.metadata)
   if (owner === undefined) return null
   const what = `${owner.kind} ${owner.name}`
   return { name: `the operator of ${what}`, minds: 'spec', instead: `scale ${what} to 0`, pause: `scale ${what} itself to 0, or stop its operator` }
@@ -118,11 +105,10 @@ interface BrokerPodLabels {
 
 /** The first address of this cluster in a pod's settings; null: none. Reads ConfigMaps only if the pod names no address. */
 const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPodLabels, signal: AbortSignal) => {
-  const { core, namespace } = client
+  const { namespace } = client
   const services = new Map<string, Promise<boolean>>()
   const isBrokerService = async (name: string, port: number): Promise<boolean> => {
-    const action = { verb: 'get', resource: 'services', name }
-    const service = await nullIfNotFound(client.call(signal, action, (options) => core.readNamespacedService({ name, namespace }, options)))
+    const service = await nullIfNotFound(getResource(client, 'services', name, signal))
     const selector = service?.spec?.selector ?? {}
     const ours = labels.some((each) => isLabelSubset(selector, each)) || getPodRoles(selector, undefined, selectors).includes('broker')
     return service !== null && ours && hasClientPort(service, port)
@@ -144,16 +130,12 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
       if (await isClusterAddress(address.slice(0, address.lastIndexOf(':')), Number(address.slice(address.lastIndexOf(':') + 1)))) return address
     return null
   }
-  const readConfigMap = async (name: string): Promise<readonly string[]> => {
-    const action = { verb: 'get', resource: 'configmaps', name }
-    const map = await nullIfNotFound(client.call(signal, action, (options) => core.readNamespacedConfigMap({ name, namespace }, options)))
-    return Object.values(map?.data ?? {})
-  }
   return async (spec: V1PodSpec): Promise<string | null> => {
     const direct = await findAddress(listPodSettings(spec))
     if (direct !== null) return direct
     for (const name of listConfigMapNames(spec)) {
-      const address = await findAddress(await readConfigMap(name))
+      const configMap = await nullIfNotFound(getResource(client, 'configmaps', name, signal))
+      const address = await findAddress(Object.values(configMap?.data ?? {}))
       if (address !== null) return address
     }
     return null
@@ -163,7 +145,7 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
 /** The annotation with the number of instances before `hold` scaled the workload to 0. */
 export const HELD_REPLICAS_ANNOTATION = 'kdr.dev/replicas'
 
-export const getHeldReplicas = ({ metadata }: ScalableKubeWorkload['object']): number | null => {
+export const getHeldReplicas = ({ metadata }: KubeWorkloadObject): number | null => {
   const count = Number(metadata?.annotations?.[HELD_REPLICAS_ANNOTATION])
   return Number.isInteger(count) && count > 0 ? count : null
 }
@@ -180,12 +162,11 @@ interface NamespaceWorkloads {
 }
 
 const readNamespaceWorkloads = async (client: KubeClient, signal: AbortSignal): Promise<NamespaceWorkloads> => {
-  const { core, namespace } = client
   const [deployments, statefulSets, pods, scalers] = await Promise.all([
-    listDeployments(client, signal),
-    listStatefulSets(client, signal),
-    listAllPages<V1Pod>(client, signal, { verb: 'list', resource: 'pods' }, (page, options) => core.listNamespacedPod({ namespace, ...page }, options)),
-    listAutoscalers(client, signal),
+    listResources(client, 'deployments.apps', signal),
+    listResources(client, 'statefulsets.apps', signal),
+    listResources(client, 'pods', signal),
+    listResources(client, 'horizontalpodautoscalers.autoscaling', signal),
   ])
   const all = [
     ...deployments.map((object): ScalableKubeWorkload => ({ kind: 'Deployment', object })),
@@ -197,25 +178,17 @@ const readNamespaceWorkloads = async (client: KubeClient, signal: AbortSignal): 
 /** After scaling to 0, pods still run for their grace period and may write: those count, too. */
 const countActivePods = ({ object: { metadata, spec, status } }: ScalableKubeWorkload, pods: readonly V1Pod[]): Known<number> => {
   if ((spec?.replicas ?? 1) === 0) {
-    const left = pods.filter(
-      (pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !/^(?:Succeeded|Failed)$/.test(pod.status?.phase ?? ''),
-    )
+    const left = pods.filter((pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !hasPodEnded(pod))
     return known(left.length, 'Pods')
   }
   const isCurrent = (status?.observedGeneration ?? 0) >= (metadata?.generation ?? 0)
   return known(isCurrent ? (status?.readyReplicas ?? 0) : 0, 'its status')
 }
 
-interface KubeApplicationMatch {
-  readonly name: string
-  readonly role: ApplicationRole
-  readonly because: string
-}
-
 const toApplication = (
   { client, pods, scalers }: NamespaceWorkloads,
   workload: ScalableKubeWorkload,
-  { name, role, because }: KubeApplicationMatch,
+  { name, role, because }: Pick<KafkaApplication, 'name' | 'role' | 'because'>,
 ): KafkaApplication => ({
   name,
   role,
@@ -230,17 +203,13 @@ const toApplication = (
 const SERVICE_ROLES = ['schema-registry', 'connect'] as const
 
 /** The named workloads, in other namespaces, too; each keeps the name that the operator gave it. */
-const findNamedWorkloads = async (
-  own: NamespaceWorkloads,
-  named: readonly string[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<ScalableKubeWorkload, { readonly space: NamespaceWorkloads; readonly name: string }>> => {
+const findNamedWorkloads = async (own: NamespaceWorkloads, named: readonly string[], signal: AbortSignal) => {
   const parsed = named.flatMap((text) => {
     const name = parseWorkloadName(text, own.client.namespace)
     return name === null ? [] : [{ ...name, text }]
   })
   const others = [...new Set(parsed.map(({ namespace }) => namespace))].filter((namespace) => namespace !== own.client.namespace)
-  const spaces = [own, ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads(withNamespace(own.client, namespace), signal))))]
+  const spaces = [own, ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads({ ...own.client, namespace }, signal))))]
   return new Map(
     parsed.flatMap(({ namespace, kind, name, text }) => {
       const space = spaces.find(({ client }) => client.namespace === namespace)
@@ -263,19 +232,20 @@ export const listKubeApplications = async (
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
   const findAddress = createAddressFinder(client, { labels, selectors }, signal)
   const found = own.all.filter((each) => !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each))
+  const findServiceRole = ({ object }: ScalableKubeWorkload) => SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
   const others = found.map(async (workload): Promise<readonly KafkaApplication[]> => {
-    const name = formatWorkloadName({ kind: workload.kind, name: workload.object.metadata?.name ?? '' })
-    const role = SERVICE_ROLES.find((each) => getTemplateRoles(workload.object, selectors).includes(each))
+    // In the form that `kubectl get` takes.
+    const name = `${workload.kind.toLowerCase()}/${workload.object.metadata?.name ?? ''}`
+    const role = findServiceRole(workload)
     if (role !== undefined) return [toApplication(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
     if (getHeldReplicas(workload.object) !== null) return [toApplication(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
     const spec = workload.object.spec?.template.spec
     const address = named.length > 0 || spec === undefined ? null : await findAddress(spec)
     return address === null ? [] : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
-  const chosen = [...given].map(([workload, { space, name }]) => {
-    const role = SERVICE_ROLES.find((each) => getTemplateRoles(workload.object, selectors).includes(each)) ?? 'application'
-    return toApplication(space, workload, { name, role, because: 'the configuration names it' })
-  })
+  const chosen = [...given].map(([workload, { space, name }]) =>
+    toApplication(space, workload, { name, role: findServiceRole(workload) ?? 'application', because: 'the configuration names it' }),
+  )
   return [...chosen, ...(await Promise.all(others)).flat()]
 }
 
@@ -283,60 +253,44 @@ export const listKubeApplications = async (
 
 type KubeApplicationRef = Pick<KafkaApplication, 'name' | 'version'>
 
-export interface KubeScaleChange {
-  readonly replicas: number
-  /** null: remove the annotation. */
-  readonly annotations: Readonly<Record<string, string | null>>
-}
+/** Returns null where there is nothing to write. An annotation with null is removed. */
+export type KubeScaleChange = (now: KubeWorkloadObject) => { readonly replicas: number; readonly annotations: Readonly<Record<string, string | null>> } | null
 
-/** `change` returns null where there is nothing to write. Throws `workload-changed`. */
-export const scaleAndAnnotate = async (
-  client: KubeClient,
-  workload: KubeWorkloadRef,
-  change: (now: ScalableKubeWorkload['object']) => KubeScaleChange | null,
-  signal: AbortSignal,
-): Promise<void> => {
+/** Throws `workload-changed`. */
+export const scaleAndAnnotate = async (client: KubeClient, workload: KubeWorkloadRef, change: KubeScaleChange, signal: AbortSignal): Promise<void> => {
   const { apps, namespace } = client
   const { kind, name } = workload
   await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
     const desired = change(now)
     if (desired === null) return
     const body = { metadata: { resourceVersion, annotations: desired.annotations }, spec: { replicas: desired.replicas } }
-    const params = { name, namespace, body, fieldManager: 'kdr' }
-    await client.call<unknown>(signal, { verb: 'patch', resource: getWorkloadResource(workload), name }, (options) => {
+    const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
+    await client.call<unknown>(signal, { verb: 'patch', resource: getWorkloadResource(workload), name, namespace }, (options) => {
       const merging = setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options)
       return kind === 'StatefulSet' ? apps.patchNamespacedStatefulSet(params, merging) : apps.patchNamespacedDeployment(params, merging)
     })
   })
 }
 
-const scaleApplication = async (
-  client: KubeClient,
-  { name, version }: KubeApplicationRef,
-  change: (now: ScalableKubeWorkload['object']) => KubeScaleChange | null,
-  signal: AbortSignal,
-): Promise<void> => {
+const scaleApplication = async (client: KubeClient, { name, version }: KubeApplicationRef, change: KubeScaleChange, signal: AbortSignal): Promise<void> => {
   const found = parseWorkloadName(name, client.namespace)
   if (found === null) throw new KdrError(`${name} is not the name of a Deployment or StatefulSet`, { code: 'no-such-application', exit: 'usage' })
   try {
-    await scaleAndAnnotate(withNamespace(client, found.namespace), { kind: found.kind, name: found.name, version }, change, signal)
+    await scaleAndAnnotate({ ...client, namespace: found.namespace }, { kind: found.kind, name: found.name, version }, change, signal)
   } catch (error) {
-    if (!(error instanceof KdrError && error.code === 'workload-changed')) throw error
-    throw new KdrError(error.message, { code: 'application-changed', exit: 'refused', hint: 'Look again: run the same command', cause: error })
+    if (!hasCode(error, 'workload-changed')) throw error
+    throw new KdrError(errorMessage(error), { code: 'application-changed', exit: 'refused', hint: 'Look again: run the same command', cause: error })
   }
 }
 
 /** A program that was already at 0 gets no annotation. */
+const holdAtZero: KubeScaleChange = (now) => {
+  const count = getHeldReplicas(now) ?? now.spec?.replicas ?? 1
+  return count === 0 ? null : { replicas: 0, annotations: { [HELD_REPLICAS_ANNOTATION]: String(count) } }
+}
+
 export const holdKubeApplication = (client: KubeClient, application: KubeApplicationRef, signal: AbortSignal): Promise<void> =>
-  scaleApplication(
-    client,
-    application,
-    (now) => {
-      const count = getHeldReplicas(now) ?? now.spec?.replicas ?? 1
-      return count === 0 ? null : { replicas: 0, annotations: { [HELD_REPLICAS_ANNOTATION]: String(count) } }
-    },
-    signal,
-  )
+  scaleApplication(client, application, holdAtZero, signal)
 
 export const releaseKubeApplication = (client: KubeClient, application: KubeApplicationRef, replicas: number, signal: AbortSignal): Promise<void> =>
   scaleApplication(client, application, () => ({ replicas, annotations: { [HELD_REPLICAS_ANNOTATION]: null } }), signal)

@@ -2,7 +2,7 @@
 // and records the manifest on the object for the next `kubectl apply`. Server-side apply would refuse manifests that
 // kubectl takes, such as a variable set twice.
 import type { V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
-import { KdrError } from '../../../errors.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
 import {
   addLastApplied,
@@ -137,15 +137,10 @@ const buildFieldPatch = (name: string, { last, desired, live }: ThreeWayVersions
 /** `retainKeys`: the fields exclude each other, as the sources of a volume do, so those that the manifest lacks are removed. */
 const buildMappingPatch = ({ last, desired, live }: ThreeWayVersions<KubeJsonObject>, field: OpenApiField, retainKeys: boolean): KubeJsonObject => {
   const before = isKubeJsonObject(last) ? last : {}
-  const entries = Object.keys({ ...before, ...desired }).flatMap((name) =>
-    Object.entries(
-      buildFieldPatch(
-        name,
-        { last: getOwnValue(before, name), desired: getOwnValue(desired, name), live: getOwnValue(live, name) },
-        getPropertyField(field, name),
-      ),
-    ),
-  )
+  const entries = Object.keys({ ...before, ...desired }).flatMap((name) => {
+    const versions = { last: getOwnValue(before, name), desired: getOwnValue(desired, name), live: getOwnValue(live, name) }
+    return Object.entries(buildFieldPatch(name, versions, getPropertyField(field, name)))
+  })
   const kept = Object.keys(desired).filter((name) => desired[name] !== null)
   const retains = retainKeys && kept.length > 0 && (entries.length > 0 || Object.keys(live).some((name) => !kept.includes(name)))
   return { ...Object.fromEntries(entries), ...(retains ? { $retainKeys: kept.sort() } : {}) }
@@ -161,7 +156,7 @@ const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal
   const document =
     cache.get(apiVersion) ??
     client.request<OpenApiDocument>(signal, action, { method: 'GET', path: `/openapi/v3${buildApiPath(apiVersion)}` }).catch((error: unknown) => {
-      if (error instanceof KdrError && (error.code === 'not-found' || error.code === 'forbidden')) return {}
+      if (hasCode(error, 'not-found', 'forbidden')) return {}
       cache.delete(apiVersion)
       throw error
     })
@@ -170,11 +165,8 @@ const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal
 }
 
 /** null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge patch, which replaces each list. */
-const buildThreeWayPatch = async (
-  client: KubeClient,
-  { last, desired, live }: ThreeWayVersions<KubeManifest>,
-  signal: AbortSignal,
-): Promise<KubePatch | null> => {
+const buildThreeWayPatch = async (client: KubeClient, versions: ThreeWayVersions<KubeManifest>, signal: AbortSignal): Promise<KubePatch | null> => {
+  const { last, desired, live } = versions
   const openApi = await readOpenApi(client, desired.apiVersion, signal)
   const isStrategic = Object.values(openApi.paths ?? {}).some(
     ({ patch }) =>
@@ -210,17 +202,10 @@ export const keepScaledDown = (manifest: KubeManifest, live: KubeManifest | null
   return scaledDown
 }
 
+/** Written by the API server and by controllers, not by people. */
+export const SERVER_METADATA_FIELDS = ['uid', 'resourceVersion', 'generation', 'creationTimestamp', 'managedFields', 'selfLink']
 /** A manifest that was saved with `kubectl get` has these. They describe the lost object, and Kubernetes sets them again. */
-const SERVER_FIELDS = [
-  'uid',
-  'resourceVersion',
-  'generation',
-  'creationTimestamp',
-  'deletionTimestamp',
-  'deletionGracePeriodSeconds',
-  'managedFields',
-  'selfLink',
-]
+const SERVER_FIELDS = [...SERVER_METADATA_FIELDS, 'deletionTimestamp', 'deletionGracePeriodSeconds']
 const SERVER_ANNOTATIONS = [LAST_APPLIED_ANNOTATION, 'deployment.kubernetes.io/revision']
 
 const omitKeys = (object: unknown, keys: readonly string[]): KubeJsonObject =>
@@ -281,5 +266,4 @@ export const applyLikeKubectl = async (client: KubeClient, input: KubeApplyInput
 }
 
 /** kdr's own Role may not change namespaces. The cluster's namespace exists already, so the rebuild continues without its manifest. */
-export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean =>
-  kind === 'Namespace' && error instanceof KdrError && error.code === 'forbidden'
+export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean => kind === 'Namespace' && hasCode(error, 'forbidden')

@@ -1,20 +1,21 @@
 // Rebuilds a cluster on Kubernetes: first the checks for old data, then its quorum, and the brokers once the quorum is
 // ready. Killed at any moment and called again, it continues where it stopped.
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { V1PersistentVolume, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../../model/node.ts'
 import type { UnusedVolume } from '../../../model/rebuild.ts'
 import type { DeployRequest } from '../../../ports/platform.ts'
+import { poll } from '../../../ports/retry.ts'
 import { seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
-import { findApiResource, getSpecVersion, type KubeManifest } from '../objects.ts'
+import { findApiResource, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { readPodNodes } from '../read/nodes.ts'
 import { findPodStartFailure } from '../read/pods.ts'
-import { matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
-import { listAllPages } from '../read/snapshot.ts'
+import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
+import { listResourcePage, listResources } from '../resources.ts'
 import { type KubeScaleChange, scaleAndAnnotate } from './applications.ts'
 import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
 import { type KubeRebuildContext, type KubeRebuildSource, planKubeRebuild } from './plan.ts'
@@ -26,7 +27,6 @@ import {
   isClusterWorkload,
   isQuorumStatefulSet,
   isRebuildMarkStale,
-  isStatefulSetClaim,
   listClusterStatefulSets,
   listStatefulSetClaims,
   REBUILD_ANNOTATION,
@@ -61,12 +61,7 @@ const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnusedVolum
 
 /** Throws `forbidden` where kdr may not list volumes. */
 export const listUnboundVolumes = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly UnusedVolume[]> => {
-  const [statefulSets, volumes] = await Promise.all([
-    listClusterStatefulSets(client, selectors, signal),
-    listAllPages<V1PersistentVolume>(client, signal, { verb: 'list', resource: 'persistentvolumes', namespace: null }, (page, options) =>
-      client.core.listPersistentVolume(page, options),
-    ),
-  ])
+  const [statefulSets, volumes] = await Promise.all([listClusterStatefulSets(client, selectors, signal), listResources(client, 'persistentvolumes', signal)])
   const unbound = volumes.filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.namespace === client.namespace)
   return unbound.flatMap((volume) => {
     const claim = volume.spec?.claimRef?.name ?? ''
@@ -99,12 +94,7 @@ const refuseUnboundVolumes = async ({ client, selectors }: KubeRebuildContext, l
 }
 
 /** `lost`: nodes and volumes that the operator has called lost for good. Throws `old-data`, exit refused. */
-const refuseOldData = async (
-  { client, selectors }: KubeRebuildContext,
-  inspector: PodInspector,
-  lost: readonly string[],
-  signal: AbortSignal,
-): Promise<void> => {
+const refuseOldData = async ({ client, selectors }: KubeRebuildContext, inspector: PodInspector, lost: readonly string[], signal: AbortSignal) => {
   const { members } = await readPodNodes(client, inspector, selectors, signal)
   const stopped = members.filter(({ state }) => !state.known || state.value !== 'running')
   for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client.namespace)
@@ -113,51 +103,34 @@ const refuseOldData = async (
 const POLL_INTERVAL_MS = seconds(1)
 const NEW_KIND_TIMEOUT_MS = seconds(60)
 
-type BrokersRegisteredCheck = NonNullable<DeployRequest['registered']>
-
-const scaleStatefulSet = (
-  { client }: KubeRebuildContext,
-  { metadata }: V1StatefulSet,
-  change: (now: V1StatefulSet) => KubeScaleChange | null,
-  signal: AbortSignal,
-): Promise<void> =>
-  scaleAndAnnotate(
-    client,
-    { kind: 'StatefulSet', name: metadata?.name ?? '', version: getSpecVersion(metadata) },
-    (now) => change(now as V1StatefulSet),
-    signal,
-  )
+/** `mark` null removes it. Without `replicas`, the StatefulSet keeps its scale. */
+const writeRebuildMark = (client: KubeClient, statefulSet: V1StatefulSet, mark: string | null, signal: AbortSignal, replicas?: number): Promise<void> => {
+  const change: KubeScaleChange = (now) => ({ replicas: replicas ?? now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: mark } })
+  return scaleAndAnnotate(client, toWorkloadRef('StatefulSet', statefulSet), change, signal)
+}
 
 const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean => (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
 
 /** Adds new claims to the marks: StatefulSets create their claims one after another, while pods become ready. */
-const updateRebuildMarks = async (context: KubeRebuildContext, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
-  const claims = await listStatefulSetClaims(context.client, statefulSets, signal)
+const updateRebuildMarks = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
+  const claims = await listStatefulSetClaims(client, statefulSets, signal)
   for (const statefulSet of statefulSets.filter((each) => hasRebuildMark(each) && isRebuildMarkStale(each, claims)))
-    await scaleStatefulSet(
-      context,
-      statefulSet,
-      (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: formatRebuildMark(now, claims, Date.now()) } }),
-      signal,
-    )
+    await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal)
 }
 
 /** Waits until every pod of these StatefulSets is ready. Throws `image-missing`, `start-failed`. */
 const waitForStatefulSets = async (
-  context: KubeRebuildContext,
+  { client, selectors }: KubeRebuildContext,
   predicate: (statefulSet: V1StatefulSet) => boolean,
-  registered: BrokersRegisteredCheck | undefined,
+  registered: DeployRequest['registered'],
   signal: AbortSignal,
 ): Promise<void> => {
-  const { client, selectors } = context
-  for (;;) {
+  const areReady = async (): Promise<boolean> => {
     const statefulSets = await listClusterStatefulSets(client, selectors, signal)
-    await updateRebuildMarks(context, statefulSets, signal)
+    await updateRebuildMarks(client, statefulSets, signal)
     const unready = statefulSets.filter((statefulSet) => predicate(statefulSet) && !isStatefulSetReady(statefulSet))
-    if (unready.length === 0) return
-    const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) =>
-      client.core.listNamespacedPod({ namespace: client.namespace }, options),
-    )
+    if (unready.length === 0) return true
+    const { items } = await listResourcePage(client, 'pods', signal)
     const isUnready = ({ metadata }: V1Pod) => unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
     for (const pod of items.filter(isUnready)) {
       const failure = await findPodStartFailure(client, pod, signal)
@@ -165,8 +138,9 @@ const waitForStatefulSets = async (
     }
     // Reports the progress, and throws when the run is to stop.
     await registered?.()
-    await sleep(POLL_INTERVAL_MS, undefined, { signal })
+    return false
   }
+  await poll(systemClock, areReady, { until: Boolean, every: POLL_INTERVAL_MS, signal })
 }
 
 /** Writes the mark together with the manifest that starts the pods. */
@@ -181,37 +155,25 @@ const applyWithMark = async ({ client, selectors }: KubeRebuildContext, manifest
 }
 
 /** The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does, `applyLikeKubectl` says so. */
-const waitForKindServed = async ({ client }: KubeRebuildContext, manifest: KubeManifest, signal: AbortSignal): Promise<void> => {
-  const deadline = performance.now() + NEW_KIND_TIMEOUT_MS
-  while ((await findApiResource(client, manifest, signal)) === null && performance.now() < deadline) await sleep(POLL_INTERVAL_MS, undefined, { signal })
-}
+const waitForKindServed = (client: KubeClient, manifest: KubeManifest, signal: AbortSignal): Promise<unknown> =>
+  poll(systemClock, () => findApiResource(client, manifest, signal), { until: Boolean, every: POLL_INTERVAL_MS, timeout: NEW_KIND_TIMEOUT_MS, signal })
 
 const applyAndScale = async (context: KubeRebuildContext, { manifests, statefulSets }: KubeRebuildSource, signal: AbortSignal): Promise<void> => {
+  const { client } = context
   for (const manifest of manifests) {
-    await waitForKindServed(context, manifest, signal)
+    await waitForKindServed(client, manifest, signal)
     await applyWithMark(context, manifest, signal).catch((error: unknown) => {
       if (!isForbiddenNamespace(manifest, error)) throw error
     })
   }
-  const claims = await listStatefulSetClaims(
-    context.client,
-    statefulSets.map(({ statefulSet }) => statefulSet),
-    signal,
-  )
+  const scaled = statefulSets.map(({ statefulSet }) => statefulSet)
+  const claims = await listStatefulSetClaims(client, scaled, signal)
   for (const { statefulSet, replicas } of statefulSets)
-    await scaleStatefulSet(
-      context,
-      statefulSet,
-      () => ({ replicas, annotations: { [REBUILD_ANNOTATION]: formatRebuildMark(statefulSet, claims, Date.now()) } }),
-      signal,
-    )
+    await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal, replicas)
 }
 
-const splitQuorumFromBrokers = (
-  parts: KubeRebuildSource,
-  context: KubeRebuildContext,
-): { readonly first: KubeRebuildSource; readonly brokers: KubeRebuildSource } => {
-  const isLater = (statefulSet: V1StatefulSet) => isClusterWorkload(statefulSet, context.selectors) && !isQuorumStatefulSet(statefulSet, context.selectors)
+const splitQuorumFromBrokers = (parts: KubeRebuildSource, selectors: RoleSelectors): Record<'first' | 'brokers', KubeRebuildSource> => {
+  const isLater = (statefulSet: V1StatefulSet) => isClusterWorkload(statefulSet, selectors) && !isQuorumStatefulSet(statefulSet, selectors)
   const later = (manifest: KubeManifest) => manifest.kind === 'StatefulSet' && isLater(manifest as V1StatefulSet)
   const laterSet = ({ statefulSet }: StatefulSetScale) => isLater(statefulSet)
   return {
@@ -240,12 +202,12 @@ export const deployKubeCluster = async (
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
   const existing = await listClusterStatefulSets(client, selectors, signal)
   for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost)) await deleteLostClaim(client, claim, signal)
-  const { first, brokers } = splitQuorumFromBrokers(plan.parts, context)
+  const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
   await applyAndScale(context, first, signal)
   await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), registered, signal)
   await applyAndScale(context, brokers, signal)
   await waitForStatefulSets(context, () => true, registered, signal)
-  while (registered !== undefined && !(await registered())) await sleep(POLL_INTERVAL_MS, undefined, { signal })
+  if (registered !== undefined) await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
   for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
-    await scaleStatefulSet(context, statefulSet, (now) => ({ replicas: now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: null } }), signal)
+    await writeRebuildMark(client, statefulSet, null, signal)
 }

@@ -5,9 +5,9 @@ import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, LAST_APPLIED_ANNOTATION, toKubectlJson } from '../objects.ts'
-import { getMainContainer } from '../read/pods.ts'
-import { getPodRoles, type RoleSelectors } from '../read/roster.ts'
-import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
+import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
+import { getControllerRef, listResourcePage } from '../resources.ts'
+import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject, SERVER_METADATA_FIELDS } from './apply.ts'
 import { badDeploymentError, groupByApplyStage, readKubeManifests } from './manifests.ts'
 import {
   hasRebuildMark,
@@ -25,8 +25,6 @@ import {
 // The difference between two versions of an object, one line for each setting, without secrets and
 // without the API server's own fields.
 
-/** Written by the API server and by controllers, not by people. */
-const SERVER_METADATA_FIELDS = ['managedFields', 'resourceVersion', 'generation', 'uid', 'creationTimestamp', 'selfLink']
 const KDR_ANNOTATION_PREFIX = 'kdr.dev/'
 const SECRET_PATTERN = /passw|secret|token|credential|jaas|api[-_.]?key|private[-_.]?key/i
 const HIDDEN_VALUE = '(hidden)'
@@ -96,12 +94,8 @@ const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRe
 
 /** Whether there are brokers without a StatefulSet: then an operator has created them, and kdr has nothing to do. */
 const hasOperatorBrokers = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<boolean> => {
-  const { core, namespace } = client
-  const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
-  return items.some((pod) => {
-    const owner = pod.metadata?.ownerReferences?.find(({ controller }) => controller === true)
-    return owner?.kind !== 'StatefulSet' && getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors).includes('broker')
-  })
+  const { items } = await listResourcePage(client, 'pods', signal)
+  return items.some((pod) => getControllerRef(pod.metadata)?.kind !== 'StatefulSet' && getRolesOfPod(pod, selectors).includes('broker'))
 }
 
 /** Throws `bad-deployment`, `no-deployment`, both exit usage. */

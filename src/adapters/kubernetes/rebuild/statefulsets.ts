@@ -2,44 +2,35 @@
 // mark that lets an interrupted rebuild continue.
 import type { V1Deployment, V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import type { NodeRole } from '../../../model/node.ts'
 import { formatInstant, hours, type Instant, type Millis, parseInstant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { getDeclaredReplicas } from '../objects.ts'
-import { findMainContainer } from '../read/pods.ts'
-import { buildClaimName, getPodRoles, listPeerOrdinals, type RoleSelectors, STATEFUL_POD_ROLES } from '../read/roster.ts'
-import { listAllPages } from '../read/snapshot.ts'
+import { getPodName } from '../read/pods.ts'
+import {
+  getOrdinalRange,
+  getTemplateContainer,
+  getTemplateRoles,
+  hasStatefulRole,
+  isStatefulSetClaim,
+  listPeerOrdinals,
+  type RoleSelectors,
+} from '../read/roster.ts'
+import { getControllerRef, listResourcePage, listResources, requestPodDeletion } from '../resources.ts'
 
 export type ScalableKubeWorkload =
   | { readonly kind: 'Deployment'; readonly object: V1Deployment }
   | { readonly kind: 'StatefulSet'; readonly object: V1StatefulSet }
 
-export const getTemplateRoles = ({ spec }: V1Deployment | V1StatefulSet, selectors: RoleSelectors): readonly NodeRole[] => {
-  const template = spec?.template
-  return getPodRoles(template?.metadata?.labels ?? {}, findMainContainer(template?.spec, template?.metadata?.annotations), selectors)
-}
-
-/** Whether the workload keeps data of the cluster itself. */
 export const isClusterWorkload = (object: V1Deployment | V1StatefulSet, selectors: RoleSelectors): boolean =>
-  getTemplateRoles(object, selectors).some((role) => STATEFUL_POD_ROLES.includes(role))
+  hasStatefulRole(getTemplateRoles(object, selectors))
 
 /** Whether the StatefulSet is the quorum: kdr starts brokers after it is ready. */
 export const isQuorumStatefulSet = (statefulSet: V1StatefulSet, selectors: RoleSelectors): boolean =>
   getTemplateRoles(statefulSet, selectors).some((role) => role === 'controller' || role === 'zookeeper')
 
-export const listStatefulSets = (client: KubeClient, signal: AbortSignal): Promise<readonly V1StatefulSet[]> =>
-  listAllPages<V1StatefulSet>(client, signal, { verb: 'list', resource: 'statefulsets.apps' }, (page, options) =>
-    client.apps.listNamespacedStatefulSet({ namespace: client.namespace, ...page }, options),
-  )
-
-export const listDeployments = (client: KubeClient, signal: AbortSignal): Promise<readonly V1Deployment[]> =>
-  listAllPages<V1Deployment>(client, signal, { verb: 'list', resource: 'deployments.apps' }, (page, options) =>
-    client.apps.listNamespacedDeployment({ namespace: client.namespace, ...page }, options),
-  )
-
 /** StatefulSets of the cluster itself, sorted by name. */
 export const listClusterStatefulSets = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly V1StatefulSet[]> =>
-  (await listStatefulSets(client, signal)).filter((statefulSet) => isClusterWorkload(statefulSet, selectors))
+  (await listResources(client, 'statefulsets.apps', signal)).filter((statefulSet) => isClusterWorkload(statefulSet, selectors))
 
 // Without manifests, a cluster is rebuilt from its StatefulSets, which outlive their pods and claims.
 
@@ -48,16 +39,12 @@ export interface StatefulSetScale {
   readonly replicas: number
 }
 
-const ORDINAL_TO_COUNT = 1
-
 /** The nodes of a quorum name each other in their settings, even while their StatefulSet is scaled to 0. null: unknown. */
 const inferReplicas = (statefulSet: V1StatefulSet): number | null => {
-  const now = statefulSet.spec?.replicas ?? 1
-  if (now > 0) return now
-  const template = statefulSet.spec?.template
-  const peers = listPeerOrdinals(statefulSet, findMainContainer(template?.spec, template?.metadata?.annotations))
-  const first = statefulSet.spec?.ordinals?.start ?? 0
-  return getDeclaredReplicas(statefulSet) || (peers.length === 0 ? null : Math.max(...peers) + ORDINAL_TO_COUNT - first)
+  const { first, replicas } = getOrdinalRange(statefulSet)
+  if (replicas > 0) return replicas
+  const peers = listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet))
+  return getDeclaredReplicas(statefulSet) || (peers.length === 0 ? null : Math.max(...peers) + 1 - first)
 }
 
 const noDeploymentError = (message: string, namespace: string): KdrError =>
@@ -68,15 +55,15 @@ const noDeploymentError = (message: string, namespace: string): KdrError =>
   })
 
 /** An operator owns this StatefulSet, and only that operator may scale it. */
-const isOperatorOwned = ({ metadata }: V1StatefulSet): boolean => metadata?.ownerReferences?.some(({ controller }) => controller === true) === true
+const isOperatorOwned = ({ metadata }: V1StatefulSet): boolean => getControllerRef(metadata) !== undefined
 
 /** Throws `no-deployment` (exit usage) where no StatefulSet is left, or where the number of its pods is unknown. */
 export const planStatefulSetScales = (statefulSets: readonly V1StatefulSet[], selectors: RoleSelectors, namespace: string): readonly StatefulSetScale[] => {
   const counted = statefulSets
     .filter((statefulSet) => !isOperatorOwned(statefulSet))
-    .map((statefulSet) => ({ set: statefulSet, replicas: inferReplicas(statefulSet), roles: getTemplateRoles(statefulSet, selectors) }))
+    .map((statefulSet) => ({ statefulSet, replicas: inferReplicas(statefulSet), roles: getTemplateRoles(statefulSet, selectors) }))
   if (!counted.some(({ roles }) => roles.includes('broker'))) throw noDeploymentError(`namespace ${namespace} has no StatefulSet of brokers`, namespace)
-  return counted.flatMap(({ set: statefulSet, replicas, roles }) => {
+  return counted.flatMap(({ statefulSet, replicas, roles }) => {
     if (replicas !== null) return [{ statefulSet, replicas }]
     // Another StatefulSet has replaced this old one, so it stays at 0.
     if (counted.some((other) => other.replicas !== null && roles.every((role) => other.roles.includes(role)))) return []
@@ -87,26 +74,12 @@ export const planStatefulSetScales = (statefulSets: readonly V1StatefulSet[], se
 // Finds the volume claims of the cluster's StatefulSets, and deletes claims whose volume is gone: no pod
 // can start on such a claim, and the StatefulSet creates a new one only after that.
 
-/** By the claim's name, <template>-<set>-<ordinal>: nothing else in a claim names its StatefulSet. */
-export const isStatefulSetClaim = ({ metadata, spec }: V1StatefulSet, claim: string): boolean =>
-  (spec?.volumeClaimTemplates ?? []).some((template) => {
-    const prefix = buildClaimName(template.metadata?.name ?? '', metadata?.name ?? '', 0).slice(0, -1)
-    return claim.startsWith(prefix) && /^\d+$/.test(claim.slice(prefix.length))
-  })
-
 /** Kubernetes calls a claim `Lost` when its volume object no longer exists. */
 export const isClaimLost = ({ status }: V1PersistentVolumeClaim): boolean => status?.phase === 'Lost'
 
 /** Claims that these StatefulSets created, or would use. */
-export const listStatefulSetClaims = async (
-  client: KubeClient,
-  statefulSets: readonly V1StatefulSet[],
-  signal: AbortSignal,
-): Promise<readonly V1PersistentVolumeClaim[]> => {
-  const { core, namespace } = client
-  const claims = await listAllPages<V1PersistentVolumeClaim>(client, signal, { verb: 'list', resource: 'persistentvolumeclaims' }, (page, options) =>
-    core.listNamespacedPersistentVolumeClaim({ namespace, ...page }, options),
-  )
+export const listStatefulSetClaims = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal) => {
+  const claims = await listResources(client, 'persistentvolumeclaims', signal)
   return claims.filter(({ metadata }) => statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, metadata?.name ?? '')))
 }
 
@@ -116,19 +89,16 @@ export const deleteLostClaim = async (client: KubeClient, { metadata }: V1Persis
   const { name = '', uid = '' } = metadata ?? {}
   const action = { verb: 'delete', resource: 'persistentvolumeclaims', name }
   await client.call(signal, action, (options) => core.deleteNamespacedPersistentVolumeClaim({ name, namespace, body: { preconditions: { uid } } }, options))
-  const { items } = await client.call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
+  const { items } = await listResourcePage(client, 'pods', signal)
   for (const pod of items) {
     if (pod.spec?.volumes?.some(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName === name) !== true) continue
-    const params = { name: pod.metadata?.name ?? '', namespace, body: { preconditions: { uid: pod.metadata?.uid ?? '' } } }
-    await client.call(signal, { verb: 'delete', resource: 'pods', name: params.name }, (options) => core.deleteNamespacedPod(params, options))
+    await requestPodDeletion(client, getPodName(pod), { preconditions: { uid: pod.metadata?.uid ?? '' } }, signal)
   }
 }
 
 /** For the StatefulSets to create. Throws `old-data`, exit refused: an old broker would start on new metadata. */
 export const refuseOrphanedClaims = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
-  const bound = (await listStatefulSetClaims(client, statefulSets, signal))
-    .filter(({ status }) => status?.phase === 'Bound')
-    .map(({ metadata }) => metadata?.name)
+  const bound = (await listStatefulSetClaims(client, statefulSets, signal)).filter(isClaimBound).map(({ metadata }) => metadata?.name)
   if (bound.length === 0) return
   throw new KdrError(`volume claims without a StatefulSet still have volumes, which may hold data: ${bound.join(', ')}`, {
     code: 'old-data',
@@ -159,13 +129,8 @@ const listBoundClaims = (statefulSet: V1StatefulSet, claims: readonly KubeVolume
 export const formatRebuildMark = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[], now: Instant): string =>
   [formatInstant(now), ...listBoundClaims(statefulSet, claims).map(getClaimUid)].join(' ')
 
-interface KubeRebuildMark {
-  readonly since: Instant
-  /** UIDs of claims. */
-  readonly claims: readonly string[]
-}
-
-const parseRebuildMark = ({ metadata }: V1StatefulSet): KubeRebuildMark | null => {
+/** `claims`: their UIDs. */
+const parseRebuildMark = ({ metadata }: V1StatefulSet): { readonly since: Instant; readonly claims: readonly string[] } | null => {
   const [since, ...claims] = metadata?.annotations?.[REBUILD_ANNOTATION]?.split(' ') ?? []
   return since === undefined ? null : { since: parseInstant(since), claims }
 }

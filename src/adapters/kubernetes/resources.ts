@@ -1,0 +1,86 @@
+// Reads the kinds that kdr knows, by their names in RBAC. Every function throws what `KubeClient.call` throws.
+import type { ConfigurationOptions, CoreV1ApiReadNamespacedPodLogRequest, V1DeleteOptions, V1ObjectMeta } from '@kubernetes/client-node'
+import { omitUndefined } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import { type Known, valueOr } from '../../model/known.ts'
+import type { KubeClient } from './client.ts'
+
+type KubeApiCall<Params, Result> = (client: KubeClient, params: Params & { namespace: string }, options: ConfigurationOptions) => Promise<Result>
+type PageParams = { limit?: number; _continue?: string }
+type ListSelectors = { labelSelector?: string; fieldSelector?: string }
+type KubeListPage<T> = { readonly items: T[]; readonly metadata?: { readonly _continue?: string } }
+
+const LIST_CALLS = {
+  pods: ({ core }, params, options) => core.listNamespacedPod(params, options),
+  events: ({ core }, params, options) => core.listNamespacedEvent(params, options),
+  persistentvolumeclaims: ({ core }, params, options) => core.listNamespacedPersistentVolumeClaim(params, options),
+  persistentvolumes: ({ core }, params, options) => core.listPersistentVolume(params, options),
+  nodes: ({ core }, params, options) => core.listNode(params, options),
+  'statefulsets.apps': ({ apps }, params, options) => apps.listNamespacedStatefulSet(params, options),
+  'deployments.apps': ({ apps }, params, options) => apps.listNamespacedDeployment(params, options),
+  'jobs.batch': ({ batch }, params, options) => batch.listNamespacedJob(params, options),
+  'poddisruptionbudgets.policy': ({ policy }, params, options) => policy.listNamespacedPodDisruptionBudget(params, options),
+  'horizontalpodautoscalers.autoscaling': ({ autoscaling }, params, options) => autoscaling.listNamespacedHorizontalPodAutoscaler(params, options),
+} satisfies Record<string, KubeApiCall<PageParams & ListSelectors, KubeListPage<unknown>>>
+
+const GET_CALLS = {
+  pods: ({ core }, params, options) => core.readNamespacedPod(params, options),
+  services: ({ core }, params, options) => core.readNamespacedService(params, options),
+  configmaps: ({ core }, params, options) => core.readNamespacedConfigMap(params, options),
+  'jobs.batch': ({ batch }, params, options) => batch.readNamespacedJob(params, options),
+} satisfies Record<string, KubeApiCall<{ name: string }, unknown>>
+
+export type ListableResource = keyof typeof LIST_CALLS
+type ListedObject<Resource extends ListableResource> = Awaited<ReturnType<(typeof LIST_CALLS)[Resource]>>['items'][number]
+
+const CLUSTER_WIDE_RESOURCES: readonly ListableResource[] = ['persistentvolumes', 'nodes']
+
+/** Big clusters answer in pages; kubectl uses the same size. */
+const PAGE_SIZE = 500
+
+export const readAllPages = async <T>(readPage: (page: PageParams) => Promise<KubeListPage<T>>): Promise<readonly T[]> => {
+  let all: T[] = []
+  for (let next: string | undefined; ; ) {
+    const request = readPage({ limit: PAGE_SIZE, ...omitUndefined({ _continue: next }) })
+    // A list that has become too old to continue (410) starts again.
+    const page: KubeListPage<T> | null = await (next === undefined ? request : request.catch(onCode(null, 'gone')))
+    all = page === null ? [] : [...all, ...page.items]
+    next = page?.metadata?._continue || undefined
+    if (page !== null && next === undefined) return all
+  }
+}
+
+/** One request. Without a limit, its page has all objects. */
+export const listResourcePage = <Resource extends ListableResource>(
+  client: KubeClient,
+  resource: Resource,
+  signal: AbortSignal,
+  params: PageParams & ListSelectors = {},
+): Promise<KubeListPage<ListedObject<Resource>>> => {
+  const { namespace } = client
+  const action = { verb: 'list', resource, namespace: CLUSTER_WIDE_RESOURCES.includes(resource) ? null : namespace }
+  return client.call<KubeListPage<ListedObject<Resource>>>(signal, action, (options) => LIST_CALLS[resource](client, { namespace, ...params }, options))
+}
+
+export const listResources = <Resource extends ListableResource>(client: KubeClient, resource: Resource, signal: AbortSignal, selectors: ListSelectors = {}) =>
+  readAllPages((page) => listResourcePage(client, resource, signal, { ...selectors, ...page }))
+
+export const getResource = <Resource extends keyof typeof GET_CALLS>(client: KubeClient, resource: Resource, name: string, signal: AbortSignal) => {
+  const { namespace } = client
+  const read = (options: ConfigurationOptions) => GET_CALLS[resource](client, { name, namespace }, options)
+  return client.call<unknown>(signal, { verb: 'get', resource, name, namespace }, read) as Promise<Awaited<ReturnType<(typeof GET_CALLS)[Resource]>>>
+}
+
+export const requestPodLog = (client: KubeClient, params: Omit<CoreV1ApiReadNamespacedPodLogRequest, 'namespace'>, signal: AbortSignal): Promise<string> =>
+  client.call(signal, { verb: 'get', resource: 'pods/log', name: params.name }, (options) =>
+    client.core.readNamespacedPodLog({ ...params, namespace: client.namespace }, options),
+  )
+
+export const requestPodDeletion = ({ call, core, namespace }: KubeClient, name: string, body: V1DeleteOptions, signal: AbortSignal): Promise<unknown> =>
+  call(signal, { verb: 'delete', resource: 'pods', name }, (options) => core.deleteNamespacedPod({ name, namespace, body }, options))
+
+/** Undefined also where the list is unknown. */
+export const findByName = <T extends { readonly metadata?: V1ObjectMeta }>(objects: Known<readonly T[]>, name: string | undefined): T | undefined =>
+  valueOr(objects, []).find(({ metadata }) => metadata?.name === name)
+
+export const getControllerRef = (metadata: V1ObjectMeta | undefined) => metadata?.ownerReferences?.find(({ controller }) => controller === true)

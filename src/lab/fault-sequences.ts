@@ -119,7 +119,7 @@ const readSchemasReplicas = async (
   cluster: ClusterClient,
   signal: AbortSignal,
 ): Promise<{ readonly replicas: readonly number[]; readonly isr: readonly number[] }> => {
-  const { answer } = await cluster.freshest([SCHEMAS_TOPIC_NAME], signal)
+  const { answer } = await cluster.metadata([SCHEMAS_TOPIC_NAME], signal)
   const row = answer.topics.find(({ name }) => name === SCHEMAS_TOPIC_NAME)?.partitions[0]
   if (row === undefined) throw impossibleFaultError(`there is no topic ${SCHEMAS_TOPIC_NAME}`, 'nothing-to-break')
   const replicas = [...row.replicas].sort((a, b) => Number(b === row.leader) - Number(a === row.leader))

@@ -200,8 +200,8 @@ export class RegistryElection {
   async #coordinator(signal: AbortSignal): Promise<BrokerLink> {
     const { cluster, link, settings } = this.#parts
     if (this.#link !== null && !this.#link.broken) return this.#link
-    const { by } = await cluster.freshest([], signal)
-    const { error, endpoint } = await cluster.ask(by, 'controller', FindCoordinator, { group: settings.group }, signal)
+    const { by } = await cluster.metadata([], signal)
+    const { error, endpoint } = await cluster.request(by, 'controller', FindCoordinator, { group: settings.group }, signal)
     throwOnKafkaError(`FindCoordinator of ${settings.group} from ${by}`, error)
     this.#link = new BrokerLink(endpoint, link)
     return this.#link
@@ -213,7 +213,7 @@ export class RegistryElection {
     const link = await this.#coordinator(signal)
     if (this.#memberId !== '') this.#parts.onLeader(null)
     const request = { group, memberId: this.#memberId, session: SESSION_TIMEOUT_MS, rebalance: REBALANCE_TIMEOUT_MS, metadata: encodeIdentity(identity) }
-    const joined = await link.ask(JoinGroup, request, signal, REBALANCE_TIMEOUT_MS)
+    const joined = await link.request(JoinGroup, request, signal, REBALANCE_TIMEOUT_MS)
     if (joined.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
     throwOnKafkaError(`JoinGroup of ${group}`, joined.error)
     this.#memberId = joined.memberId
@@ -221,7 +221,7 @@ export class RegistryElection {
     const members = joined.members.map(({ memberId, metadata }) => ({ memberId, identity: decodeIdentity(metadata) }))
     const assignment = encodeAssignment(electLeader(members))
     const assignments = joined.leader === joined.memberId ? members.map(({ memberId }) => ({ memberId, assignment })) : []
-    const synced = await link.ask(SyncGroup, { ...membership, assignments }, signal, REBALANCE_TIMEOUT_MS)
+    const synced = await link.request(SyncGroup, { ...membership, assignments }, signal, REBALANCE_TIMEOUT_MS)
     if (synced.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
     throwOnKafkaError(`SyncGroup of ${group}`, synced.error)
     try {
@@ -248,7 +248,7 @@ export class RegistryElection {
   async #linger(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (let beats = 0; beats * HEARTBEAT_INTERVAL_MS < MAX_POLL_INTERVAL_MS; beats += 1) {
       await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
-      const error = await (await this.#coordinator(signal)).ask(Heartbeat, membership, signal)
+      const error = await (await this.#coordinator(signal)).request(Heartbeat, membership, signal)
       if (error === ILLEGAL_GENERATION || error === UNKNOWN_MEMBER_ID) return
     }
     await this.leave(signal)
@@ -258,7 +258,7 @@ export class RegistryElection {
   async #stay(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (;;) {
       await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
-      const error = await (await this.#coordinator(signal)).ask(Heartbeat, membership, signal)
+      const error = await (await this.#coordinator(signal)).request(Heartbeat, membership, signal)
       if (error === REBALANCE_IN_PROGRESS) return
       if (error === ILLEGAL_GENERATION || error === UNKNOWN_MEMBER_ID) {
         this.#memberId = ''
@@ -273,7 +273,7 @@ export class RegistryElection {
   async leave(signal: AbortSignal): Promise<void> {
     if (this.#memberId === '') return
     const { group } = this.#parts.settings
-    await (await this.#coordinator(signal)).ask(LeaveGroup, { group, memberId: this.#memberId }, signal)
+    await (await this.#coordinator(signal)).request(LeaveGroup, { group, memberId: this.#memberId }, signal)
   }
 
   close(): void {

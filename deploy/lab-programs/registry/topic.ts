@@ -32,14 +32,14 @@ interface SchemasTopicDependencies {
  * delete schemas, and their order needs one partition.
  */
 const verifyTopic = async ({ cluster, settings: { topic, replicationFactor }, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<boolean> => {
-  const { answer, by } = await cluster.freshest([topic], signal)
+  const { answer, by } = await cluster.metadata([topic], signal)
   const found = answer.topics.find((each) => each.name === topic && each.partitions.length > 0)
   if (found === undefined) return false
   const unfit = (why: string) => new KdrError(why, { code: 'schemas-topic-unfit' })
   if (found.partitions.length !== 1) throw unfit(`The schema topic ${topic} should have only 1 partition but has ${found.partitions.length}`)
   const replicas = found.partitions[0]?.replicas.length ?? 0
   if (replicas < replicationFactor) log(`WARN The replication factor of ${topic} is ${replicas}, less than ${replicationFactor}`)
-  const [configs] = await cluster.ask(by, 'configs', DescribeConfigs, { type: 'topic', names: [topic], keys: [CLEANUP_POLICY_KEY] }, signal)
+  const [configs] = await cluster.request(by, 'configs', DescribeConfigs, { type: 'topic', names: [topic], keys: [CLEANUP_POLICY_KEY] }, signal)
   throwOnKafkaError(`DescribeConfigs of ${topic}`, configs?.error ?? -1, configs?.message ?? null)
   const policy = configs?.values.get(CLEANUP_POLICY_KEY)
   if (policy !== 'compact')
@@ -48,7 +48,7 @@ const verifyTopic = async ({ cluster, settings: { topic, replicationFactor }, lo
 }
 
 const createTopic = async ({ cluster, settings, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<void> => {
-  const ids = [...(await cluster.registered(signal)).keys()].sort((a, b) => a - b)
+  const ids = [...(await cluster.brokerEndpoints(signal)).keys()].sort((a, b) => a - b)
   const replicas = ids.slice(0, settings.replicationFactor)
   if (replicas.length < settings.replicationFactor) throw new KdrError(`only ${ids.length} brokers are registered`, { code: 'too-few-brokers' })
   log(`INFO Creating schemas topic ${settings.topic}`)

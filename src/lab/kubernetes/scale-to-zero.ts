@@ -65,7 +65,7 @@ const waitForMetadata = async (
   const kafka = new ClusterClient([address], { clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(5) })
   try {
     await waitUntil(`broker ${id} ${what}`, signal, async () => {
-      const { answer } = await kafka.freshest(null, signal).catch(() => ({ answer: null }))
+      const { answer } = await kafka.metadata(null, signal).catch(() => ({ answer: null }))
       if (answer === null) return false
       const rows = answer.topics.flatMap(({ partitions }) => partitions).filter(({ replicas }) => replicas.includes(id))
       return condition(

@@ -32,7 +32,7 @@ interface PingAttempt {
 /** A broker does not report its own id; it is the broker that advertises this endpoint. */
 const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<PingAttempt> => {
   try {
-    const { brokers, controllerId } = await cluster.ask(endpoint, PING_LANE, Metadata, [], signal)
+    const { brokers, controllerId } = await cluster.request(endpoint, PING_LANE, Metadata, [], signal)
     const id = brokers.find((broker) => formatBrokerEndpoint(broker) === endpoint)?.id ?? null
     // A broker lists no broker, either, on a listener that it does not advertise. But then it knows the controller.
     const uninformed = brokers.length === 0 && controllerId < 0 ? { uninformed: true as const } : {}
@@ -57,7 +57,7 @@ const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Numbe
 
 const readBrokerLogDirs = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<readonly LogDir[]>> =>
   readOrUnknown(`DescribeLogDirs from ${endpoint}`, signal, async (by) => {
-    const { error, dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'none', signal)
+    const { error, dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'none', signal)
     if (error !== 0) return unknown(formatKafkaError(error), by)
     const rows = dirs.map((dir) => ({
       path: dir.path,
@@ -74,7 +74,7 @@ export const describeLogDirs = async (
   brokers: readonly number[],
   signal: AbortSignal,
 ): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
-  const endpoints = await cluster.registered(signal)
+  const endpoints = await cluster.brokerEndpoints(signal)
   const read = async (id: number) => {
     const endpoint = endpoints.get(id)
     return [id, endpoint === undefined ? unknown(`broker ${id} is not registered`, 'Metadata') : await readBrokerLogDirs(cluster, endpoint, signal)] as const
@@ -85,10 +85,10 @@ export const describeLogDirs = async (
 /** Bytes of each partition on its largest replica, from the brokers that answer. */
 export const readPartitionSizes = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<string, number>> => {
   const sizes = new Map<string, number>()
-  const endpoints = await cluster.registered(signal)
+  const endpoints = await cluster.brokerEndpoints(signal)
   await Promise.all(
     Array.from(endpoints.values(), async (endpoint) => {
-      const { dirs } = await cluster.ask(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(unlessAborted(signal, () => ({ dirs: [] })))
+      const { dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(unlessAborted(signal, () => ({ dirs: [] })))
       for (const { topics, sizes: all } of dirs)
         for (const [at, topic] of topics.entries()) {
           const rows = all[at] ?? []
@@ -127,6 +127,6 @@ const readBrokerFacts = (cluster: ClusterClient, endpoint: string, signal: Abort
 
 /** Throws `no-broker-answered`. */
 export const readAllBrokerFacts = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>> => {
-  const brokers = await cluster.registered(signal)
+  const brokers = await cluster.brokerEndpoints(signal)
   return new Map(await Promise.all(Array.from(brokers, async ([id, endpoint]) => [id, await readBrokerFacts(cluster, endpoint, signal)] as const)))
 }

@@ -25,7 +25,7 @@ type ConfigsByName = readonly (readonly [string, Known<ConfigValues>])[]
 const describeConfigsPage = async (cluster: ClusterClient, endpoint: string, request: DescribeConfigsRequest, signal: AbortSignal): Promise<ConfigsByName> => {
   const by = `DescribeConfigs from ${endpoint}`
   try {
-    const answers = await cluster.ask(endpoint, 'configs', DescribeConfigs, request, signal)
+    const answers = await cluster.request(endpoint, 'configs', DescribeConfigs, request, signal)
     const found = new Map(answers.map((answer) => [answer.name, knownUnlessRefused(answer, answer.values, by)]))
     return request.names.map((name) => [name, found.get(name) ?? unknown('the answer has no settings for it', by)])
   } catch (error) {
@@ -43,12 +43,12 @@ export const readEffectiveConfigs = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, Known<ConfigValues>>> => {
   if (type === 'topic') {
-    const { by: endpoint } = await cluster.freshest([], signal)
+    const { by: endpoint } = await cluster.metadata([], signal)
     const results = []
     for (const page of inChunks(names, NAMES_PER_REQUEST)) results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
     return new Map(results)
   }
-  const endpoints = await cluster.registered(signal)
+  const endpoints = await cluster.brokerEndpoints(signal)
   const answers = await Promise.all(
     names.map(async (name): Promise<ConfigsByName> => {
       const endpoint = endpoints.get(Number(name))
@@ -62,14 +62,14 @@ export const readEffectiveConfigs = async (
 const readBrokerOverrides = (cluster: ClusterClient, endpoint: string, broker: number | null, signal: AbortSignal): Promise<Known<DynamicBrokerSettings>> =>
   readOrUnknown(`DescribeConfigs from ${endpoint}`, signal, async (by) => {
     const request = { type: 'broker' as const, names: [String(broker ?? '')], keys: null }
-    const [answer] = await cluster.ask(endpoint, 'configs', DescribeConfigOverrides, request, signal)
+    const [answer] = await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)
     if (answer === undefined) return unknown('the answer has no settings', by)
     return knownUnlessRefused(answer, { broker, configs: Object.fromEntries(answer.own) }, by)
   })
 
 /** What was changed at run time: the defaults for all brokers, and each broker's own, which only that broker knows. Throws `no-broker-answered`. */
 export const readDynamicBrokerConfigs = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly DynamicBrokerSettings[]>> => {
-  const [{ by }, brokers] = [await cluster.freshest([], signal), await cluster.registered(signal)]
+  const [{ by }, brokers] = [await cluster.metadata([], signal), await cluster.brokerEndpoints(signal)]
   const answers = await Promise.all([
     readBrokerOverrides(cluster, by, null, signal),
     ...[...brokers].sort(([a], [b]) => a - b).map(([id, endpoint]) => readBrokerOverrides(cluster, endpoint, id, signal)),
@@ -91,9 +91,9 @@ export const alterResourceConfigs = async (
 ): Promise<void> => {
   // An empty name means the default for all brokers, which the controller accepts.
   const isOfOneBroker = resource.type === 'broker' && resource.name !== ''
-  const endpoint = isOfOneBroker ? (await cluster.registered(signal)).get(Number(resource.name)) : await cluster.controller(signal)
+  const endpoint = isOfOneBroker ? (await cluster.brokerEndpoints(signal)).get(Number(resource.name)) : await cluster.controller(signal)
   if (endpoint === undefined) throw new KdrError(`broker ${resource.name} is not registered`, { code: 'broker-not-registered' })
-  const [answer] = await cluster.ask(endpoint, 'write', IncrementalAlterConfigs, [{ ...resource, changes }], signal, CONTROLLER_TIMEOUT_MS)
+  const [answer] = await cluster.request(endpoint, 'write', IncrementalAlterConfigs, [{ ...resource, changes }], signal, CONTROLLER_TIMEOUT_MS)
   if (answer?.error !== 0) throw kafkaResponseError(`configuration of ${resource.type} ${resource.name}`, answer?.error ?? -1, answer?.message)
 }
 
@@ -126,12 +126,12 @@ export const readTopicOverrides = async (
   topics: readonly string[],
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, Known<ConfigValues>>> => {
-  const { by: endpoint } = await cluster.freshest([], signal)
+  const { by: endpoint } = await cluster.metadata([], signal)
   const by = `DescribeConfigs from ${endpoint}`
   const found = new Map<string, Known<ConfigValues>>()
   for (const names of inChunks(topics, OVERRIDES_PER_REQUEST)) {
     try {
-      for (const answer of await cluster.ask(endpoint, 'configs', DescribeConfigOverrides, { type: 'topic', names, keys: null }, signal))
+      for (const answer of await cluster.request(endpoint, 'configs', DescribeConfigOverrides, { type: 'topic', names, keys: null }, signal))
         found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
     } catch (error) {
       signal.throwIfAborted()

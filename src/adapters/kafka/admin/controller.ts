@@ -25,7 +25,7 @@ import type { RequestOf } from '../protocol/message.ts'
 
 /** With the directory ids of the voters' disks, where the controllers know them. */
 const requestQuorum = async (link: BrokerLink, signal: AbortSignal): Promise<QuorumResponse> =>
-  link.ask((await link.offers(DescribeQuorumV2, signal)) ? DescribeQuorumV2 : DescribeQuorum, null, signal)
+  link.request((await link.offers(DescribeQuorumV2, signal)) ? DescribeQuorumV2 : DescribeQuorum, null, signal)
 
 /** Throws Kafka's error by name: VOTER_NOT_FOUND where the disk no longer has a vote. */
 export const removeRaftVoter = async (cluster: ClusterClient, voter: RequestOf<typeof RemoveRaftVoter>, signal: AbortSignal): Promise<void> => {
@@ -39,7 +39,7 @@ const ADD_VOTER_TIMEOUT_MS = 30_000
 /** Throws Kafka's error by name: DUPLICATE_VOTER where its id still has a vote. */
 export const addRaftVoter = async (cluster: ClusterClient, voter: Omit<RequestOf<typeof AddRaftVoter>, 'timeout'>, signal: AbortSignal): Promise<void> => {
   const endpoint = await cluster.controller(signal)
-  const { error, message } = await cluster.ask(endpoint, 'write', AddRaftVoter, { ...voter, timeout: ADD_VOTER_TIMEOUT_MS }, signal, ADD_VOTER_TIMEOUT_MS)
+  const { error, message } = await cluster.request(endpoint, 'write', AddRaftVoter, { ...voter, timeout: ADD_VOTER_TIMEOUT_MS }, signal, ADD_VOTER_TIMEOUT_MS)
   throwOnKafkaError(`AddRaftVoter of ${voter.id}`, error, message)
 }
 
@@ -94,13 +94,13 @@ export const readKraftQuorum = async (cluster: ClusterClient, controllers: reado
 }
 
 export const readMetadataOffset = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<bigint | null> =>
-  cluster.ask(endpoint, PING_LANE, ApiVersionsMetadataOffset, null, signal)
+  cluster.request(endpoint, PING_LANE, ApiVersionsMetadataOffset, null, signal)
 
 /** Asks all brokers: in ZooKeeper mode only the controller knows, in KRaft any broker forwards. Throws `no-controller`. */
 export const listActiveReassignments = async (cluster: ClusterClient, timeout: Millis, signal: AbortSignal): Promise<readonly OngoingReassignment[]> => {
-  const { answer } = await cluster.freshest([], signal)
+  const { answer } = await cluster.metadata([], signal)
   const requestOne = async (endpoint: string) => {
-    const { error, message, partitions } = await cluster.ask(endpoint, 'controller', ListPartitionReassignments, { timeout }, signal)
+    const { error, message, partitions } = await cluster.request(endpoint, 'controller', ListPartitionReassignments, { timeout }, signal)
     throwOnKafkaError(`ListPartitionReassignments of ${endpoint}`, error, message)
     return partitions
   }

@@ -26,7 +26,7 @@ const groupsIncompleteError = (why: string, hint?: string): KdrError => new KdrE
  * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe (KafkaApis.handleListGroupsRequest).
  */
 const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<void> => {
-  const { error, message, operations } = await cluster.ask(endpoint, 'look', DescribeCluster, null, signal)
+  const { error, message, operations } = await cluster.request(endpoint, 'read', DescribeCluster, null, signal)
   throwOnKafkaError(`DescribeCluster at ${endpoint}`, error, message)
   if ((operations & DESCRIBE_OPERATION_BIT) === 0)
     throw groupsIncompleteError(
@@ -38,7 +38,7 @@ const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, 
 const RETRY = 'retried'
 
 const listBrokerGroups = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<readonly ListedGroup[] | typeof RETRY> => {
-  const { error, groups } = await cluster.ask(endpoint, 'look', ListGroups, null, signal)
+  const { error, groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
   if (COORDINATOR_RETRY_CODES.includes(error)) return RETRY
   throwOnKafkaError(`ListGroups of ${endpoint}`, error)
   return groups
@@ -54,7 +54,7 @@ const fetchBrokerOffsets = async (
   const answers = new Map<string, OffsetFetchGroup>()
   const requested = listed.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL).map(({ id }) => id)
   for (const some of inChunks(requested, GROUPS_PER_FETCH)) {
-    for (const answer of await cluster.ask(endpoint, 'look', OffsetFetch, some, signal)) answers.set(answer.group, answer)
+    for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, some, signal)) answers.set(answer.group, answer)
   }
   const failed = [...answers.values()]
   const fatal = failed.find(({ error }) => error !== 0 && !COORDINATOR_RETRY_CODES.includes(error))
@@ -92,7 +92,7 @@ const assignToCoordinators = async (cluster: ClusterClient, lists: GroupsByBroke
   for (const [endpoint, groups] of lists) for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
   const coordinators = new Map<ListedGroup, string>()
   for (const { group, only } of listedBy.values()) {
-    const found = only ?? (await findGroupCoordinator(cluster, 'look', group.id, signal))
+    const found = only ?? (await findGroupCoordinator(cluster, 'read', group.id, signal))
     if (typeof found === 'string') coordinators.set(group, found)
     else if (COORDINATOR_RETRY_CODES.includes(found.error)) return RETRY
     else throw groupsIncompleteError(`cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(found.error)}`)
@@ -165,8 +165,8 @@ export const fetchGroupOffsets = async (cluster: ClusterClient, groups: readonly
 
 /** Groups of all brokers that answer. Throws `no-broker-answered` only when kdr cannot find out where the brokers are. */
 export const listGroupIds = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly string[]> => {
-  const endpoints = [...(await cluster.registered(signal)).values()]
-  const requests = endpoints.map((endpoint) => cluster.ask(endpoint, 'look', ListGroups, null, signal))
+  const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
+  const requests = endpoints.map((endpoint) => cluster.request(endpoint, 'read', ListGroups, null, signal))
   const { values } = await settleAll(requests, signal)
   return [...new Set(values.flatMap(({ groups }) => groups.map(({ id }) => id)))].sort()
 }
@@ -181,7 +181,7 @@ const commitWithRetry = async (cluster: ClusterClient, group: string, offsets: r
   const commitLeft = async (): Promise<ResponseStatus & { readonly what: string }> => {
     const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
     if (typeof coordinator !== 'string') return { what: `group ${group} has no coordinator`, ...coordinator }
-    const refused = listRefusedRows(left, await cluster.ask(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal))
+    const refused = listRefusedRows(left, await cluster.request(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal))
     left = refused.map(({ row }) => row)
     const worst = refused.find(({ error }) => !COMMIT_RETRY_CODES.includes(error)) ?? refused[0]
     if (worst === undefined) return { what: 'committed', error: 0, message: null }
@@ -198,9 +198,9 @@ export const commitConsumerOffsets = async (cluster: ClusterClient, group: strin
 
 /** Each broker lists the groups that it coordinates. Throws `groups-incomplete` if one does not answer, and names it. */
 export const listConsumerGroups = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly GroupInfo[]> => {
-  const endpoints = [...(await cluster.registered(signal)).values()]
+  const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const listAt = async (endpoint: string) => {
-    const { error, groups } = await cluster.ask(endpoint, 'look', ListGroups, null, signal)
+    const { error, groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
     throwOnKafkaError(`ListGroups of ${endpoint}`, error)
     return groups.map(({ id, state }) => ({ id, state }))
   }
@@ -213,7 +213,7 @@ export const listConsumerGroups = async (cluster: ClusterClient, signal: AbortSi
 export const describeConsumerGroup = async (cluster: ClusterClient, group: string, signal: AbortSignal): Promise<GroupDescription> => {
   const [route] = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), [group], signal)
   if (route === undefined || 'why' in route) throw new KdrError(`group ${group} has no coordinator: ${route?.why ?? 'no answer'}`, { code: 'no-coordinator' })
-  const { error, ...described } = await cluster.ask(route.endpoint, 'look', DescribeGroups, group, signal)
+  const { error, ...described } = await cluster.request(route.endpoint, 'read', DescribeGroups, group, signal)
   throwOnKafkaError(`DescribeGroups of ${group} at ${route.endpoint}`, error)
   return described
 }

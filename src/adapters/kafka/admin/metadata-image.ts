@@ -139,29 +139,29 @@ export class MetadataImage {
   /** Unfenced brokers. */
   readonly registered = new Set<number>()
   /** By topic name. */
-  readonly #settings = new Map<string, Map<string, string>>()
+  readonly #topicConfigs = new Map<string, Map<string, string>>()
   /** By broker id; empty: the default for all brokers. */
-  readonly #brokerSettings = new Map<string, Map<string, string>>()
+  readonly #brokerConfigs = new Map<string, Map<string, string>>()
   /** Records of an unfinished transaction (KIP-868): they count all together, or not at all. */
-  #open: MetadataRecord[] | null = null
+  #transaction: MetadataRecord[] | null = null
 
   apply(record: MetadataRecord): void {
-    if (record.kind === 'begin') this.#open = []
-    else if (record.kind === 'abort') this.#open = null
+    if (record.kind === 'begin') this.#transaction = []
+    else if (record.kind === 'abort') this.#transaction = null
     else if (record.kind === 'end') {
-      const all = this.#open ?? []
-      this.#open = null
+      const all = this.#transaction ?? []
+      this.#transaction = null
       for (const each of all) this.#replay(each)
-    } else if (this.#open !== null) this.#open.push(record)
+    } else if (this.#transaction !== null) this.#transaction.push(record)
     else this.#replay(record)
   }
 
   /** The topic's own setting, else the brokers' default; null where neither is set, or where one broker's own may override it. */
   setting(topic: string, key: string): string | null {
-    const own = this.#settings.get(topic)?.get(key)
+    const own = this.#topicConfigs.get(topic)?.get(key)
     if (own !== undefined) return own
-    const single = [...this.#brokerSettings].some(([name, settings]) => name !== '' && settings.has(key))
-    return single ? null : (this.#brokerSettings.get('')?.get(key) ?? null)
+    const single = [...this.#brokerConfigs].some(([name, settings]) => name !== '' && settings.has(key))
+    return single ? null : (this.#brokerConfigs.get('')?.get(key) ?? null)
   }
 
   #replay(record: MetadataRecord): void {
@@ -170,7 +170,7 @@ export class MetadataImage {
         this.topics.set(record.id, { id: record.id, name: record.name, partitions: new Map() })
         break
       case 'topic-removed':
-        this.#settings.delete(this.topics.get(record.id)?.name ?? '')
+        this.#topicConfigs.delete(this.topics.get(record.id)?.name ?? '')
         this.topics.delete(record.id)
         break
       case 'partition':
@@ -204,7 +204,7 @@ export class MetadataImage {
   }
 
   #configure({ type, resource, key, value }: Extract<MetadataRecord, { kind: 'config' }>): void {
-    const all = type === RESOURCE_TYPE_TOPIC ? this.#settings : type === RESOURCE_TYPE_BROKER ? this.#brokerSettings : null
+    const all = type === RESOURCE_TYPE_TOPIC ? this.#topicConfigs : type === RESOURCE_TYPE_BROKER ? this.#brokerConfigs : null
     if (all === null || !RETAINED_CONFIG_KEYS.includes(key)) return
     const settings = all.get(resource) ?? new Map<string, string>()
     if (value === null) settings.delete(key)

@@ -26,7 +26,7 @@ interface RaftLeaderAddress {
 /** Only the leader answers DescribeQuorum (KafkaRaftClient.handleDescribeQuorumRequest). Throws `no-quorum-leader`. */
 const findRaftLeader = async (cluster: ClusterClient, controllers: readonly string[], signal: AbortSignal): Promise<RaftLeaderAddress> => {
   const requestOne = async (endpoint: string): Promise<RaftLeaderAddress> => {
-    const answer = await cluster.ask(endpoint, 'controller', DescribeQuorum, null, signal)
+    const answer = await cluster.request(endpoint, 'controller', DescribeQuorum, null, signal)
     throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
     return { endpoint, epoch: answer.leaderEpoch }
   }
@@ -65,7 +65,7 @@ export class MetadataLogReader {
   async #catchUp({ endpoint, epoch }: RaftLeaderAddress, signal: AbortSignal): Promise<void> {
     for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark; ) {
       const request = { leaderEpoch: epoch, offset: this.#offset, lastEpoch: this.#lastEpoch, maxBytes: MAX_FETCH_BYTES }
-      const answer = await this.#cluster.ask(endpoint, 'fetch', FetchMetadataLog, request, signal)
+      const answer = await this.#cluster.request(endpoint, 'fetch', FetchMetadataLog, request, signal)
       throwOnKafkaError(`Fetch of the controllers' log from ${endpoint}`, answer.error)
       if (answer.diverged) this.#restart()
       else if (answer.snapshot !== null) await this.#loadSnapshot(endpoint, epoch, answer.snapshot, signal)
@@ -95,7 +95,7 @@ export class MetadataLogReader {
     const parts: Buffer[] = []
     let position = 0n
     for (let size = 1n; position < size; ) {
-      const answer = await this.#cluster.ask(endpoint, 'fetch', FetchSnapshot, { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES }, signal)
+      const answer = await this.#cluster.request(endpoint, 'fetch', FetchSnapshot, { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES }, signal)
       throwOnKafkaError(`FetchSnapshot from ${endpoint}`, answer.error)
       if (answer.bytes.length === 0) throw new KdrError(`${endpoint} returned no data of its snapshot at position ${position}`, { code: 'malformed-answer' })
       parts.push(answer.bytes)

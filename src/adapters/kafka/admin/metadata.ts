@@ -44,7 +44,7 @@ export const buildAclSampleNames = (patterns: readonly TopicAclPattern[], random
 /** The first sample that the principal may not describe; null when it may describe all. */
 const findForbiddenName = async (cluster: ClusterClient, by: string, names: readonly string[], signal: AbortSignal): Promise<string | null> => {
   for (const page of inChunks(names, SAMPLES_PER_REQUEST)) {
-    const { topics } = await cluster.ask(by, 'look', Metadata, page, signal)
+    const { topics } = await cluster.request(by, 'read', Metadata, page, signal)
     const allowed = new Set(topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name))
     const forbidden = page.find((name) => !allowed.has(name))
     if (forbidden !== undefined) return forbidden
@@ -57,7 +57,7 @@ const compareWithLogDirs = async (cluster: ClusterClient, { answer }: SourcedMet
   const source = 'DescribeLogDirs from every broker'
   const listed = new Set(answer.topics.map((topic) => topic.name))
   const findProblem = async (broker: MetadataBroker): Promise<string | null> => {
-    const { error, dirs } = await cluster.ask(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
+    const { error, dirs } = await cluster.request(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
     if (error !== 0) return `broker ${broker.id}: ${formatKafkaError(error)}`
     const hidden = dirs.flatMap((dir) => dir.topics).find((topic) => !listed.has(topic))
     return hidden === undefined ? null : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
@@ -82,14 +82,14 @@ export const hasBuiltInAuthorizer = async (cluster: ClusterClient, { answer, by 
   const broker = answer.brokers.find((one) => formatBrokerEndpoint(one) === by) ?? answer.brokers[0]
   if (broker === undefined) return false
   const request = { type: 'broker' as const, names: [`${broker.id}`], keys: [AUTHORIZER_KEY] }
-  const [configs] = await cluster.ask(formatBrokerEndpoint(broker), 'look', DescribeConfigs, request, signal).catch(unlessAborted(signal, () => []))
+  const [configs] = await cluster.request(formatBrokerEndpoint(broker), 'read', DescribeConfigs, request, signal).catch(unlessAborted(signal, () => []))
   return BUILT_IN_AUTHORIZERS.has(configs?.values.get(AUTHORIZER_KEY))
 }
 
 /** Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. */
 const proveNoTopicHidden = (cluster: ClusterClient, metadata: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> =>
   readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (source) => {
-    const { error, patterns } = await cluster.ask(metadata.by, 'look', DescribeTopicAcls, null, signal)
+    const { error, patterns } = await cluster.request(metadata.by, 'read', DescribeTopicAcls, null, signal)
     if (error === SECURITY_DISABLED) return known(true, source)
     // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
     const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
@@ -150,14 +150,14 @@ export const readTopicPolicies = async (
     return () => unknownPolicies(`${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`, source)
   let why = 'the answer lacks the topic'
   try {
-    const link = cluster.link(by, 'look')
+    const link = cluster.link(by, 'read')
     const capped = (await link.newest(FETCH_API_KEY, signal)) >= FETCH_VERSION_OF_3_7
     // In KRaft, a broker has all settings in memory, and can answer two requests at a time.
-    const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['look', 'fetch'] : ['configs']
+    const lanes: readonly RequestLane[] = (await link.offers(DescribeQuorum, signal)) ? ['read', 'fetch'] : ['configs']
     const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
-        const answers = await cluster.ask(by, lane, DescribeConfigs, { type: 'topic', names, keys: POLICY_KEYS }, signal)
+        const answers = await cluster.request(by, lane, DescribeConfigs, { type: 'topic', names, keys: POLICY_KEYS }, signal)
         for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
       }
     }
@@ -179,11 +179,11 @@ const mayHaveElr = (row: MetadataPartition): boolean => row.leader < 0 || row.is
 const readElr = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, signal: AbortSignal): Promise<ReadonlyMap<string, ElrPartition> | null> => {
   const rows = new Map<string, ElrPartition>()
   try {
-    if (!(await cluster.link(by, 'look').offers(DescribeTopicPartitions, signal))) return null
+    if (!(await cluster.link(by, 'read').offers(DescribeTopicPartitions, signal))) return null
     const topics = answer.topics.filter((topic) => topic.partitions.some(mayHaveElr)).map((topic) => topic.name)
     let cursor: ResponseOf<typeof DescribeTopicPartitions>['next'] = null
     while (topics.length > 0) {
-      const page: ResponseOf<typeof DescribeTopicPartitions> = await cluster.ask(by, 'look', DescribeTopicPartitions, { topics, cursor }, signal)
+      const page: ResponseOf<typeof DescribeTopicPartitions> = await cluster.request(by, 'read', DescribeTopicPartitions, { topics, cursor }, signal)
       for (const topic of page.topics) for (const row of topic.partitions) rows.set(toElrKey(topic.name, row.partition), row)
       if (page.next === null) break
       cursor = page.next
@@ -226,7 +226,7 @@ const listBrokers = ({ brokers }: MetadataResponse) => brokers.map((broker) => (
 
 /** Throws `no-broker-answered`. */
 export const readMetadataView = async (cluster: ClusterClient, signal: AbortSignal): Promise<MetadataView> => {
-  const metadata = await cluster.freshest(null, signal)
+  const metadata = await cluster.metadata(null, signal)
   const { answer, by } = metadata
   const source = `Metadata from ${by}`
   const names = answer.topics.map((topic) => topic.name)
@@ -257,7 +257,7 @@ const isTopicReadable = ({ error, count }: MetadataTopic): boolean => error === 
 
 /** Throws `no-broker-answered`. */
 export const readPartialMetadata = async (cluster: ClusterClient, names: readonly string[], signal: AbortSignal): Promise<PartialMetadata> => {
-  const { answer, by } = await cluster.freshest(names, signal)
+  const { answer, by } = await cluster.metadata(names, signal)
   const toRow = (topic: string, { partition, leader, leaderEpoch, replicas, isr }: MetadataPartition): PartitionRow => {
     const elr = leader >= 0 && isr.length === replicas.length ? NO_REPLICAS : null
     return { topic, partition, leader, leaderEpoch, replicas, isr, elr, lastKnownElr: elr }
@@ -273,7 +273,7 @@ export const readPartialMetadata = async (cluster: ClusterClient, names: readonl
 
 /** Throws `no-broker-answered`. */
 export const readBackupTopics = async (cluster: ClusterClient, names: readonly string[] | null, signal: AbortSignal): Promise<TopicListing> => {
-  const metadata = await cluster.freshest(names, signal)
+  const metadata = await cluster.metadata(names, signal)
   const { answer, by } = metadata
   return {
     clusterId: answer.clusterId,

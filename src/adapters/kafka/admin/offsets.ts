@@ -99,10 +99,10 @@ const searchLeaderlessLatest = async (cluster: ClusterClient, partitions: readon
 type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
 
 const listLocalOffsets = async (cluster: ClusterClient, query: LocalOffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal) => {
-  const endpoint = (await cluster.registered(signal)).get(query.broker)
+  const endpoint = (await cluster.brokerEndpoints(signal)).get(query.broker)
   const route = endpoint === undefined ? { why: `broker ${query.broker} is not registered` } : { endpoint }
   // Brokers before Kafka 3.0 cannot return the latest record (KIP-734).
-  if (query.ask === 'local-epoch' && endpoint !== undefined && !(await mayOffer(cluster, endpoint, 'look', ListOffsets, signal)))
+  if (query.ask === 'local-epoch' && endpoint !== undefined && !(await mayOffer(cluster, endpoint, 'read', ListOffsets, signal)))
     return searchLeaderlessLatest(cluster, partitions, route, signal)
   const routes = partitions.map(() => route)
   return requestByRoute(cluster, partitions, routes, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)

@@ -57,7 +57,7 @@ const readAuthorizedOperations = async (
   const found: (readonly [string, Known<AclOperations>])[] = []
   for (const some of inChunks(names, NAMES_PER_REQUEST)) {
     try {
-      for (const row of await cluster.ask(endpoint, 'look', message, some, signal)) found.push([row.name, toKnownOperations(row, by)])
+      for (const row of await cluster.request(endpoint, 'read', message, some, signal)) found.push([row.name, toKnownOperations(row, by)])
     } catch (error) {
       signal.throwIfAborted()
       for (const name of some) found.push([name, unknown(errorMessage(error), by)])
@@ -81,7 +81,7 @@ const groupByCoordinator = async (cluster: ClusterClient, groups: readonly strin
 
 const readClusterOperations = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<AclOperations>> =>
   readOrUnknown(`DescribeCluster from ${endpoint}`, signal, async (by) =>
-    toKnownOperations({ name: '', ...(await cluster.ask(endpoint, 'look', DescribeCluster, null, signal)) }, by),
+    toKnownOperations({ name: '', ...(await cluster.request(endpoint, 'read', DescribeCluster, null, signal)) }, by),
   )
 
 /** The principal's name in brokers that do not map names; null where only its certificate or token has the name. */
@@ -98,9 +98,9 @@ export const readKafkaPermissions = async (
   groups: readonly string[],
   signal: AbortSignal,
 ): Promise<AuthorizedOperations> => {
-  const { by } = await cluster.freshest([], signal)
+  const { by } = await cluster.metadata([], signal)
   const principal = inferPrincipal(settings)
-  const acls = await cluster.ask(by, 'look', DescribeTopicAcls, null, signal).catch(unlessAborted(signal, () => null))
+  const acls = await cluster.request(by, 'read', DescribeTopicAcls, null, signal).catch(unlessAborted(signal, () => null))
   if (acls?.error === SECURITY_DISABLED) {
     const all = known(ALL_ACL_OPERATIONS, `DescribeAcls from ${by}`)
     return { principal, cluster: all, topics: new Map(topics.map((name) => [name, all])), groups: new Map(groups.map((name) => [name, all])) }
@@ -123,9 +123,9 @@ const ENTRIES_PER_REQUEST = 500
  * elsewhere, so an empty list from it proves nothing. Throws `no-broker-answered`.
  */
 export const listAclBindings = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly AclBinding[]>> => {
-  const metadata = await cluster.freshest([], signal)
+  const metadata = await cluster.metadata([], signal)
   return readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (by) => {
-    const { error, message, bindings } = await cluster.ask(metadata.by, 'look', DescribeAllAcls, null, signal)
+    const { error, message, bindings } = await cluster.request(metadata.by, 'read', DescribeAllAcls, null, signal)
     if (error === SECURITY_DISABLED) return known([], by)
     if (error !== 0) return unknown(formatKafkaError(error, message), by)
     if (bindings.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal))) return known(bindings, by)
@@ -135,9 +135,9 @@ export const listAclBindings = async (cluster: ClusterClient, signal: AbortSigna
 
 /** In ZooKeeper mode, brokers read quotas and users from ZooKeeper, and wait for it. Throws `no-broker-answered`. */
 export const listClientQuotas = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly ClientQuota[]>> => {
-  const { by: endpoint } = await cluster.freshest([], signal)
+  const { by: endpoint } = await cluster.metadata([], signal)
   return readOrUnknown(`DescribeClientQuotas from ${endpoint}`, signal, async (by) => {
-    const answer = await cluster.ask(endpoint, 'configs', DescribeClientQuotas, null, signal)
+    const answer = await cluster.request(endpoint, 'configs', DescribeClientQuotas, null, signal)
     return knownUnlessRefused(answer, answer.quotas, by)
   })
 }
@@ -148,7 +148,7 @@ export const listScramUsers = async (cluster: ClusterClient, signal: AbortSignal
   // KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request.
   if (!(await mayOffer(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal))) return known([], `ApiVersions from ${endpoint}`)
   return readOrUnknown(`DescribeUserScramCredentials from ${endpoint}`, signal, async (by) => {
-    const answer = await cluster.ask(endpoint, 'configs', DescribeUserScramCredentials, null, signal)
+    const answer = await cluster.request(endpoint, 'configs', DescribeUserScramCredentials, null, signal)
     const failed = answer.users.find(({ error }) => error !== 0)
     if (answer.error === 0 && failed !== undefined) return unknown(`user ${failed.user}: ${formatKafkaError(failed.error)}`, by)
     const users = answer.users.map(({ user, mechanisms }) => ({ user, mechanisms }))

@@ -36,7 +36,7 @@ import { listPartitionOffsets } from './offsets.ts'
 /** The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its log. */
 const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<string, number>, signal: AbortSignal): Promise<ReadonlySet<string>> => {
   const writable = new Set(counts.keys())
-  for (const { answer } of await cluster.everyone([...counts.keys()], signal)) {
+  for (const { answer } of await cluster.metadataFromAll([...counts.keys()], signal)) {
     const found = new Map(answer.topics.map(({ name, partitions }) => [name, partitions]))
     for (const name of writable) {
       const rows = found.get(name) ?? []
@@ -127,7 +127,7 @@ export const deleteKafkaTopics = async (cluster: ClusterClient, topics: readonly
     const failed = answer.find(({ error }) => !NON_REFUSAL_CODES.includes(error))
     if (failed !== undefined) throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
     const areGone = async () =>
-      (await cluster.everyone(names, signal)).every(({ answer: seen }) => seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION))
+      (await cluster.metadataFromAll(names, signal)).every(({ answer: seen }) => seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION))
     await waitUntilSettled(names.length === 1 ? `topic ${names[0]} still exists` : `${names.length} deleted topics still exist`, areGone, signal)
   }
 }
@@ -187,7 +187,7 @@ const tryDeleteRecords = async (
   for (const [at, route] of routes.entries()) if ('why' in route) failures.set(rows[at] as DeleteRecordsRow, toNoLeaderFailure(route.why))
   const deleteAtLeader = async ([endpoint, own]: readonly [string, readonly DeleteRecordsRow[]]): Promise<void> => {
     try {
-      const answers = await cluster.ask(endpoint, 'write', DeleteRecords, { rows: own, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
+      const answers = await cluster.request(endpoint, 'write', DeleteRecords, { rows: own, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
       for (const { row, error } of listRefusedRows(own, answers))
         failures.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
     } catch (error) {

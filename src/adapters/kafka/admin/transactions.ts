@@ -31,11 +31,11 @@ const FINISHED_STATES: ReadonlySet<string> = new Set(['Empty', 'Dead', 'Complete
 
 /** With the partitions of those that are open. */
 const listCoordinatorTransactions = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<readonly TransactionState[]> => {
-  const { error, transactions: listed } = await cluster.ask(endpoint, 'look', ListTransactions, null, signal)
+  const { error, transactions: listed } = await cluster.request(endpoint, 'read', ListTransactions, null, signal)
   throwOnKafkaError(`ListTransactions of ${endpoint}`, error)
   const open = listed.filter(({ state }) => !FINISHED_STATES.has(state)).map(({ transactionalId }) => transactionalId)
   if (open.length === 0) return listed
-  const rows = await cluster.ask(endpoint, 'look', DescribeTransactions, open, signal)
+  const rows = await cluster.request(endpoint, 'read', DescribeTransactions, open, signal)
   const partitions = new Map(rows.flatMap((row) => (row.error === 0 ? [[row.transactionalId, row.partitions.map(formatPartition)] as const] : [])))
   return listed.map((each) => {
     const own = partitions.get(each.transactionalId)
@@ -50,7 +50,7 @@ const API_NOT_OFFERED = 'api-not-offered'
  * `transactions-incomplete`, or `api-not-offered` if the only reason is a broker before Kafka 3.0.
  */
 export const listAllTransactions = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly TransactionState[]> => {
-  const endpoints = [...(await cluster.registered(signal)).values()]
+  const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const requests = endpoints.map((endpoint) => listCoordinatorTransactions(cluster, endpoint, signal))
   const { values, errors } = await settleAll(requests, signal)
   if (errors.length === 0) return values.flat()

@@ -40,10 +40,10 @@ export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): numb
   const others = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
   let difference = 0
   for (const topic of a.topics) {
-    const [heads, other] = [topic.heads, others.get(keyOf(topic))?.heads ?? NO_LEADER_ROWS]
-    for (let at = 0; at < heads.length; at += LEADER_ROW_LENGTH) {
-      const same = findLeaderRow(other, heads[at] as number)
-      if (same >= 0) difference += (heads[at + EPOCH_COLUMN] as number) - (other[same + EPOCH_COLUMN] as number)
+    const [leaderRows, other] = [topic.leaderRows, others.get(keyOf(topic))?.leaderRows ?? NO_LEADER_ROWS]
+    for (let at = 0; at < leaderRows.length; at += LEADER_ROW_LENGTH) {
+      const same = findLeaderRow(other, leaderRows[at] as number)
+      if (same >= 0) difference += (leaderRows[at + EPOCH_COLUMN] as number) - (other[same + EPOCH_COLUMN] as number)
     }
   }
   return difference === 0 ? countExistingTopics(a) - countExistingTopics(b) : difference
@@ -59,12 +59,12 @@ const NO_LEADER_ROUTE = { why: 'the partition has no leader' }
 export const findLeaderRoutes = ({ answer }: SourcedMetadata, partitions: readonly TopicPartition[]): readonly BrokerRoute[] => {
   const routes = new Map(answer.brokers.map((broker) => [broker.id, { endpoint: formatBrokerEndpoint(broker) }]))
   const topicNames = new Set(partitions.map(({ topic }) => topic))
-  const topics = new Map(answer.topics.filter(({ name }) => topicNames.has(name)).map(({ name, error, heads }) => [name, { error, heads }]))
+  const topics = new Map(answer.topics.filter(({ name }) => topicNames.has(name)).map(({ name, error, leaderRows }) => [name, { error, leaderRows }]))
   return partitions.map(({ topic, partition }) => {
     const found = topics.get(topic)
-    const at = found === undefined ? -1 : findLeaderRow(found.heads, partition)
+    const at = found === undefined ? -1 : findLeaderRow(found.leaderRows, partition)
     if (found === undefined || at < 0) return { why: getKafkaErrorName(found?.error || UNKNOWN_TOPIC_OR_PARTITION) }
-    return routes.get(found.heads[at + LEADER_COLUMN] as number) ?? NO_LEADER_ROUTE
+    return routes.get(found.leaderRows[at + LEADER_COLUMN] as number) ?? NO_LEADER_ROUTE
   })
 }
 
@@ -72,9 +72,9 @@ export const findLeaderRoutes = ({ answer }: SourcedMetadata, partitions: readon
  * A broker answers the requests of one connection in order. So requests that may have to wait (for the
  * controller, for ZooKeeper in DescribeConfigs, for a disk, for records) have connections of their own.
  */
-export type RequestLane = 'look' | 'configs' | 'controller' | 'disk' | 'fetch' | 'write'
+export type RequestLane = 'read' | 'configs' | 'controller' | 'disk' | 'fetch' | 'write'
 
-/** Pings use this lane: on `look` they would wait for the Metadata of all topics, which takes seconds in a large cluster. */
+/** Pings use this lane: on `read` they would wait for the Metadata of all topics, which takes seconds in a large cluster. */
 export const PING_LANE: RequestLane = 'disk'
 
 /** How long kdr waits for a fresher response after the first one. */
@@ -127,19 +127,19 @@ export class ClusterClient {
     return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
   }
 
-  async ask<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
-    return this.link(endpoint, lane).ask(message, request, signal, extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION))
+  async request<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
+    return this.link(endpoint, lane).request(message, request, signal, extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION))
   }
 
   /** A hung broker is noticed after the usual time. A busy one answers a ping, and then gets more time. */
-  async #metadata(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<MetadataResponse> {
-    const link = this.link(endpoint, 'look')
+  async #requestMetadata(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<MetadataResponse> {
+    const link = this.link(endpoint, 'read')
     await link.versions(signal)
     const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * EXTRA_MS_PER_PARTITION
-    const answer = link.ask(Metadata, topics, signal, BUSY_METADATA_TIMEOUT_MS)
+    const answer = link.request(Metadata, topics, signal, BUSY_METADATA_TIMEOUT_MS)
     while (await isPendingAfter(answer, timeoutMs / 2)) {
       let alive = false
-      const ping = this.ask(endpoint, PING_LANE, Metadata, [], signal)
+      const ping = this.request(endpoint, PING_LANE, Metadata, [], signal)
       ping.then(
         () => {
           alive = true
@@ -161,7 +161,7 @@ export class ClusterClient {
    * Metadata of these topics (null: all) from every broker that answers in time, in order of arrival. Throws
    * `no-broker-answered`. An answer without brokers does not count: it comes from a broker that has just started.
    */
-  everyone(topics: readonly string[] | null, signal: AbortSignal): Promise<readonly SourcedMetadata[]> {
+  metadataFromAll(topics: readonly string[] | null, signal: AbortSignal): Promise<readonly SourcedMetadata[]> {
     return this.#mapMetadata(topics, (from) => from, signal)
   }
 
@@ -170,7 +170,7 @@ export class ClusterClient {
     signal.throwIfAborted()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
-      const answer = await this.#metadata(by, topics, signal)
+      const answer = await this.#requestMetadata(by, topics, signal)
       if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
       return { by, partitions: countMetadataPartitions(answer), brokers: answer.brokers.map(formatBrokerEndpoint), value: map({ answer, by }) }
     }
@@ -187,7 +187,7 @@ export class ClusterClient {
   }
 
   /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */
-  async freshest(topics: readonly string[] | null, signal: AbortSignal): Promise<SourcedMetadata> {
+  async metadata(topics: readonly string[] | null, signal: AbortSignal): Promise<SourcedMetadata> {
     const best: SourcedMetadata[] = []
     const keepBest = (next: SourcedMetadata): void => {
       if (best[0] === undefined || compareFreshness(next.answer, best[0].answer) > 0) best[0] = next
@@ -199,14 +199,14 @@ export class ClusterClient {
   }
 
   /** Endpoints of the registered brokers by id. Throws `no-broker-answered`. */
-  async registered(signal: AbortSignal): Promise<ReadonlyMap<number, string>> {
-    const { answer } = await this.freshest([], signal)
+  async brokerEndpoints(signal: AbortSignal): Promise<ReadonlyMap<number, string>> {
+    const { answer } = await this.metadata([], signal)
     return new Map(answer.brokers.map((broker) => [broker.id, formatBrokerEndpoint(broker)]))
   }
 
   /** Each partition's leader, in the given order. */
   async leaders(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly BrokerRoute[]> {
-    return findLeaderRoutes(await this.freshest([...new Set(partitions.map((row) => row.topic))], signal), partitions)
+    return findLeaderRoutes(await this.metadata([...new Set(partitions.map((row) => row.topic))], signal), partitions)
   }
 
   /** The same from the cached Metadata of all topics; leaders may have changed since. null: nothing is cached. */
@@ -233,13 +233,13 @@ export class ClusterClient {
    * leader of the controllers, if kdr has found it (KIP-919). Throws `no-controller`.
    */
   async controller(signal: AbortSignal): Promise<string> {
-    const metadata = await this.freshest([], signal).catch((error: unknown) => {
+    const metadata = await this.metadata([], signal).catch((error: unknown) => {
       if (this.#quorumLeader === null || !hasCode(error, 'no-broker-answered')) throw error
       return this.#quorumLeader
     })
     if (typeof metadata === 'string') return metadata
     const { answer, by } = metadata
-    if (await this.link(by, 'look').offers(DescribeQuorum, signal)) return by
+    if (await this.link(by, 'read').offers(DescribeQuorum, signal)) return by
     const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
     if (controller === undefined) throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
     return formatBrokerEndpoint(controller)

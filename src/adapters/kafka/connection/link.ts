@@ -87,10 +87,10 @@ export class BrokerLink {
    * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`, `api-not-offered`, `malformed-answer`.
    * The extra timeout is the time that the request itself allows the broker to wait.
    */
-  async ask<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis = 0): Promise<A> {
+  async request<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis = 0): Promise<A> {
     signal.throwIfAborted()
     if (!(await this.offers(message, signal))) {
-      if (message.older !== undefined) return this.ask(message.older, request, signal, extraTimeout)
+      if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout)
       throw new KdrError(`${this.endpoint} does not offer ${message.name} v${message.version}`, { code: 'api-not-offered' })
     }
     if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)

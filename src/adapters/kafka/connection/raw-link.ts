@@ -31,7 +31,7 @@ export class RawLink {
   #streams: readonly Duplex[] = []
   #stream: Duplex | null = null
   #broken: KdrError | null = null
-  #open = false
+  #loggedIn = false
   #correlation = 0
   /** When data last arrived, or when the first waiting request was sent. */
   #lastDataAt = performance.now()
@@ -52,8 +52,7 @@ export class RawLink {
     return this.#broken !== null
   }
 
-  /** The number of unanswered requests. */
-  get open(): number {
+  get pendingRequests(): number {
     return this.#outbox.length + this.#sent.length
   }
 
@@ -129,7 +128,7 @@ export class RawLink {
     const opened = () => {
       clearTimeout(this.#timeoutTimer)
       this.#timeoutTimer = undefined
-      this.#open = true
+      this.#loggedIn = true
       this.#flush()
     }
     if (sasl === null) {
@@ -159,10 +158,10 @@ export class RawLink {
   }
 
   #flush(): void {
-    if (!this.#open || this.#outbox.length === 0) return
+    if (!this.#loggedIn || this.#outbox.length === 0) return
     if (performance.now() >= this.#sessionEnds) {
       if (this.#sent.length > 0) return // flushes again when the last response has arrived
-      this.#open = false
+      this.#loggedIn = false
       this.#logIn(this.#outbox[0]?.timeoutMs ?? 0)
       return
     }
@@ -212,7 +211,7 @@ export class RawLink {
     }
     if (pending.settled) frame.release()
     else pending.resolve({ bytes: frame.bytes.subarray(4), release: frame.release })
-    if (this.#sent.length === 0 && this.#open) {
+    if (this.#sent.length === 0 && this.#loggedIn) {
       clearTimeout(this.#timeoutTimer)
       this.#timeoutTimer = undefined
       this.#flush()
@@ -221,7 +220,7 @@ export class RawLink {
 
   /** One timer for all requests: it checks again when the first of them could be late. */
   #armResponseTimeout(): void {
-    if (this.#timeoutTimer !== undefined || this.#broken !== null || !this.#open) return
+    if (this.#timeoutTimer !== undefined || this.#broken !== null || !this.#loggedIn) return
     const [first] = this.#sent
     if (first === undefined) return
     const left = Math.max(this.#lastDataAt, this.#throttledUntil) + first.timeoutMs - performance.now()

@@ -63,7 +63,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   await Promise.all(
     groups.map(async ([endpoint, group]) => {
       try {
-        for (const answer of await cluster.ask(endpoint, 'look', message, buildRequest(group), signal)) {
+        for (const answer of await cluster.request(endpoint, 'read', message, buildRequest(group), signal)) {
           const row = at.get(answer.topic)?.get(answer.partition)
           if (row !== undefined) answers[row] = answer
         }
@@ -140,7 +140,7 @@ export const openControllerChannel = (cluster: ClusterClient): ControllerChannel
       if (cached === null || performance.now() > cached.until)
         cached = { endpoint: await cluster.controller(signal), until: performance.now() + CONTROLLER_CACHE_MS }
       const { endpoint } = cached
-      return { answer: await cluster.ask(endpoint, 'write', message, request, signal, CONTROLLER_TIMEOUT_MS), endpoint }
+      return { answer: await cluster.request(endpoint, 'write', message, request, signal, CONTROLLER_TIMEOUT_MS), endpoint }
     },
     invalidate: () => {
       cached = null
@@ -200,7 +200,7 @@ export interface CoordinatorView {
 
 /** Throws `no-broker-answered`. */
 export const readCoordinatorView = async (cluster: ClusterClient, signal: AbortSignal): Promise<CoordinatorView> => {
-  const metadata = await cluster.freshest([OFFSETS_TOPIC], signal)
+  const metadata = await cluster.metadata([OFFSETS_TOPIC], signal)
   const count = metadata.answer.topics.find(({ name }) => name === OFFSETS_TOPIC)?.count ?? 0
   const partitions = Array.from({ length: count }, (_, partition) => ({ topic: OFFSETS_TOPIC, partition }))
   return { leaders: count === 0 ? null : findLeaderRoutes(metadata, partitions), brokers: metadata.answer.brokers.map(formatBrokerEndpoint) }
@@ -214,7 +214,7 @@ const lookUpAtEveryBroker = async (cluster: ClusterClient, { brokers }: Coordina
   const endpoints = new Map<string, string>()
   const lookUpAt = async (endpoint: string): Promise<void> => {
     for (const some of inChunks(groups, GROUPS_PER_LOOKUP))
-      for (const { group, error } of await cluster.ask(endpoint, 'look', OffsetFetch, some, signal)) {
+      for (const { group, error } of await cluster.request(endpoint, 'read', OffsetFetch, some, signal)) {
         if (error === COORDINATOR_NOT_AVAILABLE) throw new Error(`${endpoint}: ${getKafkaErrorName(error)}`)
         if (error !== NOT_COORDINATOR) endpoints.set(group, endpoint)
       }
@@ -257,7 +257,7 @@ export const findGroupRoutes = async (
 
 /** The endpoint of the coordinator, or Kafka's error. Creates `__consumer_offsets` if it is missing: a reader asks only for a group that exists. */
 export const findGroupCoordinator = async (cluster: ClusterClient, lane: RequestLane, group: string, signal: AbortSignal): Promise<string | ResponseStatus> => {
-  const { by } = await cluster.freshest([], signal)
-  const { error, message, ...broker } = await cluster.ask(by, lane, FindCoordinator, group, signal)
+  const { by } = await cluster.metadata([], signal)
+  const { error, message, ...broker } = await cluster.request(by, lane, FindCoordinator, group, signal)
   return error === 0 ? formatBrokerEndpoint(broker) : { error, message }
 }

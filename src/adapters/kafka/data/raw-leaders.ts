@@ -94,7 +94,7 @@ export class RawLeaderCache {
   }
 
   async #readLeaders(topics: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, RawTopicLookup>> {
-    const { answer } = await this.#cluster.freshest(topics, signal)
+    const { answer } = await this.#cluster.metadata(topics, signal)
     const brokers = new Map(answer.brokers.map((broker) => [broker.id, formatBrokerEndpoint(broker)]))
     this.#brokers = brokers
     return new Map(

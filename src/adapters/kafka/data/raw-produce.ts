@@ -32,8 +32,8 @@ const LEADER_MOVED_ERRORS = ['NOT_LEADER_OR_FOLLOWER', 'LEADER_NOT_AVAILABLE', '
 /** Errors: Kafka's own by name, `no-broker-answered`. */
 export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal): Promise<ProducerIdentity> => {
   const request = async () => {
-    const { by } = await cluster.freshest([], signal)
-    return { by, ...(await cluster.ask(by, 'write', InitProducerId, null, signal)) }
+    const { by } = await cluster.metadata([], signal)
+    return { by, ...(await cluster.request(by, 'write', InitProducerId, null, signal)) }
   }
   const last = await poll(systemClock, request, { ...INIT_PRODUCER_RETRIES, until: ({ error }) => !COORDINATOR_RETRY_CODES.includes(error), signal })
   throwOnKafkaError(`InitProducerId at ${last.by}`, last.error)

@@ -131,7 +131,7 @@ export class RecordLeaderCache {
 /** A fetch that waits for records delays the next one on its connection. So each is sent after the answer to the one before. */
 const fetchOrDisconnect = async (cluster: ClusterClient, endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<FetchResponse> => {
   try {
-    return await cluster.ask(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
+    return await cluster.request(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
   } catch (error) {
     // The broker would still wait for records that the caller no longer needs.
     if (signal.aborted) cluster.link(endpoint, 'fetch').destroy(new KdrError('the fetch was abandoned', { code: 'abandoned' }))
@@ -170,7 +170,7 @@ export const produceRecords = (
   const batch = encodePlainBatch(records, Date.now())
   const { topic, partition } = at
   return leaders.withLeader(at, signal, async (endpoint) => {
-    const { rows } = await cluster.ask(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
+    const { rows } = await cluster.request(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
     const { error, message, baseOffset } = rows[0] ?? { error: -1, message: 'the answer lacks the partition', baseOffset: -1n }
     throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
     return baseOffset

@@ -46,7 +46,7 @@ export interface MetadataTopic {
   /** In order. Read again from the bytes of the answer each time, because 200,000 of these rows would take 40 MB. */
   readonly partitions: readonly MetadataPartition[]
   /** One flat row for each partition: its number, its leader and its leader epoch. See `findLeaderRow`. */
-  readonly heads: Int32Array
+  readonly leaderRows: Int32Array
 }
 
 /** How many numbers a leader row has, and the columns of two of them. */
@@ -55,9 +55,9 @@ export const LEADER_COLUMN = 1
 export const EPOCH_COLUMN = 2
 
 /** The index at which a partition's row begins; -1 if the topic does not have it. Brokers mostly list partitions in order. */
-export const findLeaderRow = (heads: Int32Array, partition: number): number => {
-  if (heads[partition * LEADER_ROW_LENGTH] === partition) return partition * LEADER_ROW_LENGTH
-  for (let at = 0; at < heads.length; at += LEADER_ROW_LENGTH) if (heads[at] === partition) return at
+export const findLeaderRow = (leaderRows: Int32Array, partition: number): number => {
+  if (leaderRows[partition * LEADER_ROW_LENGTH] === partition) return partition * LEADER_ROW_LENGTH
+  for (let at = 0; at < leaderRows.length; at += LEADER_ROW_LENGTH) if (leaderRows[at] === partition) return at
   return -1
 }
 
@@ -109,17 +109,17 @@ class LazyMetadataTopic implements MetadataTopic {
     return this.#reader.readAt(this.#position, (reader) => reader.array(readMetadataPartition)).sort((a, b) => a.partition - b.partition)
   }
 
-  get heads(): Int32Array {
-    const heads = new Int32Array(this.count * LEADER_ROW_LENGTH)
+  get leaderRows(): Int32Array {
+    const leaderRows = new Int32Array(this.count * LEADER_ROW_LENGTH)
     let at = 0
     this.#reader.readAt(this.#position, (reader) =>
       reader.skipItems((each) => {
         each.i16() // error
-        for (let end = at + LEADER_ROW_LENGTH; at < end; at += 1) heads[at] = each.i32()
+        for (let end = at + LEADER_ROW_LENGTH; at < end; at += 1) leaderRows[at] = each.i32()
         skipReplicaLists(each)
       }),
     )
-    return heads
+    return leaderRows
   }
 }
 

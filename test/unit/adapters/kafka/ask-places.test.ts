@@ -24,11 +24,11 @@ const clusterOf = (recent: readonly BrokerRoute[] | null) => {
     asked.push(`Metadata: ${rows.map(({ topic }) => topic).join(' ')}`)
     return rows.map(placeOf)
   }
-  const ask = async (endpoint: string, _lane: string, _message: unknown, { partitions }: Asked) => {
+  const request = async (endpoint: string, _lane: string, _message: unknown, { partitions }: Asked) => {
     asked.push(`${endpoint}: ${partitions.map(({ topic }) => topic).join(' ')}`)
     return partitions.map((row) => ({ ...row, error: LEADERS[row.topic] === endpoint ? 0 : NOT_LEADER, offset: 7n })).reverse()
   }
-  return { asked, cluster: { recentLeaders: () => recent, leaders, ask } as unknown as ClusterClient }
+  return { asked, cluster: { recentLeaders: () => recent, leaders, request } as unknown as ClusterClient }
 }
 
 const errorsOf = async (cluster: ClusterClient) => {

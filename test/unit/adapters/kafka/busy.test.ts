@@ -69,10 +69,10 @@ afterEach(() => {
 
 test('kdr waits longer than usual for a broker that answers pings', async () => {
   const busy = await brokerThatAnswers({ all: 2500, ping: 0 })
-  expect((await busy.freshest(null, never)).answer.brokers).toHaveLength(1)
+  expect((await busy.metadata(null, never)).answer.brokers).toHaveLength(1)
 })
 
 test('kdr gives up a broker that answers nothing after the usual time', async () => {
   const hung = await brokerThatAnswers({ all: null, ping: null })
-  await expect(hung.freshest(null, never)).rejects.toThrow(/did not answer Metadata within 1000 ms/)
+  await expect(hung.metadata(null, never)).rejects.toThrow(/did not answer Metadata within 1000 ms/)
 })

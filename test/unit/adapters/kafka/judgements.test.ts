@@ -23,7 +23,7 @@ const answer = (topics: Readonly<Record<string, readonly number[]>>): MetadataRe
     internal: false,
     count: epochs.length,
     partitions: epochs.map((leaderEpoch, partition) => ({ error: 0, partition, leader: 1, leaderEpoch, replicas: [1], isr: [1] })),
-    heads: Int32Array.from(epochs.flatMap((leaderEpoch, partition) => [partition, 1, leaderEpoch])),
+    leaderRows: Int32Array.from(epochs.flatMap((leaderEpoch, partition) => [partition, 1, leaderEpoch])),
   })),
 })
 

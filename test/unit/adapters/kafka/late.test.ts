@@ -67,7 +67,7 @@ afterEach(() => {
 test('an answer in time is returned', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
-  const asked = link.ask(ListGroups, null, never)
+  const asked = link.request(ListGroups, null, never)
   setTimeout(broker.release, 50)
   expect(await asked).toEqual({ error: 0, groups: [{ id: 'g', state: 'Empty', protocolType: 'consumer' }] })
   expect([link.broken, link.abandoned]).toEqual([false, false])
@@ -77,7 +77,7 @@ test('an answer in time is returned', async () => {
 test('a late answer closes the link, and all waiting requests fail with the same reason', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
-  const results = await Promise.allSettled([link.ask(ListGroups, null, never), link.ask(ListGroups, null, never, 60_000)])
+  const results = await Promise.allSettled([link.request(ListGroups, null, never), link.request(ListGroups, null, never, 60_000)])
   expect(results).toMatchObject([
     { status: 'rejected', reason: { code: 'broker-silent' } },
     { status: 'rejected', reason: { code: 'broker-silent' } },
@@ -88,11 +88,11 @@ test('a late answer closes the link, and all waiting requests fail with the same
 test('a link that lingers counts as abandoned until the late answer arrives', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'lingers')
-  await expect(link.ask(ListGroups, null, never)).rejects.toMatchObject({ code: 'broker-silent' })
+  await expect(link.request(ListGroups, null, never)).rejects.toMatchObject({ code: 'broker-silent' })
   expect([link.broken, link.abandoned]).toEqual([false, true])
   broker.release()
   await expect.poll(() => link.abandoned).toBe(false)
-  const asked = link.ask(ListGroups, null, never)
+  const asked = link.request(ListGroups, null, never)
   setTimeout(broker.release, 50)
   expect((await asked).groups).toHaveLength(1)
   link.destroy(new KdrError('done', { code: 'closed' }))
@@ -103,7 +103,7 @@ test('an aborted request also leaves the link abandoned, until the link breaks',
   const link = linkTo(broker.port, 'lingers')
   await link.versions(never)
   const controller = new AbortController()
-  const asked = link.ask(ListGroups, null, controller.signal)
+  const asked = link.request(ListGroups, null, controller.signal)
   setTimeout(() => controller.abort(new Error('enough')), 50)
   await expect(asked).rejects.toThrow('enough')
   expect(link.abandoned).toBe(true)
@@ -114,7 +114,7 @@ test('an aborted request also leaves the link abandoned, until the link breaks',
 test('a request that the broker does not offer is not sent', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
-  await expect(link.ask({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, never)).rejects.toMatchObject({ code: 'api-not-offered' })
+  await expect(link.request({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, never)).rejects.toMatchObject({ code: 'api-not-offered' })
   expect(link.broken).toBe(false)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
@@ -125,10 +125,10 @@ test('a link does not keep its answers in memory', async () => {
   const broker = await slowBroker('g'.repeat(30_000))
   broker.release()
   const link = linkTo(broker.port, 'breaks')
-  await link.ask(ListGroups, null, never)
+  await link.request(ListGroups, null, never)
   collect()
   const before = process.memoryUsage().arrayBuffers
-  for (let asked = 0; asked < 300; asked += 1) await link.ask(ListGroups, null, never)
+  for (let asked = 0; asked < 300; asked += 1) await link.request(ListGroups, null, never)
   // V8 frees collected buffers in another thread, a moment later.
   const kept = () => {
     collect()

@@ -23,7 +23,7 @@ beforeEach(() => {
       lookedUp += 1
       return `controller-${lookedUp}`
     },
-    ask: async (endpoint: string, _lane: string, _message: unknown, topics: readonly ResourceConfigChange[]) => {
+    request: async (endpoint: string, _lane: string, _message: unknown, topics: readonly ResourceConfigChange[]) => {
       asked.push({ endpoint, topics })
       return topics.map(({ name }) => ({ name, error: errorOf(name), message: null }))
     },

@@ -49,17 +49,17 @@ const offering = async ({ key }: Pick<WireMessage<never, unknown>, 'key'>, newes
 const clusterOf = (answers: Readonly<Record<string, unknown>>): ClusterClient => {
   const by = 'kafka-1:9092'
   const answer = { brokers: [{ id: 1, host: 'kafka-1', port: 9092, rack: null }], clusterId: 'c', controllerId: 1, topics: [] }
-  const ask = async (_: string, _lane: string, { name }: Pick<WireMessage<never, unknown>, 'name'>) => {
+  const request = async (_: string, _lane: string, { name }: Pick<WireMessage<never, unknown>, 'name'>) => {
     if (name in answers) return answers[name]
     throw new KdrError(`${by} does not offer ${name} v0`, { code: 'api-not-offered' })
   }
   const link = () => ({ offers: async ({ name }: Pick<WireMessage<never, unknown>, 'name'>) => name in answers })
   return {
-    ask,
+    request,
     link,
     controller: async () => by,
-    freshest: async () => ({ answer, by }),
-    registered: async () => new Map([[1, by]]),
+    metadata: async () => ({ answer, by }),
+    brokerEndpoints: async () => new Map([[1, by]]),
   } as unknown as ClusterClient
 }
 
@@ -84,7 +84,7 @@ describe('a broker of Kafka 2.8', () => {
         .i16(0)
         .tags()
     const broker = await offering(OffsetFetch, 7, [committed(10n), committed(20n)])
-    const groups = await broker.link.ask(OffsetFetch, ['billing', 'mail'], never)
+    const groups = await broker.link.request(OffsetFetch, ['billing', 'mail'], never)
     expect(groups.map(({ group, offsets }) => [group, offsets[0]?.topic, offsets[0]?.partition, offsets[0]?.offset])).toEqual([
       ['billing', 'orders', 3, 10n],
       ['mail', 'orders', 3, 20n],
@@ -94,7 +94,7 @@ describe('a broker of Kafka 2.8', () => {
 
   test('gives the coordinator of one group', async () => {
     const broker = await offering(FindCoordinator, 3, [answer().i16(0).string(null).i32(2).string('kafka-2').i32(9092).tags()])
-    expect(await broker.link.ask(FindCoordinator, 'billing', never)).toEqual({ error: 0, message: null, host: 'kafka-2', port: 9092 })
+    expect(await broker.link.request(FindCoordinator, 'billing', never)).toEqual({ error: 0, message: null, host: 'kafka-2', port: 9092 })
     expect(broker.asked).toEqual([3])
   })
 
@@ -107,8 +107,8 @@ describe('a broker of Kafka 2.8', () => {
     )
     const broker = await offering(ListOffsets, 6, [row.tags()])
     const question = { replica: DEBUGGING_REPLICA_ID, isolation: 0, timestamp: MAX_TIMESTAMP, partitions: [{ topic: 't', partition: 0 }] }
-    await expect(broker.link.ask(ListOffsets, question, never)).rejects.toMatchObject({ code: 'api-not-offered' })
-    expect(await broker.link.ask(ListOffsets, { ...question, timestamp: -1n }, never)).toMatchObject([{ topic: 't', partition: 0, offset: 42n }])
+    await expect(broker.link.request(ListOffsets, question, never)).rejects.toMatchObject({ code: 'api-not-offered' })
+    expect(await broker.link.request(ListOffsets, { ...question, timestamp: -1n }, never)).toMatchObject([{ topic: 't', partition: 0, offset: 42n }])
     expect(broker.asked).toEqual([6])
   })
 
@@ -129,7 +129,7 @@ describe('a broker of Kafka 2.8', () => {
         .tags(),
     )
     const broker = await offering(DescribeLogDirs, 2, [rows.tags()])
-    expect(await broker.link.ask(DescribeLogDirs, 'all', never)).toMatchObject(expected)
+    expect(await broker.link.request(DescribeLogDirs, 'all', never)).toMatchObject(expected)
   })
 })
 
@@ -183,13 +183,13 @@ test('a broker before 2.8, or a controller, is not reported as down', async () =
     dial: (host, port) => connect({ host, port }),
     requestTimeout: 2000,
   })
-  await expect(cluster.everyone(null, never)).rejects.toMatchObject({ hint: expect.stringContaining('2.8') })
+  await expect(cluster.metadataFromAll(null, never)).rejects.toMatchObject({ hint: expect.stringContaining('2.8') })
   cluster.close()
-  await expect(cluster.everyone(null, never)).rejects.toThrow(`${other.endpoint}: the Kafka connection is closed`)
+  await expect(cluster.metadataFromAll(null, never)).rejects.toThrow(`${other.endpoint}: the Kafka connection is closed`)
 })
 
 test('a broker with no version that kdr supports gets no request', async () => {
   const broker = await offering(OffsetFetch, 5, [])
-  await expect(broker.link.ask(OffsetFetch, ['billing'], never)).rejects.toMatchObject({ code: 'api-not-offered' })
+  await expect(broker.link.request(OffsetFetch, ['billing'], never)).rejects.toMatchObject({ code: 'api-not-offered' })
   expect(broker.asked).toEqual([])
 })

@@ -87,11 +87,11 @@ beforeEach(async () => {
   follower = await broker()
   const brokers = [leader, follower].map(({ port }, at) => ({ id: at + 1, host: '127.0.0.1', port, rack: `rack-${at + 1}` }))
   leads = 1
-  const freshest = async () => {
+  const metadata = async () => {
     const partitions = [{ partition: 0, leader: leads, leaderEpoch: 0, replicas: [1, 2] }]
     return { answer: { brokers, topics: [{ name: 't', error: 0, partitions }] }, by: '' }
   }
-  fetcher = new RawFetcher({ freshest } as unknown as ClusterClient, {
+  fetcher = new RawFetcher({ metadata } as unknown as ClusterClient, {
     clientId: 'test',
     tls: null,
     sasl: null,

@@ -24,11 +24,11 @@ beforeEach(() => {
       replicas: [1, 2],
     })),
   })
-  const freshest = async (topics: readonly string[]) => {
+  const metadata = async (topics: readonly string[]) => {
     asked.push([...topics])
     return { answer: { brokers, topics: topics.map(topicOf) }, by: '' }
   }
-  places = new RawLeaderCache({ freshest } as unknown as ClusterClient)
+  places = new RawLeaderCache({ metadata } as unknown as ClusterClient)
 })
 
 const find = (topic: string, partition: number) => places.find({ topic, partition }, signal)

@@ -74,7 +74,7 @@ test.each([
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
   const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
-  for (let at = 0; at < 3; at++) expect(await link.ask(ListGroups, null, new AbortController().signal)).toEqual({ error: 0, groups: [] })
+  for (let at = 0; at < 3; at++) expect(await link.request(ListGroups, null, new AbortController().signal)).toEqual({ error: 0, groups: [] })
   expect(broker.logins).toBe(logins)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
@@ -84,9 +84,9 @@ test('a login is renewed in the second half of its session', async () => {
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
   const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
-  await link.ask(ListGroups, null, new AbortController().signal)
+  await link.request(ListGroups, null, new AbortController().signal)
   await new Promise((resolve) => setTimeout(resolve, 1300))
-  await link.ask(ListGroups, null, new AbortController().signal)
+  await link.request(ListGroups, null, new AbortController().signal)
   expect(broker.logins).toBe(2)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })

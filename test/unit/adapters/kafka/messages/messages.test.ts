@@ -114,7 +114,7 @@ describe('answers', () => {
           internal: false,
           count: 1,
           partitions: [{ error: 5, partition: 0, leader: -1, leaderEpoch: 7, replicas: [1, 2], isr: [2] }],
-          heads: Int32Array.of(0, -1, 7),
+          leaderRows: Int32Array.of(0, -1, 7),
         },
       ],
     })

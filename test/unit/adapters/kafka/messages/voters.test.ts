@@ -70,7 +70,7 @@ it.each([
   [127, 'kafka-voter-not-found', removeRaftVoter],
   [126, 'kafka-duplicate-voter', addRaftVoter],
 ] as const)("reports Kafka's error %i by its name", async (error, code, change) => {
-  const cluster = { controller: async () => 'a:1', ask: async () => ({ error, message: null }) } as unknown as ClusterClient
+  const cluster = { controller: async () => 'a:1', request: async () => ({ error, message: null }) } as unknown as ClusterClient
   const voter = { id: 102, directoryId: DISKS[1], listeners: [] }
   await expect(change(cluster, voter, new AbortController().signal)).rejects.toMatchObject({ code })
 })

@@ -198,7 +198,10 @@ export class RawFetcher {
   /** The connection with the fewest open requests; a new one where all are busy. */
   #link(endpoint: string): RawLink {
     const links = (this.#links.get(endpoint) ?? []).filter((link) => !link.broken)
-    const best = links.reduce<RawLink | undefined>((least, link) => (least === undefined || link.pendingRequests < least.pendingRequests ? link : least), undefined)
+    const best = links.reduce<RawLink | undefined>(
+      (least, link) => (least === undefined || link.pendingRequests < least.pendingRequests ? link : least),
+      undefined,
+    )
     if (best !== undefined && (best.pendingRequests === 0 || links.length >= CONNECTIONS_PER_BROKER)) return best
     const link = new RawLink(endpoint, this.#settings, this.#slabs, this.#idleTimeoutMs)
     this.#links.set(endpoint, [...links, link])

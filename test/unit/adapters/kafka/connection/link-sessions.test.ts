@@ -1,10 +1,10 @@
 // Brokers end a login's session (KIP-368), and refuse a second login within a second. The mock server knows as much of Kafka.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { BrokerLink } from '../../../../src/adapters/kafka/connection/link.ts'
-import { ListGroups } from '../../../../src/adapters/kafka/messages/groups.ts'
-import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
-import { KdrError } from '../../../../src/errors.ts'
+import { BrokerLink } from '../../../../../src/adapters/kafka/connection/link.ts'
+import { ListGroups } from '../../../../../src/adapters/kafka/messages/groups.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
+import { KdrError } from '../../../../../src/errors.ts'
 
 const [API_VERSIONS, HANDSHAKE, AUTHENTICATE] = [18, 17, 36]
 const ILLEGAL_SASL_STATE = 34

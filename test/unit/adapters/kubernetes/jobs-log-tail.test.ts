@@ -1,6 +1,6 @@
 // A log that is read again and again gives each line once, also where two lines have the same time.
 import { expect, it } from 'vitest'
-import { takeNewLogLines } from '../../../../../src/adapters/kubernetes/jobs.ts'
+import { takeNewLogLines } from '../../../../src/adapters/kubernetes/jobs.ts'
 
 const at = (second: number): string => `2026-11-23T03:15:0${second}.000000000Z`
 

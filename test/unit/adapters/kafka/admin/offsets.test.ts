@@ -2,9 +2,9 @@
 // The mock server has logs, and answers like ListOffsets v6.
 import { connect, createServer, type Server } from 'node:net'
 import { afterEach, expect, it } from 'vitest'
-import { listPartitionOffsets } from '../../../../src/adapters/kafka/admin/offsets.ts'
-import { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
+import { listPartitionOffsets } from '../../../../../src/adapters/kafka/admin/offsets.ts'
+import { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
 const never = new AbortController().signal
 const API_VERSIONS = 18

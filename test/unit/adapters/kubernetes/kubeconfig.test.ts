@@ -2,12 +2,12 @@
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { resolveProxyUrl } from '../../../../../src/adapters/http/proxy.ts'
-import { type KubeClient, openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { awaitKubeLogin } from '../../../../../src/adapters/kubernetes/kubeconfig.ts'
-import { execInPod } from '../../../../../src/adapters/kubernetes/network/exec.ts'
-import { PodTunnel } from '../../../../../src/adapters/kubernetes/network/tunnel.ts'
-import { startFakeApiServer } from '../../../../helpers/api-server.ts'
+import { resolveProxyUrl } from '../../../../src/adapters/http/proxy.ts'
+import { type KubeClient, openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
+import { awaitKubeLogin } from '../../../../src/adapters/kubernetes/kubeconfig.ts'
+import { execInPod } from '../../../../src/adapters/kubernetes/network/exec.ts'
+import { PodTunnel } from '../../../../src/adapters/kubernetes/network/tunnel.ts'
+import { startFakeApiServer } from '../../../helpers/api-server.ts'
 
 const ASK = { verb: 'list', resource: 'statefulsets.apps' }
 

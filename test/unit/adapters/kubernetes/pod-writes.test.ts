@@ -2,10 +2,10 @@
 // tolerates.
 import { ApiException, type V1ContainerStatus } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
-import { checkPodReplaceable, getPodStartProgress } from '../../../../../src/adapters/kubernetes/pod-writes.ts'
-import { isTransientKubeError } from '../../../../../src/adapters/kubernetes/retry.ts'
-import { KdrError } from '../../../../../src/errors.ts'
-import { makePod } from '../../../../helpers/kubernetes-objects.ts'
+import { checkPodReplaceable, getPodStartProgress } from '../../../../src/adapters/kubernetes/pod-writes.ts'
+import { isTransientKubeError } from '../../../../src/adapters/kubernetes/retry.ts'
+import { KdrError } from '../../../../src/errors.ts'
+import { makePod } from '../../../helpers/kubernetes-objects.ts'
 
 const ofKind = (kind: string) => {
   const subject = makePod()

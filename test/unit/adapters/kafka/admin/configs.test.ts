@@ -1,8 +1,8 @@
 // Requests about thousands of topics: their number, their size, and which topic an error belongs to.
 import { beforeEach, expect, test } from 'vitest'
-import { alterTopicConfigs } from '../../../../src/adapters/kafka/admin/configs.ts'
-import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import type { ResourceConfigChange } from '../../../../src/adapters/kafka/messages/configs.ts'
+import { alterTopicConfigs } from '../../../../../src/adapters/kafka/admin/configs.ts'
+import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import type { ResourceConfigChange } from '../../../../../src/adapters/kafka/messages/configs.ts'
 
 const NOT_CONTROLLER = 41
 const POLICY_VIOLATION = 44

@@ -1,11 +1,11 @@
 // When an obstacle ends a Job, and when kdr only tells of it.
 import type { V1JobStatus, V1Pod, V1PodStatus } from '@kubernetes/client-node'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import type { KubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
-import { KubeJobFollower } from '../../../../../src/adapters/kubernetes/jobs.ts'
-import { KdrError } from '../../../../../src/errors.ts'
-import type { WorkerEvent } from '../../../../../src/ports/workers.ts'
-import { minutes } from '../../../../../src/units.ts'
+import type { KubeClient } from '../../../../src/adapters/kubernetes/client.ts'
+import { KubeJobFollower } from '../../../../src/adapters/kubernetes/jobs.ts'
+import { KdrError } from '../../../../src/errors.ts'
+import type { WorkerEvent } from '../../../../src/ports/workers.ts'
+import { minutes } from '../../../../src/units.ts'
 
 const { signal } = new AbortController()
 const silent = { call: async () => '' } as unknown as KubeClient

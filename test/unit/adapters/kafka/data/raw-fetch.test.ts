@@ -1,13 +1,13 @@
 // Which broker a raw fetch uses and how it handles the answers, against mock brokers with given Fetch answers.
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import { RawFetcher } from '../../../../src/adapters/kafka/data/raw-fetch.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
-import { buildOnReadOptions } from '../../../../src/adapters/system/streams.ts'
-import { BATCH_FIELD_OFFSET } from '../../../../src/model/batches/batch.ts'
-import { encodeBatches } from '../../../../src/model/batches/records.ts'
-import { makeStoredRecord } from '../../../helpers/batches.ts'
+import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { RawFetcher } from '../../../../../src/adapters/kafka/data/raw-fetch.ts'
+import { WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
+import { buildOnReadOptions } from '../../../../../src/adapters/system/streams.ts'
+import { BATCH_FIELD_OFFSET } from '../../../../../src/model/batches/batch.ts'
+import { encodeBatches } from '../../../../../src/model/batches/records.ts'
+import { makeStoredRecord } from '../../../../helpers/batches.ts'
 
 const PLACE = { topic: 't', partition: 0 }
 const soon = (): AbortSignal => AbortSignal.timeout(10_000)

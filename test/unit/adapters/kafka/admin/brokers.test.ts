@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { createServer } from 'node:tls'
 import { expect, it } from 'vitest'
-import { inferKafkaRelease } from '../../../../src/adapters/kafka/admin/brokers.ts'
-import { BrokerLink } from '../../../../src/adapters/kafka/connection/link.ts'
-import { KdrError } from '../../../../src/errors.ts'
-import { startRefusingBroker } from '../../../helpers/refusing-broker.ts'
+import { inferKafkaRelease } from '../../../../../src/adapters/kafka/admin/brokers.ts'
+import { BrokerLink } from '../../../../../src/adapters/kafka/connection/link.ts'
+import { KdrError } from '../../../../../src/errors.ts'
+import { startRefusingBroker } from '../../../../helpers/refusing-broker.ts'
 
 it.each<readonly [release: string, produce: number, fetch: number, listOffsets: number, named: string | null]>([
   ['2.8.2', 9, 12, 6, '2.8'],

@@ -1,7 +1,7 @@
 // The wire format, byte by byte as in Kafka's protocol guide and KIP-482, and round trips of random values.
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { WireError, WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
+import { WireError, WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
 const hex = (writer: WireWriter) => writer.finish().toString('hex')
 const reader = (text: string) => new WireReader(Buffer.from(text, 'hex'))

@@ -4,10 +4,10 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { afterEach, expect, test } from 'vitest'
-import { BrokerLink, type LinkTimeoutMode } from '../../../../src/adapters/kafka/connection/link.ts'
-import { ListGroups } from '../../../../src/adapters/kafka/messages/groups.ts'
-import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
-import { KdrError } from '../../../../src/errors.ts'
+import { BrokerLink, type LinkTimeoutMode } from '../../../../../src/adapters/kafka/connection/link.ts'
+import { ListGroups } from '../../../../../src/adapters/kafka/messages/groups.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
+import { KdrError } from '../../../../../src/errors.ts'
 
 const API_VERSIONS = 18
 let server: Server | undefined

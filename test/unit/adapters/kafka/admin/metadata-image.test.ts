@@ -1,7 +1,7 @@
 // Builds the cluster metadata from controller log records, in the layouts of Kafka's metadata/*.json.
 import { describe, expect, it } from 'vitest'
-import { MetadataImage, parseMetadataRecord } from '../../../../src/adapters/kafka/admin/metadata-image.ts'
-import { WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
+import { MetadataImage, parseMetadataRecord } from '../../../../../src/adapters/kafka/admin/metadata-image.ts'
+import { WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
 const ID = 'AAAAAAAAAAAAAAAAAAAAAg'
 const OTHER = 'AAAAAAAAAAAAAAAAAAAAAw'

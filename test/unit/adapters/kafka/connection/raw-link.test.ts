@@ -2,12 +2,12 @@
 import { createHash, createHmac, pbkdf2Sync, randomBytes } from 'node:crypto'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
-import type { LinkSettings } from '../../../../src/adapters/kafka/connection/link.ts'
-import { coalesceBuffers } from '../../../../src/adapters/kafka/connection/raw-frames.ts'
-import { RawLink } from '../../../../src/adapters/kafka/connection/raw-link.ts'
-import { buildOnReadOptions } from '../../../../src/adapters/system/streams.ts'
-import { SlabPool } from '../../../../src/model/memory.ts'
-import { findClosedAddress } from '../../../helpers/closed-address.ts'
+import type { LinkSettings } from '../../../../../src/adapters/kafka/connection/link.ts'
+import { coalesceBuffers } from '../../../../../src/adapters/kafka/connection/raw-frames.ts'
+import { RawLink } from '../../../../../src/adapters/kafka/connection/raw-link.ts'
+import { buildOnReadOptions } from '../../../../../src/adapters/system/streams.ts'
+import { SlabPool } from '../../../../../src/model/memory.ts'
+import { findClosedAddress } from '../../../../helpers/closed-address.ts'
 
 const ECHO = { name: 'Echo', key: 99, version: 0, flexible: false }
 const soon = (): AbortSignal => AbortSignal.timeout(5000)

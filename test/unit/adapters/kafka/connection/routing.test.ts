@@ -1,8 +1,8 @@
 // Questions to the leaders in Metadata that kdr has just read. Another broker may lead since then.
 import { expect, test } from 'vitest'
-import type { BrokerRoute, ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import { requestFromLeaders } from '../../../../src/adapters/kafka/connection/routing.ts'
-import { ListOffsets } from '../../../../src/adapters/kafka/messages/records.ts'
+import type { BrokerRoute, ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { requestFromLeaders } from '../../../../../src/adapters/kafka/connection/routing.ts'
+import { ListOffsets } from '../../../../../src/adapters/kafka/messages/records.ts'
 
 const never = new AbortController().signal
 const NOT_LEADER = 6

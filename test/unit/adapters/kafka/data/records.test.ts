@@ -3,8 +3,8 @@
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { decodeCommittedRecords, encodePlainBatch } from '../../../../src/adapters/kafka/data/records.ts'
-import { crc32c } from '../../../../src/model/batches/batch.ts'
+import { decodeCommittedRecords, encodePlainBatch } from '../../../../../src/adapters/kafka/data/records.ts'
+import { crc32c } from '../../../../../src/model/batches/batch.ts'
 
 const AT = 1_700_000_000_000
 const TRANSACTIONAL = 0x10

@@ -2,9 +2,9 @@
 // ApiVersions and Metadata, and lists no topic.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import { Metadata } from '../../../../src/adapters/kafka/messages/metadata.ts'
-import { WireReader, WireWriter } from '../../../../src/adapters/kafka/protocol/wire.ts'
+import { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { Metadata } from '../../../../../src/adapters/kafka/messages/metadata.ts'
+import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 
 const API_VERSIONS = 18
 const never = new AbortController().signal

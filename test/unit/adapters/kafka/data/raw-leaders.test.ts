@@ -1,7 +1,7 @@
 // How often kdr asks for the leaders of partitions.
 import { beforeEach, describe, expect, test } from 'vitest'
-import type { ClusterClient } from '../../../../src/adapters/kafka/connection/cluster.ts'
-import { RawLeaderCache } from '../../../../src/adapters/kafka/data/raw-leaders.ts'
+import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { RawLeaderCache } from '../../../../../src/adapters/kafka/data/raw-leaders.ts'
 
 const signal = new AbortController().signal
 const PARTITIONS = 20

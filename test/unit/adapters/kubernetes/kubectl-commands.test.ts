@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { V1Lease } from '@kubernetes/client-node'
 import { afterAll, describe, expect, it } from 'vitest'
-import { loadKubeconfig } from '../../../../../src/adapters/kubernetes/kubeconfig.ts'
-import { buildKubectlCommands, type KubectlNode } from '../../../../../src/adapters/kubernetes/kubectl-commands.ts'
+import { loadKubeconfig } from '../../../../src/adapters/kubernetes/kubeconfig.ts'
+import { buildKubectlCommands, type KubectlNode } from '../../../../src/adapters/kubernetes/kubectl-commands.ts'
 import {
   buildHeldLease,
   buildLeaseName,
@@ -13,7 +13,7 @@ import {
   getLeaseHolder,
   LEASE_DURATION_MS,
   toReleasedLease,
-} from '../../../../../src/adapters/kubernetes/lease.ts'
+} from '../../../../src/adapters/kubernetes/lease.ts'
 
 const typed = (parts: Partial<KubectlNode> = {}): KubectlNode => ({
   container: 'kafka',

@@ -1,7 +1,7 @@
 // What Kubernetes says of workers that do not start, in words: as kubelet 1.34, the scheduler and the Job controller write it.
 import type { CoreV1Event, V1Pod, V1PodStatus } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { findWorkerStartProblems } from '../../../../../src/adapters/kubernetes/job-pods.ts'
+import { findWorkerStartProblems } from '../../../../src/adapters/kubernetes/job-pods.ts'
 
 const JOB = 'kdr-backup-create-3f2a91'
 const INDEX = 'batch.kubernetes.io/job-completion-index'

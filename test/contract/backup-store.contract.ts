@@ -74,7 +74,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       store = subject.store
     })
 
-    it('gives back what was put', async () => {
+    it('returns the object that was put', async () => {
       expect(await store.put('a.tar.gz', toSource('one', new Uint8Array([0, 255]), '', 'two'), signal)).toEqual({ bytes: 8 })
       expect((await readObject(subject.reopen(), 'a.tar.gz')).toString('latin1')).toBe('one\0\xfftwo')
       const head = await store.head('a.tar.gz', signal)
@@ -88,7 +88,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await store.head('empty', signal)).toMatchObject({ bytes: 0 })
     })
 
-    it('reads exactly the bytes asked for, into memory that is given', async () => {
+    it('reads exactly the requested range into a given buffer', async () => {
       await store.put('a', toSource('0123456789'), signal)
       expect((await store.read('a', { start: 3, end: 6 }, signal)).toString()).toBe('345')
       const into = Buffer.alloc(8, '-')
@@ -100,14 +100,14 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect((await readObject(store, 'a', { start: 2, end: 9 })).toString()).toBe('2345678')
     })
 
-    it('says so where an object ends before what is asked for', async () => {
+    it('fails if an object ends before the requested range', async () => {
       await store.put('a', toSource('0123456789'), signal)
       expect(await captureErrorCode(store.read('a', { start: 5, end: 11 }, signal))).toBe('store-failed')
       expect(await captureErrorCode(store.read('a', { start: 10, end: 11 }, signal))).toBe('store-failed')
       expect(await captureErrorCode(readObject(store, 'a', { start: 5, end: 11 }))).toBe('store-failed')
     })
 
-    it('knows what is not there', async () => {
+    it('reports a missing object', async () => {
       expect(await store.head('a', signal)).toBeNull()
       await expect(store.read('a', { start: 0, end: 1 }, signal)).rejects.toMatchObject({ code: 'no-such-object', exit: 'noSuchStore' })
       await expect(readObject(store, 'a')).rejects.toMatchObject({ code: 'no-such-object' })
@@ -128,7 +128,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await listObjectNames(store)).toEqual(names)
     })
 
-    it('never writes over an object, nor says that it did', async () => {
+    it('never overwrites an object, and reports that it exists', async () => {
       await store.put('a', toSource('first'), signal)
       await expect(store.put('a', toSource('second'), signal)).rejects.toMatchObject({ code: 'object-exists' })
       expect((await readObject(store, 'a')).toString()).toBe('first')
@@ -136,7 +136,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await store.removeUnfinished({ olderThan: Date.now() + 60_000, ours: /./ }, signal)).toBe(0)
     })
 
-    it('lets one of several win who put the same name at once', async () => {
+    it('lets one of several concurrent puts of the same name win', async () => {
       const chunk = Buffer.alloc(6 * MIB)
       const puts = await Promise.allSettled(['1', '2', '3'].map((writer) => subject.reopen().put('a', toSource(writer, chunk, writer), signal)))
       const winner = puts.findIndex(({ status }) => status === 'fulfilled')
@@ -191,7 +191,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await expectEmptyStore(subject)
     })
 
-    it.each([0, 12])('leaves nothing behind when it is stopped (after %i MiB)', async (size) => {
+    it.each([0, 12])('leaves nothing behind when it is aborted (after %i MiB)', async (size) => {
       const stop = new AbortController()
       const reason = new Error('Ctrl-C')
       async function* hanging() {
@@ -206,7 +206,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await expect(store.read('a', { start: 0, end: 1 }, stop.signal)).rejects.toBe(reason)
     })
 
-    it('can be left in the middle of a stream', async () => {
+    it('lets a reader stop in the middle of a stream', async () => {
       await store.put('a', makeRecycledSource(8 * MIB, MIB), signal)
       for await (const chunk of store.stream('a', null, signal)) {
         expect(chunk.length).toBeGreaterThan(0)
@@ -219,7 +219,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await expect(streaming()).rejects.toThrow('enough')
     })
 
-    it('removes in order, and minds no name that is gone', async () => {
+    it('removes objects in order, and ignores missing ones', async () => {
       for (const each of ['a', 'b', 'c']) await store.put(each, toSource(each), signal)
       await store.remove(['a', 'gone', 'c'], signal)
       expect(await listObjectNames(store)).toEqual(['b'])
@@ -227,7 +227,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await store.put('a', toSource('again'), signal)
     })
 
-    it('clears what was left behind once it is old enough', async () => {
+    it('removes unfinished uploads once they are old enough', async () => {
       await store.put('whole', toSource('whole'), signal)
       await subject.abandonUpload('half.tar.gz')
       expect(await listObjectNames(store)).toEqual(['whole'])
@@ -254,12 +254,12 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       await (await store.lock('chain', 'ann', signal)).release()
     })
 
-    it('gives a lock to one of many who come at once', async () => {
+    it('gives a lock to one of many concurrent callers', async () => {
       const taken = await Promise.allSettled(Array.from({ length: 8 }, (_, at) => subject.reopen().lock('chain', `kdr ${at}`, signal)))
       expect(taken.filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
     })
 
-    it('says that there is no such store', async () => {
+    it('reports a store that does not exist', async () => {
       const { missing } = subject
       const attempts = [
         () => listObjectNames(missing),
@@ -275,7 +275,7 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       for (const attempt of attempts) await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
     })
 
-    it.each(['../a', '/etc/passwd', 'a/../../b', '.hidden', 'a//b', '', 'a\0b', 'a\\b'])('takes no name that leads elsewhere: %j', async (bad) => {
+    it.each(['../a', '/etc/passwd', 'a/../../b', '.hidden', 'a//b', '', 'a\0b', 'a\\b'])('refuses a name that leads out of the store: %j', async (bad) => {
       for (const attempt of [
         () => store.put(bad, toSource('x'), signal),
         () => store.head(bad, signal),

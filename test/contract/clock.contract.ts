@@ -12,7 +12,7 @@ export const describeClockContract = (name: string, setUp: () => Clock): void =>
   describe(`${name}: clock`, () => {
     const clock = setUp()
 
-    it('passes the time it sleeps, on both its scales', async () => {
+    it('advances wall time and monotonic time while it sleeps', async () => {
       const [wall, monotonic] = [clock.now(), clock.monotonic()]
       await clock.sleep(40)
       // A timer may fire a millisecond early, and a wall clock counts whole ones.
@@ -65,7 +65,7 @@ export const describeClockContract = (name: string, setUp: () => Clock): void =>
       expect(clock.deadline(10_000, parent.signal).reason).toBe(reason)
     })
 
-    it('gives another random name each time', () => {
+    it('returns another random value each time', () => {
       const names = Array.from({ length: 50 }, () => clock.randomHex(8))
       for (const each of names) expect(each).toMatch(/^[0-9a-f]{16}$/)
       expect(new Set(names).size).toBe(50)

@@ -71,7 +71,7 @@ const testFourLetterWords = (get: () => ClusterSubject): void => {
     expect((await sendFourLetterWord(get(), 'ruok')).map((text) => text.trim())).toEqual(['imok', 'imok', 'imok'])
   })
 
-  it('knows nothing of a server that is not there', async () => {
+  it('reports an unreachable server as unknown', async () => {
     const server = await findClosedAddress()
     const answers = await getCoordination(get()).fourLetterWord('ruok', [server], newDeadline(get()))
     expect(answers.get(server)?.known).toBe(false)
@@ -89,7 +89,7 @@ const testZnodes = (get: () => ClusterSubject): void => {
     expect(await getCoordination(get()).get('/migration', newDeadline(get()))).toBeNull()
   })
 
-  it('has null for what does not exist', async () => {
+  it('returns null for a znode that does not exist', async () => {
     expect(await getCoordination(get()).get('/brokers/ids/99', newDeadline(get()))).toBeNull()
     expect(await getCoordination(get()).children('/brokers/ids/99', newDeadline(get()))).toBeNull()
     expect(await getCoordination(get()).children('/brokers/ids/1', newDeadline(get()))).toEqual([])
@@ -106,7 +106,7 @@ const testZnodes = (get: () => ClusterSubject): void => {
     expect(await getCoordination(get()).children('/brokers/topics', newDeadline(get()))).toContain(TOPIC)
   })
 
-  it('has a broker under a new transaction each time it registers', async () => {
+  it('gives a broker a new czxid each time it registers', async () => {
     const czxid = async () => (await getCoordination(get()).get('/brokers/ids/3', newDeadline(get())))?.czxid
     const before = await czxid()
     await get().faults.inject('kill-broker', { broker: 3 }, newDeadline(get()))
@@ -122,7 +122,7 @@ const testZnodes = (get: () => ClusterSubject): void => {
 }
 
 const testQuorumLoss = (get: () => ClusterSubject): void => {
-  it('does not take a server for a quorum', async () => {
+  it('does not take one server for a quorum', async () => {
     const nodes = await get().ports.platform.members(newDeadline(get()))
     const zookeepers = nodes.filter((node) => node.roles.includes('zookeeper'))
     for (const node of zookeepers.slice(0, 2)) await stopClusterNode(get(), node)
@@ -135,7 +135,7 @@ const testQuorumLoss = (get: () => ClusterSubject): void => {
     expect(await captureErrorCode(getCoordination(get()).get('/cluster/id', newDeadline(get())))).toBe('zookeeper-unreachable')
   })
 
-  it('finds that brokers answer as before, however dead one of them is', async () => {
+  it('keeps listing a dead broker while there is no quorum', async () => {
     await get().faults.inject('kill-broker', { broker: 3 }, newDeadline(get()))
     await get().ports.clock.sleep(9000)
     const view = await readMetadata(get())
@@ -144,7 +144,7 @@ const testQuorumLoss = (get: () => ClusterSubject): void => {
     expect(requireKnown((await readBrokerNode(get(), 3)).state)).toBe('stopped')
   })
 
-  it('serves again with a majority, and only then lets the dead broker go', async () => {
+  it('serves again with a majority, and only then unregisters the dead broker', async () => {
     const nodes = await get().ports.platform.members(newDeadline(get()))
     for (const node of nodes) {
       if (node.roles.includes('zookeeper') && requireKnown(node.state) === 'stopped')

@@ -14,7 +14,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       await healCluster(subject)
     })
 
-    it('refuses what is not there', async () => {
+    it('refuses a broker or a role that does not exist', async () => {
       expect(await captureErrorCode(inject('kill-broker', 9))).toBe('no-such-broker')
       expect(await captureErrorCode(inject(subject.mode === 'zookeeper' ? 'stop-controllers' : 'stop-zookeeper'))).toBe('no-such-role')
     })
@@ -29,7 +29,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       expect(await readBrokerState(2)).toBe('running')
     })
 
-    it('wipes the disk of a broker, which still says who it is', async () => {
+    it('wipes the disk of a broker, whose id stays known', async () => {
       const { name: node } = await readBrokerNode(subject, 3)
       expect(await inject('wipe-broker', 3)).toEqual([node])
       const wiped = await readBrokerNode(subject, 3)
@@ -50,7 +50,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       await healCluster(subject)
     })
 
-    it('takes the highest ids that run when none is named', async () => {
+    it('chooses the highest running ids when no broker is named', async () => {
       const names = [(await readBrokerNode(subject, 3)).name, (await readBrokerNode(subject, 2)).name]
       expect(await inject('kill-two')).toEqual(names)
       expect([await readBrokerState(1), await readBrokerState(2), await readBrokerState(3)]).toEqual(['running', 'stopped', 'stopped'])
@@ -65,7 +65,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
     }
     const getDiskStates = (nodes: Awaited<ReturnType<typeof listQuorumNodes>>) => nodes.map(({ volumes }) => volumes.map(({ state }) => requireKnown(state)))
 
-    it('shows what the disks of the quorum hold, and copies one', async () => {
+    it('shows the state of the disks of the quorum, and copies one', async () => {
       const nodes = await listQuorumNodes()
       expect(getDiskStates(nodes).flat()).toEqual(getDiskStates(nodes).flat().fill('intact'))
       // The zxid of a disk never exceeds the last transaction that the servers report.
@@ -84,7 +84,7 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       expect(await captureErrorCode(subject.ports.platform.archiveDataDirs('nobody', newDeadline(subject)))).toBe('no-such-member')
     })
 
-    it('kills one member of the quorum, and the others serve on', async () => {
+    it('kills one node of the quorum, and the others keep running', async () => {
       const names = (await listQuorumNodes()).map((node) => node.name)
       const killed = await inject(subject.mode === 'zookeeper' ? 'kill-zookeeper' : 'kill-controller')
       expect(killed).toEqual([names.at(-1)])
@@ -109,8 +109,8 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       await healCluster(subject)
     })
 
-    it('empties a majority of the quorum, and says of each disk which it is', async () => {
-      if (subject.mode === 'kraft') return
+    it('wipes a majority of the quorum, and reports each disk as intact or blank', async ({ skip }) => {
+      skip(subject.mode === 'kraft', 'a wiped majority of KRaft controllers cannot be recovered')
       const all = (await listQuorumNodes()).map((node) => node.name)
       expect(await inject('wipe-zookeeper-majority')).toHaveLength(all.length)
       const nodes = await listQuorumNodes()

@@ -69,7 +69,7 @@ const testTopics = (get: () => ClusterSubject): void => {
     expect((await backup.topics([`${PREFIX}.possible`], newDeadline(get()))).topics).toEqual([])
   })
 
-  it('may do everything where there is no authorizer', async () => {
+  it('has every permission without an authorizer', async () => {
     const permits = await get().ports.backup.authorizedOperations([TOPIC, `${PREFIX}.none`], [GROUP], newDeadline(get()))
     expect(permits.principal).toBe('User:ANONYMOUS')
     for (const operation of ['ALTER', 'ALTER_CONFIGS', 'CREATE']) expect(requireKnown(permits.cluster).has(operation)).toBe(true)
@@ -144,7 +144,7 @@ const testDeleteRecords = (get: () => ClusterSubject): void => {
     return answer === undefined ? null : requireKnown(answer.offset)
   }
 
-  it('cuts off the beginning of a log', async () => {
+  it('deletes records from the beginning of a log', async () => {
     const records = Array.from({ length: 10 }, (_, index) => ({ key: null, value: Buffer.from(`${index}`) }))
     await get().write.kafka.append(at, records, newDeadline(get()))
     const { deleteRecords } = get().write.restore
@@ -163,7 +163,7 @@ const testDeleteRecords = (get: () => ClusterSubject): void => {
     expect(await start()).toBe(10n)
   })
 
-  it('does not cut beyond the end', async () => {
+  it('does not delete beyond the log end offset', async () => {
     expect(await captureErrorCode(get().write.restore.deleteRecords([{ ...at, before: 11n }], newDeadline(get())))).toBe('kafka-offset-out-of-range')
     expect(await captureErrorCode(get().write.restore.deleteRecords([{ topic: `${PREFIX}.none`, partition: 0, before: 0n }], newDeadline(get())))).toBe(
       'kafka-unknown-topic-or-partition',
@@ -174,7 +174,7 @@ const testDeleteRecords = (get: () => ClusterSubject): void => {
 const testGroupOffsets = (get: () => ClusterSubject): void => {
   const read = async (names: readonly string[] | null) => get().ports.backup.groupOffsets(names, newDeadline(get(), 60_000))
 
-  it('commits for a group that nobody is in, and reads it back with its metadata', async () => {
+  it('commits for an empty group, and reads the offsets back with their metadata', async () => {
     await get().write.restore.commitOffsets(GROUP, [makeGroupOffset(0, 7n, OFFSET_METADATA), makeGroupOffset(1, 0n)], newDeadline(get(), 60_000))
     const [group] = await read([GROUP])
     expect(group).toMatchObject({ group: GROUP, state: 'Empty' })
@@ -187,7 +187,7 @@ const testGroupOffsets = (get: () => ClusterSubject): void => {
     expect(group?.offsets.map(({ partition, offset: each }) => `${partition} ${each}`).sort()).toEqual(['0 7', '1 42'])
   })
 
-  it('finds the groups of every broker, and a group nobody has heard of dead', async () => {
+  it('finds the groups of every broker, and reports an unknown group as dead', async () => {
     const names = Array.from({ length: 12 }, (_, at) => `${GROUP}-${at}`)
     for (const name of names) await get().write.restore.commitOffsets(name, [makeGroupOffset(0, 3n)], newDeadline(get()))
     const all = await read(null)
@@ -241,7 +241,7 @@ const testAclsAndQuotas = (get: () => ClusterSubject): void => {
 }
 
 const testDeleteTopics = (get: () => ClusterSubject): void => {
-  it('deletes topics, those that are gone already too, and their groups forget them', async () => {
+  it('deletes topics with their group offsets, and ignores missing topics', async () => {
     await get().write.restore.deleteTopics([TOPIC, OTHER_TOPIC, `${PREFIX}.none`], newDeadline(get(), 60_000))
     const { topics: left } = await get().ports.backup.topics(null, newDeadline(get()))
     expect(left.filter(({ name }) => name.startsWith(PREFIX))).toEqual([])

@@ -76,7 +76,7 @@ const testDeadBroker = (get: () => ClusterSubject): void => {
     expect(after.leaderEpoch).toBeGreaterThan(before.leaderEpoch)
   })
 
-  it('acknowledges at min ISR, and tells which replica cannot be asked', async () => {
+  it('acknowledges at min ISR, and reports which replica is unreachable', async () => {
     expect(await get().write.probe.produce(all, [makeKeyedRecord('d')], newDeadline(get()))).toBe(3n)
     const { kafka } = get().ports
     const [dead] = await kafka.offsets({ ask: 'local-end', broker: 1 }, [all], newDeadline(get()))
@@ -87,7 +87,7 @@ const testDeadBroker = (get: () => ClusterSubject): void => {
     expect(await kafka.reassigning(newDeadline(get()))).toEqual([])
   })
 
-  it('does not elect what is not in sync', async () => {
+  it('does not elect a replica that is out of sync', async () => {
     const refused = await get().write.kafka.electLeaders('preferred', [all], newDeadline(get()))
     expect([...refused.values()]).toEqual(['PREFERRED_LEADER_NOT_AVAILABLE'])
   })
@@ -124,7 +124,7 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
   const two = { topic: '__kdr_two', partition: 0 }
   const all = { topic: '__kdr_all', partition: 0 }
 
-  it('still lists every topic while a partition has no leader, with its ISR on record', async () => {
+  it('still lists every topic while a partition has no leader, with its last known ISR', async () => {
     const { probe } = get().write
     await probe.createTopic(two.topic, [[3, 2]], { 'min.insync.replicas': '1' }, newDeadline(get()))
     await probe.produce(two, [makeKeyedRecord('kept')], newDeadline(get()))
@@ -139,7 +139,7 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
     expect(hasLastKnownIsr(row)).toBe(true)
   })
 
-  it('does not acknowledge what could be lost', async () => {
+  it('does not acknowledge a record without a leader or below min ISR', async () => {
     const { probe, kafka } = get().write
     expect(await captureErrorCode(probe.produce(two, [makeKeyedRecord('x')], newDeadline(get())))).toBe('no-leader')
     expect(await captureErrorCode(probe.produce(all, [makeKeyedRecord('x')], newDeadline(get())))).toBe('kafka-not-enough-replicas')
@@ -148,7 +148,7 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
     expect(answers.map((answer) => answer.offset.known)).toEqual([false, true])
   })
 
-  it('has lost nothing when they are back', async () => {
+  it('has lost no record when the brokers are back', async () => {
     await healCluster(get())
     expect(await readAllValues(get(), two)).toEqual(['kept'])
     expect(await readAllValues(get(), all)).toEqual(['a', 'b', 'c', 'd'])
@@ -169,12 +169,15 @@ const serializeTable = (table: PartitionTable): string =>
 const testAllBrokersDown = (get: () => ClusterSubject): void => {
   const loose = { topic: '__kdr_loose', partition: 0 }
 
-  it('has on record at the controllers what brokers say while they live', async () => {
+  it('cannot read metadata from controllers with ZooKeeper', async ({ skip }) => {
+    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    const reading = get().ports.kafka.controllerMetadata(await listControllerAddresses(get()), newDeadline(get()))
+    expect(await captureErrorCode(reading)).toBe('no-quorum-leader')
+  })
+
+  it('reads the same metadata from the controllers as from the brokers', async ({ skip }) => {
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
     const { kafka } = get().ports
-    if (get().mode === 'zookeeper') {
-      expect(await captureErrorCode(kafka.controllerMetadata(await listControllerAddresses(get()), newDeadline(get())))).toBe('no-quorum-leader')
-      return
-    }
     const configs = { 'min.insync.replicas': '2', 'unclean.leader.election.enable': 'true' }
     await get().write.probe.createTopic(loose.topic, [[1, 2, 3]], configs, newDeadline(get()))
     await eventually(get(), 'brokers and controllers say the same', async () => {
@@ -184,8 +187,8 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
     })
   })
 
-  it('still has it when no broker is left, and then that none of them lives', async () => {
-    if (get().mode === 'zookeeper') return
+  it('still reads metadata from the controllers when every broker is down', async ({ skip }) => {
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
     const { kafka } = get().ports
     const addresses = await listControllerAddresses(get())
     await get().faults.inject('kill-broker', { broker: 3 }, newDeadline(get()))
@@ -210,8 +213,8 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
     expect(others && requireKnown(others)).toBe(false)
   })
 
-  it('takes a setting from whoever asks the controllers', async () => {
-    if (get().mode === 'zookeeper') return
+  it('changes a topic setting through the controllers', async ({ skip }) => {
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
     await get().write.kafka.alterConfigs({ type: 'topic', name: loose.topic }, { 'unclean.leader.election.enable': 'false' }, newDeadline(get()))
     await eventually(get(), 'it is off', async () => {
       const view = await get().ports.kafka.controllerMetadata(await listControllerAddresses(get()), newDeadline(get()))
@@ -220,8 +223,8 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
     })
   })
 
-  it('says the same again to whoever has read it before', async () => {
-    if (get().mode === 'zookeeper') return
+  it('keeps the metadata of the controllers up to date after the brokers are back', async ({ skip }) => {
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
     await healCluster(get())
     await get().write.probe.deleteTopic(loose.topic, newDeadline(get()))
     await eventually(get(), 'the controllers and the brokers have forgotten the topic', async () => {
@@ -259,7 +262,7 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
     expect(local && requireKnown(local.offset)).toBe(1n)
   })
 
-  it('puts its replicas into another order without a leader, and changes nothing else', async () => {
+  it('reorders the replicas of a partition without a leader, and changes nothing else', async () => {
     for (const replicas of [
       [1, 2],
       [2, 1],
@@ -275,7 +278,7 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
     expect(await get().ports.kafka.reassigning(newDeadline(get()))).toEqual([])
   })
 
-  it('elects it when told to, and then the other one is cut back', async () => {
+  it('elects the stale replica in an unclean election, which truncates the other one', async () => {
     expect(await get().write.kafka.electLeaders('unclean', [stale], newDeadline(get()))).toEqual(new Map())
     await waitForLeader(get(), 1, stale)
     expect(await get().write.probe.produce(stale, [makeKeyedRecord('other')], newDeadline(get()))).toBe(1n)

@@ -75,7 +75,7 @@ const formatRecords = (batches: readonly BatchView[]) => batches.flatMap((batch)
 const getChecksummedHex = (batch: Buffer): string => batch.subarray(BATCH_FIELD_OFFSET.crc).toString('hex')
 
 const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakeProducerBatch, send: SendBatch): void => {
-  it('stores batches of several partitions and gives them out byte for byte', async () => {
+  it('stores batches of several partitions and returns them byte for byte', async () => {
     const batches = [makeProducerBatch(['a', 'b', 'c'], 0), makeProducerBatch(['x', 'y'], 0, 1)]
     const stored = await get().write.restore.produceRaw(
       batches.map((batch, partition) => ({ ...toPartition(partition), batch })),
@@ -94,7 +94,7 @@ const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakePro
     expect(formatRecords((await fetchBatches(get(), 0, 0n)).batches)).toEqual(['0 a', '1 b', '2 c', '3 d'])
   })
 
-  it('gives out whole batches: one in whose middle the reading begins, and no more than asked for', async () => {
+  it('returns whole batches, also when the offset is inside one, up to the size limit', async () => {
     expect(formatRecords((await fetchBatches(get(), 0, 1n)).batches).slice(0, 3)).toEqual(['0 a', '1 b', '2 c'])
     expect(formatRecords((await fetchBatches(get(), 0, 0n, 1)).batches)).toEqual(['0 a', '1 b', '2 c'])
     expect((await fetchBatches(get(), 0, 4n)).batches).toEqual([])
@@ -111,7 +111,7 @@ const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakePro
 }
 
 const testIdempotence = (makeProducerBatch: MakeProducerBatch, send: SendBatch): void => {
-  it('knows the last five batches of a producer again, and refuses gaps and older ones', async () => {
+  it('deduplicates the last five batches of a producer, and refuses gaps and older ones', async () => {
     for (let sequence = 0; sequence < 6; sequence += 1)
       expect(await send(2, makeProducerBatch([`${sequence}`], sequence))).toMatchObject({ error: null, baseOffset: BigInt(sequence) })
     for (const sequence of [5, 3, 1])
@@ -123,7 +123,7 @@ const testIdempotence = (makeProducerBatch: MakeProducerBatch, send: SendBatch):
 }
 
 const testRejectedBatches = (get: () => ClusterSubject, makeProducerBatch: MakeProducerBatch, send: SendBatch): void => {
-  it('refuses what no producer may send', async () => {
+  it('refuses invalid batches', async () => {
     const good = makeProducerBatch(['r', 's'], 0)
     const damaged = Buffer.from(good)
     damaged[damaged.length - 1] = (damaged.at(-1) as number) ^ 1

@@ -64,7 +64,7 @@ const testClusterReads = (get: () => ClusterSubject): void => {
     expect(pings.map((ping) => [ping.endpoint, ping.answer, ping.id])).toEqual(get().endpoints.map((endpoint, at) => [endpoint, 'ready', at + 1]))
   })
 
-  it('finds that nobody listens', async () => {
+  it('reports a closed port as refused', async () => {
     const endpoint = await findClosedAddress()
     const [ping] = await get().ports.kafka.ping([endpoint], newDeadline(get()))
     expect(ping).toMatchObject({ endpoint, answer: 'refused', id: null })
@@ -86,18 +86,24 @@ const testClusterReads = (get: () => ClusterSubject): void => {
     }
   })
 
-  it('has a quorum with a leader under KRaft, and none under ZooKeeper', async () => {
+  it('has no KRaft quorum with ZooKeeper', async ({ skip }) => {
+    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    expect(await get().ports.kafka.quorum(null, newDeadline(get()))).toBeNull()
+  })
+
+  it('has a quorum with a leader', async ({ skip }) => {
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
     const quorum = await get().ports.kafka.quorum(null, newDeadline(get()))
-    if (get().mode === 'zookeeper') {
-      expect(quorum).toBeNull()
-      return
-    }
     expect(quorum?.voters).toHaveLength(3)
     expect(quorum?.voters.map((voter) => voter.id)).toContain(quorum?.leaderId)
     expect(quorum?.voters.find((voter) => voter.id === quorum?.leaderId)?.lastCaughtUpAgo).toBe(0)
-    // The controller listener is for brokers only. A test can dial it only if no container network is in between.
+  })
+
+  it('reads the same quorum from the controllers as from the brokers', async ({ skip }) => {
     const { kafka, platform } = get().ports
-    if (platform.kind !== 'process' && platform.kind !== 'simulated') return
+    skip(get().mode === 'zookeeper', 'needs KRaft controllers')
+    skip(platform.kind !== 'process' && platform.kind !== 'simulated', 'the controller listener is not reachable from outside a container network')
+    const quorum = await kafka.quorum(null, newDeadline(get()))
     const nodes = await platform.members(newDeadline(get()))
     const controllers = nodes.filter(({ roles }) => roles.join() === 'controller').flatMap(({ addresses }) => addresses)
     expect(controllers).toHaveLength(3)
@@ -111,7 +117,7 @@ const testClusterReads = (get: () => ClusterSubject): void => {
     expect(Array.isArray(await get().ports.kafka.groups(newDeadline(get())))).toBe(true)
   })
 
-  it('describes a group that nobody is in, where there is somebody to ask, and makes nothing for it', async () => {
+  it('describes an empty group if a coordinator exists, and creates no topic for it', async () => {
     const exists = async () => (await readMetadata(get())).partitions.topics.some((topic) => topic.name === '__consumer_offsets')
     const before = await exists()
     const described = get().ports.kafka.describeGroup('__kdr_nobody', newDeadline(get()))
@@ -191,7 +197,7 @@ const testRecords = (get: () => ClusterSubject): void => {
     expect(woken.map((each) => each.value?.toString())).toEqual(['four'])
   })
 
-  it('tells offsets by isolation and by replica', async () => {
+  it('reads offsets by isolation level and by replica', async () => {
     const ask = async (question: Parameters<ClusterSubject['ports']['kafka']['offsets']>[0]) => {
       const [answer] = await get().ports.kafka.offsets(question, [FIRST_PARTITION], newDeadline(get()))
       return answer && requireKnown(answer.offset)
@@ -215,7 +221,7 @@ const testRecords = (get: () => ClusterSubject): void => {
     expect(await ask({ ask: 'since', time: Math.max(...times) + 1 })).toEqual({ offset: -1n, timestamp: undefined })
   })
 
-  it('says per partition what it could not tell', async () => {
+  it('reports an unknown offset for each partition separately', async () => {
     const requested = [FIRST_PARTITION, { topic: '__kdr_none', partition: 0 }]
     const answers = await get().ports.kafka.offsets({ ask: 'high-watermark' }, requested, newDeadline(get()))
     expect(answers.map((answer) => [formatPartition(answer), answer.offset.known])).toEqual([
@@ -224,7 +230,7 @@ const testRecords = (get: () => ClusterSubject): void => {
     ])
   })
 
-  it('appends to any topic, in order and as it was, and says where', async () => {
+  it('appends records to any topic, in order and unchanged, and returns their offset', async () => {
     const at = { topic: TOPIC, partition: 2 }
     const { kafka } = get().write
     expect(
@@ -247,7 +253,7 @@ const testRecords = (get: () => ClusterSubject): void => {
     expect(await captureErrorCode(kafka.append({ topic: '__kdr_none', partition: 0 }, [makeKeyedRecord('x')], newDeadline(get())))).toBe('no-leader')
   })
 
-  it('tells where an epoch ends', async () => {
+  it('reads the end offset of a leader epoch', async () => {
     const { leaderEpoch } = await readPartitionRow(get(), TOPIC)
     const [answer] = await get().ports.kafka.endOfEpoch([{ ...FIRST_PARTITION, epoch: leaderEpoch }], newDeadline(get()))
     expect(answer && [requireKnown(answer.endOffset), answer.epoch]).toEqual([4n, leaderEpoch])
@@ -286,7 +292,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
   const at = { topic: '__kdr_moving', partition: 0 }
   const replicas = async () => (await readPartitionRow(get(), at.topic)).replicas
 
-  it('reads effective configuration by key, and says by name what it cannot', async () => {
+  it('reads effective configuration by key, and names the resources that it cannot read', async () => {
     const { kafka } = get().ports
     await get().write.probe.createTopic(at.topic, [[1, 2]], { 'min.insync.replicas': '1' }, newDeadline(get()))
     const topics = await kafka.configs('topic', [at.topic, '__kdr_none'], ['min.insync.replicas', 'unclean.leader.election.enable'], newDeadline(get()))
@@ -299,7 +305,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
     expect((await kafka.configs('broker', ['9'], ['leader.replication.throttled.rate'], newDeadline(get()))).get('9')?.known).toBe(false)
   })
 
-  it('throttles brokers and topics, and takes it back', async () => {
+  it('throttles brokers and topics, and removes the throttles', async () => {
     const { kafka } = get().write
     const rate = 'follower.replication.throttled.rate'
     const list = 'follower.replication.throttled.replicas'
@@ -319,7 +325,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
     await eventually(get(), 'neither is throttled', async () => (await readBrokerThrottle()) === null && (await readTopicThrottle()) === null)
   })
 
-  it('moves a partition to other replicas, keeping what is in it', async () => {
+  it('moves a partition with its records to other replicas', async () => {
     for (const text of ['a', 'b']) await get().write.probe.produce(at, [makeKeyedRecord(text)], newDeadline(get()))
     expect(await get().write.kafka.reassign([{ ...at, replicas: [3, 2] }], newDeadline(get()))).toEqual(new Map())
     await eventually(get(), 'it was moved', async () => {
@@ -347,7 +353,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
     expect(await replicas()).toEqual([3, 2])
   })
 
-  it('tells the epoch of the last record a replica has, and none of an empty log', async () => {
+  it('reads the epoch of the last record of a replica, and none of an empty log', async () => {
     const ask = async (partition: TopicPartition, broker: number) =>
       (await get().ports.kafka.offsets({ ask: 'local-epoch', broker }, [partition], newDeadline(get())))[0]?.leaderEpoch
     const [follower = null, leader = null] = [await ask(at, 2), await ask(at, 3)]
@@ -367,7 +373,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
 }
 
 const testCleanup = (get: () => ClusterSubject): void => {
-  it('deletes its own topics, and does not mind one that is gone', async () => {
+  it('deletes its own topics, and ignores a missing one', async () => {
     for (const topic of [TOPIC, '__kdr_policy', '__kdr_moving', '__kdr_empty', '__kdr_none']) await get().write.probe.deleteTopic(topic, newDeadline(get()))
     await waitForKdrTopicsDeleted(get())
   })

@@ -47,7 +47,7 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
     expect(identity.cluster).not.toBe('')
   })
 
-  it('shows every member with its id, role, incarnation and address', async () => {
+  it('lists every node with its id, role, incarnation and address', async () => {
     const nodes = await get().ports.platform.members(newDeadline(get()))
     const brokers = nodes.filter((node) => node.roles.includes('broker'))
     expect(brokers.map((node) => requireKnown(node.id)).sort()).toEqual([...BROKER_IDS])
@@ -70,7 +70,7 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
     }
   })
 
-  it('knows how long it lets each broker stop, and what limits its memory', async () => {
+  it('reports the grace period and the memory limit of each broker', async () => {
     const { platform } = get().ports
     const precautions = (await platform.precautions?.(newDeadline(get()))) ?? []
     const { name } = await readBrokerNode(get(), 1)
@@ -98,7 +98,7 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
     expect(await captureErrorCode(platform.replicas('nobody', newDeadline(get())))).toBe('no-such-member')
   })
 
-  it('reads the last lines of a log, oldest first, and none of a start before the first', async () => {
+  it('reads the last lines of a log, oldest first, and no previous log after the first start', async () => {
     const { platform } = get().ports
     const { name } = await readBrokerNode(get(), 1)
     // A long-running broker has logged many lines since its start.
@@ -109,7 +109,7 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
     expect(lines.join('\n')).toContain(few[0])
   })
 
-  it('does not know a member that is not there', async () => {
+  it('refuses a node that does not exist', async () => {
     expect(await captureErrorCode(get().ports.platform.logs('nobody', { tail: 1, previous: false }, newDeadline(get())))).toBe('no-such-member')
     expect(await captureErrorCode(get().write.platform.start({ name: 'nobody', uid: null }, newDeadline(get())))).toBe('no-such-member')
   })
@@ -128,7 +128,7 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
 }
 
 const testPreconditions = (get: () => ClusterSubject): void => {
-  it('refuses to touch a member that is no longer the one looked at', async () => {
+  it('refuses to touch a node that was restarted since it was read', async () => {
     const node = await readBrokerNode(get(), 1)
     const { platform } = get().write
     const grace = { grace: minutes(1) }
@@ -164,7 +164,7 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
     await waitForHealthy(get())
   })
 
-  it('brings a killed member back by itself, on its own disk', async () => {
+  it('restarts a killed node by itself, on its own disk', async () => {
     const before = await readBrokerNode(get(), 2)
     expect(await get().faults.inject('kill-broker', { broker: 2 }, newDeadline(get()))).toEqual([before.name])
     const after = await waitForRestart(before)
@@ -197,7 +197,7 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     await waitForHealthy(get())
   })
 
-  it('keeps the log of the process before this one', async () => {
+  it('keeps the log of the previous process', async () => {
     const { platform } = get().ports
     const { name } = await readBrokerNode(get(), 3)
     const previous = await platform.logs(name, { tail: 2000, previous: true }, newDeadline(get()))
@@ -207,7 +207,7 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     expect(current.length).toBeGreaterThan(0)
   })
 
-  it('shows a killed member as stopped, with its last log as the current one', async () => {
+  it('shows a killed node as stopped, with its last log as the current one', async () => {
     const before = await readBrokerNode(get(), 2)
     const { platform } = get().ports
     expect(await get().faults.inject('kill-broker', { broker: 2 }, newDeadline(get()))).toEqual([before.name])
@@ -224,14 +224,21 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     expect(previous.at(-1)).toBe(log.at(-1))
   })
 
-  it('does not come back while its old session lasts: it exits under ZooKeeper, and waits under KRaft', async () => {
+  const restartAtOnce = async (): Promise<ClusterNode> => {
     await get().faults.inject('kill-broker', { broker: 3 }, newDeadline(get()))
     await startBrokerNode(get(), 3)
-    const { name } = await readBrokerNode(get(), 3)
-    if (get().mode === 'kraft') {
-      await waitForHealthy(get())
-      return
-    }
+    return readBrokerNode(get(), 3)
+  }
+
+  it('waits for its old session to expire, and joins the cluster', async ({ skip }) => {
+    skip(get().mode !== 'kraft', 'needs KRaft')
+    await restartAtOnce()
+    await waitForHealthy(get())
+  })
+
+  it('exits if it starts while its old session lasts', async ({ skip }) => {
+    skip(get().mode !== 'zookeeper', 'needs ZooKeeper')
+    const { name } = await restartAtOnce()
     if (revives === 'crashes') {
       // On a busy machine the session may expire before the container gets as far as registering.
       await waitForHealthy(get())

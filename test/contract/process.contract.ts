@@ -1,20 +1,16 @@
 // The same contracts on real Kafka, as processes of this machine: one lab per version, shared by all suites.
 import { mkdtempSync, rmSync } from 'node:fs'
-import { homedir, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe } from 'vitest'
-import { openServiceProbe } from '../../src/adapters/http/client.ts'
-import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
-import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
-import { systemClock } from '../../src/adapters/system/clock.ts'
-import { createFileReader } from '../../src/adapters/system/file-reader.ts'
-import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabService, LabVersion } from '../../src/model/lab.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
+import { connectLabClients } from '../real/harness.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
 import { describeFaultsContract } from './faults.contract.ts'
 import { describeKafkaContract } from './kafka.contract.ts'
@@ -24,7 +20,7 @@ import { describeKafkaRawContract } from './kafka-raw.contract.ts'
 import { describePlatformContract } from './platform.contract.ts'
 import { describeRebuildContract } from './rebuild.contract.ts'
 import { describeRegistryContract } from './registry.contract.ts'
-import type { ClusterSubject } from './subject.ts'
+import { type ClusterSubject, toClusterSubject } from './subject.ts'
 
 interface ProcessSubject {
   readonly subject: ClusterSubject
@@ -32,30 +28,22 @@ interface ProcessSubject {
 }
 
 const startProcessSubject = async (home: string, name: string, kafka: LabVersion, services: readonly LabService[]): Promise<ProcessSubject> => {
-  const cache = path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr')
   const { signal } = new AbortController()
-  await startLab({ name, platform: 'process', with: services, kafka, home, cache, kafkaHome: process.env['KAFKA_HOME'] ?? null, progress: () => {}, signal })
+  await startLab({
+    name,
+    platform: 'process',
+    with: services,
+    kafka,
+    home,
+    cache: KDR_CACHE_FOLDER,
+    kafkaHome: process.env['KAFKA_HOME'] ?? null,
+    progress: () => {},
+    signal,
+  })
   const lab = findLab(name, home)
   if (lab === null) throw new Error(`lab ${name} did not come up`)
-  const platform = openProcess(lab.stateFile)
-  const dial = platform.dial
-  const opened = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-contract', tls: null, sasl: null, dial, requestTimeout: 3000 })
-  const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
-  const coordination = lab.zookeeper.length === 0 ? null : openZooKeeper({ servers: lab.zookeeper, dial, timeout: 3000 })
-  const subject: ClusterSubject = {
-    mode: KAFKA_RELEASES[kafka].mode,
-    ports: { clock: systemClock, platform, kafka: opened, backup: opened, coordination, connect: null, registry, files: createFileReader() },
-    write: { platform, kafka: opened, probe: opened, restore: opened, registry, services: openServiceProbe({ dial, ca: null, auth: null, timeout: 3000 }) },
-    faults: openLabFaults(lab.stateFile),
-    endpoints: lab.bootstrap,
-    zookeeperServers: lab.zookeeper,
-  }
-  const close = async () => {
-    await opened.close()
-    await coordination?.close()
-    await platform.close()
-  }
-  return { subject, close }
+  const clients = connectLabClients(openProcess(lab.stateFile), lab)
+  return { subject: toClusterSubject(clients, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)), close: clients.close }
 }
 
 /** Runs suites on their own lab. Use one lab per test file, so that two files can run in parallel. */
@@ -89,7 +77,7 @@ export const describeProcessContracts = (kafka: LabVersion): void =>
     describeKafkaBackupContract(kafka, subject)
     describeKafkaRawContract(kafka, subject)
     describeDegradedKafkaContract(kafka, subject)
-    if (KAFKA_RELEASES[kafka].mode === 'zookeeper') describeCoordinationContract(kafka, subject)
+    describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () => describeCoordinationContract(kafka, subject))
   })
 
 /** The registry contract, then the rebuild contract, which replaces the cluster below the services. */

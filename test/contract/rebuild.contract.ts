@@ -38,7 +38,7 @@ export const describeRebuildContract = (name: string, setUp: () => Promise<Clust
       await waitForApplications(subject)
     })
 
-    it('finds what uses the cluster, and has nothing to build while all of it runs', async () => {
+    it('finds the applications of the cluster, and has nothing to build while all nodes run', async () => {
       const all = await listApplications(subject)
       expect(new Set(all.map(({ role }) => role))).toEqual(new Set(['schema-registry', 'application']))
       expect(all.map(({ held }) => held)).toEqual(all.map(() => null))
@@ -46,7 +46,7 @@ export const describeRebuildContract = (name: string, setUp: () => Promise<Clust
       expect((await subject.ports.platform.rebuild?.plan([], newDeadline(subject)))?.changes).toEqual([])
     })
 
-    it('builds everything again for a new cluster, with the applications held back until they are released', async () => {
+    it('rebuilds the cluster, and keeps the applications stopped until they are released', async () => {
       const { clusterId } = await readMetadata(subject)
       const before = await listApplications(subject)
       for (const application of before) await getBuilder(subject).hold(application, newDeadline(subject, minutes(1)))

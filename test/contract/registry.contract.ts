@@ -89,7 +89,7 @@ const waitForWritable = async (subject: ClusterSubject, urls: readonly string[])
 type Getter<T> = () => T
 
 const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>): void => {
-  it('holds nothing at first, and says so of every question', async () => {
+  it('answers every request while it is empty', async () => {
     const { registry } = get().ports
     for (const url of urls()) {
       const signal = newDeadline(get())
@@ -103,7 +103,7 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     }
   })
 
-  it('tells by its group who leads, and what each of them advertises', async () => {
+  it('finds the leader and the advertised URLs in its group', async () => {
     const group = await eventually(get(), 'the group is stable, with both', async () => {
       const described = await get().ports.kafka.describeGroup('schema-registry', newDeadline(get()))
       return described.state === 'Stable' && described.members.length === 2 ? described : null
@@ -120,7 +120,7 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     expect(urls()).toContain([...leaders][0])
   })
 
-  it('is not reached where nobody listens, and ends with the reason of its signal', async () => {
+  it('fails at a closed port, and ends a call with the reason of its signal', async () => {
     const { registry } = get().ports
     expect(await captureErrorCode(registry.subjects(`http://${await findClosedAddress()}`, { deleted: false }, newDeadline(get())))).toBe(
       'registry-unreachable',
@@ -163,7 +163,7 @@ const expectAllVersions = async (get: Getter<ClusterSubject>, urls: readonly str
 }
 
 const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>): void => {
-  it('takes versions with their ids in mode IMPORT only, whoever is asked', async () => {
+  it('imports versions with their ids only in IMPORT mode, through any instance', async () => {
     const { registry } = get().write
     const [first = '', second = ''] = urls()
     expect(await captureErrorCode(registry.importVersion(first, CUSTOMER, newDeadline(get())))).toBe('registry-42205')
@@ -175,7 +175,7 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
     await expectAllVersions(get, urls())
   })
 
-  it('serves them one by one as it lists them, soft-deleted ones too where that is asked', async () => {
+  it('serves each listed version, and soft-deleted ones on request', async () => {
     const { registry } = get().ports
     for (const url of urls()) {
       const signal = newDeadline(get())
@@ -195,7 +195,7 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
     }
   })
 
-  it('imports nothing more once it is not empty, and changes nothing for having been asked', async () => {
+  it('refuses an import once it is not empty, and changes nothing', async () => {
     const { registry } = get().write
     for (const url of urls()) {
       expect(await captureErrorCode(registry.setMode(url, null, 'IMPORT', newDeadline(get())))).toBe('registry-42205')
@@ -204,7 +204,7 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
     await expectAllVersions(get, urls())
   })
 
-  it('keeps what others refer to', async () => {
+  it('keeps a schema that others refer to', async () => {
     const { registry } = get().write
     await registry.setMode(urls()[0] ?? '', 'customer', 'READWRITE', newDeadline(get()))
     expect(await captureErrorCode(registry.deleteVersion(urls()[0] ?? '', 'customer', 1, newDeadline(get())))).toBe('registry-42206')
@@ -213,7 +213,7 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
 }
 
 const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>): void => {
-  it('judges and numbers a canary of its own, and forgets it for good', async () => {
+  it('checks, registers and permanently deletes a canary schema', async () => {
     const { registry } = get().write
     const reader = get().ports.registry
     const [first = '', second = ''] = urls()
@@ -260,7 +260,7 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
       if (roles.includes('schema-registry') && requireKnown(uid) === null) await get().write.platform.start({ name, uid: null }, newDeadline(get(), minutes(2)))
   }
 
-  it('goes on without one of them, which knows everything again afterwards', async () => {
+  it('keeps serving without one instance, which catches up afterwards', async () => {
     const [killed] = await get().faults.inject('kill-registry', {}, newDeadline(get(), minutes(1)))
     const nodes = await get().ports.platform.members(newDeadline(get()))
     const gone = `http://${nodes.find(({ name }) => name === killed)?.addresses[0]}`
@@ -273,7 +273,7 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
     await expectAllVersions(get, urls())
   })
 
-  it('is empty where its topic was lost, and then takes everything back under its old ids', async () => {
+  it('is empty after its topic was lost, and imports every version under its old id', async () => {
     await get().faults.inject('lose-schemas', {}, newDeadline(get(), minutes(2)))
     await waitForWritable(get(), urls())
     for (const url of urls()) expect(await get().ports.registry.list(url, { deleted: true }, newDeadline(get()))).toEqual([])
@@ -282,7 +282,7 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
     await expectAllVersions(get, urls())
   })
 
-  it('is stopped altogether, and serves it all again', async () => {
+  it('serves every version again after all instances were stopped', async () => {
     await get().faults.inject('stop-registry', {}, newDeadline(get(), minutes(1)))
     for (const url of urls())
       expect(await captureErrorCode(get().ports.registry.subjects(url, { deleted: false }, newDeadline(get())))).toBe('registry-unreachable')

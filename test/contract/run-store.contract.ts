@@ -33,7 +33,7 @@ export const describeRunStoreContract = (name: string, setUp: () => RunStoreSubj
       journal.close()
     })
 
-    it('goes on with a journal where it ended', () => {
+    it('resumes a journal at its end', () => {
       const first = subject.store.create('20260115-b').open()
       first.append('one')
       first.close()
@@ -43,7 +43,7 @@ export const describeRunStoreContract = (name: string, setUp: () => RunStoreSubj
       expect(subject.reopen().find('20260115-b').read().lines).toEqual(['one', 'two'])
     })
 
-    it('leaves a torn last line out, says so, and cuts it off before it goes on', () => {
+    it('reports a torn last line, and truncates it before it appends', () => {
       const later = subject.crashWhileAppending('20260115-c', ['one', 'two'], '{"type":"step.intent"}')
       const run = later.find('20260115-c')
       expect(run.read()).toEqual({ lines: ['one', 'two'], torn: true })
@@ -53,7 +53,7 @@ export const describeRunStoreContract = (name: string, setUp: () => RunStoreSubj
       expect(run.read()).toEqual({ lines: ['one', 'two', 'three'], torn: false })
     })
 
-    it('does not find a run that is not there, nor begin one twice', async () => {
+    it('does not find a missing run, and does not create a run twice', async () => {
       expect(await captureErrorCode(Promise.resolve().then(() => subject.store.find('20260115-none')))).toBe('run-not-found')
       subject.store.create('20260115-d')
       expect(() => subject.store.create('20260115-d')).toThrow()
@@ -65,7 +65,7 @@ export const describeRunStoreContract = (name: string, setUp: () => RunStoreSubj
       expect(subject.reopen().list()).toEqual(['20260117-g', '20260116-f', '20260115-e'])
     })
 
-    it('keeps evidence apart, for its owner only, and overwrites none', () => {
+    it('stores evidence in private files, and overwrites none', () => {
       const run = subject.store.create('20260115-h')
       const [first, second] = [run.evidence('kafka1.log', 'one'), run.evidence('kafka1.log', 'two')]
       expect(first).not.toBe(second)
@@ -108,14 +108,14 @@ export const describeLockContract = (name: string, setUp: () => LockSubject): vo
       expect(await subject.lock.inspect(TARGET)).toBeNull()
     })
 
-    it('keeps targets apart', async () => {
+    it('has one lock for each target', async () => {
       const one = await subject.lock.acquire(TARGET, 'run-1', null)
       const other = await subject.lock.acquire({ ...TARGET, identity: '/labs/lab#2' }, 'run-2', null)
       one.check()
       other.check()
     })
 
-    it('raises the fence with every holder', async () => {
+    it('raises the fencing token with every holder', async () => {
       const fences: number[] = []
       for (const run of ['run-1', 'run-2', 'run-3']) {
         const held = await subject.lock.acquire(TARGET, run, null)
@@ -125,7 +125,7 @@ export const describeLockContract = (name: string, setUp: () => LockSubject): vo
       expect(fences).toEqual([...new Set(fences)].sort((a, b) => a - b))
     })
 
-    it('is taken over only from the run that is named, which then knows', async () => {
+    it('is taken over only from the named run, which then loses it', async () => {
       const first = await subject.lock.acquire(TARGET, 'run-1', null)
       expect(await tryAcquire('run-2', 'run-9')).toMatchObject({ code: 'locked' })
       const second = await subject.lock.acquire(TARGET, 'run-2', 'run-1')
@@ -136,14 +136,14 @@ export const describeLockContract = (name: string, setUp: () => LockSubject): vo
       second.check()
     })
 
-    it('belongs to a living process, even for its own run', async () => {
+    it('stays with a living process, even against its own run', async () => {
       const other = await subject.lockInOtherProcess('run-1')
       expect(await subject.lock.inspect(TARGET)).toMatchObject({ holder: { run: 'run-1' }, alive: true })
       expect(await tryAcquire('run-1')).toMatchObject({ code: 'locked' })
       await other.die()
     })
 
-    it('goes back to its own run once that process is gone, and to no other', async () => {
+    it('returns to its own run once that process is gone, and to no other', async () => {
       const other = await subject.lockInOtherProcess('run-1')
       await other.die()
       const left = await subject.lock.inspect(TARGET)

@@ -37,7 +37,7 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
       write: write.platform,
       names: ['kafka-0', 'kafka-1', 'kafka-2'],
       newDeadline: (length = 30_000) => clock.deadline(length),
-      sleep: (length) => clock.sleep(length),
+      clock,
     }
   })
 }

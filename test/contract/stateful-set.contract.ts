@@ -2,7 +2,9 @@
 // inspect their disks on request, and start the requested node without a stale one beside it.
 import { beforeAll, describe, expect, it } from 'vitest'
 import type { ClusterNode, NodeWorkload } from '../../src/model/node.ts'
+import type { Clock } from '../../src/ports/clock.ts'
 import type { PlatformReader, PlatformWriter, WorkloadWriter } from '../../src/ports/platform.ts'
+import { poll } from '../../src/ports/retry.ts'
 import type { Millis } from '../../src/units.ts'
 import { captureErrorCode, requireKnown } from './subject.ts'
 
@@ -12,13 +14,13 @@ export interface StatefulSetSubject {
   readonly write: PlatformWriter
   readonly names: readonly [string, string, string]
   newDeadline(length?: Millis): AbortSignal
-  sleep(length: Millis): Promise<void>
+  readonly clock: Clock
 }
 
 const WITHOUT_REPLICAS = { replicas: false }
 
 export const describeStatefulSetContract = (name: string, setUp: () => Promise<StatefulSetSubject>): void => {
-  describe(`${name}: members that a set makes`, () => {
+  describe(`${name}: nodes of a StatefulSet`, () => {
     let subject: StatefulSetSubject
     let workloads: WorkloadWriter
     beforeAll(async () => {
@@ -43,16 +45,13 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
     }
     const states = async () => (await listNodes()).map(({ state }) => requireKnown(state))
     const waitForValues = async (expected: readonly string[], read: () => Promise<readonly string[]> = states) => {
-      for (let polls = 0; polls < 240; polls += 1) {
-        if ((await read()).join() === expected.join()) return
-        await subject.sleep(500)
-      }
-      expect(await read()).toEqual(expected)
+      const until = (values: readonly string[]) => values.join() === expected.join()
+      expect(await poll(subject.clock, () => read(), { until, every: 500, attempts: 241 })).toEqual(expected)
     }
     const disks = async () =>
       (await listNodes()).map(({ id, volumes }) => [id.known ? id.value : null, volumes.map(({ state }) => (state.known ? state.value : '')).join()])
 
-    it('says of those that are scaled away that nobody looked at their disks', async () => {
+    it('reports the disks of nodes without a pod as not read', async () => {
       await workloads.scale(await readStatefulSet(), 0, subject.newDeadline())
       await waitForValues(['stopped', 'stopped', 'stopped'])
       // A container ends a moment before its pod is gone.
@@ -63,7 +62,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect(await readStatefulSet()).toMatchObject({ kind: 'StatefulSet', replicas: 0, first: 0, ordered: true })
     })
 
-    it('looks at the disk that it is asked for, as long as nobody has it', async () => {
+    it('reads the disk of a node, unless a pod has mounted it', async () => {
       expect(await captureErrorCode(subject.write.inspect({ name: subject.names[2], uid: 'another' }, WITHOUT_REPLICAS, subject.newDeadline()))).toBe(
         'member-changed',
       )
@@ -75,7 +74,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect((await disks())[1]).toEqual([null, ''])
     })
 
-    it('starts the one that it is asked for, and no other', async () => {
+    it('starts the requested node, and no other', async () => {
       await subject.write.start({ name: subject.names[2], uid: null }, subject.newDeadline(120_000))
       await waitForValues(['stopped', 'stopped', 'running'])
       expect(await readStatefulSet()).toMatchObject({ first: 2, replicas: 1 })
@@ -84,7 +83,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       )
     })
 
-    it('makes the set anew under what runs, keeping its manifest first', async () => {
+    it('recreates the StatefulSet under its running pods, and saves its manifest first', async () => {
       const { uid } = await readNode(2)
       const savedManifests: string[] = []
       const stale = await readStatefulSet()
@@ -103,7 +102,7 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect(savedManifests[0]).toContain('StatefulSet')
     })
 
-    it('starts the lowest, and whoever is between', async () => {
+    it('starts the lowest ordinal, and those in between', async () => {
       await subject.write.start({ name: subject.names[0], uid: null }, subject.newDeadline(120_000))
       await waitForValues(['running', 'running', 'running'])
       expect(await readStatefulSet()).toMatchObject({ first: 0, replicas: 3 })

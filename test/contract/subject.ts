@@ -8,6 +8,8 @@ import type { FaultInjector } from '../../src/ports/faults.ts'
 import type { MetadataView } from '../../src/ports/kafka.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
+import type { LabClients } from '../real/harness.ts'
+import { waitForValue } from '../real/waiting.ts'
 
 /** Three brokers with ids 1 to 3, all up, sessions of 6 s. */
 export interface ClusterSubject {
@@ -20,23 +22,24 @@ export interface ClusterSubject {
   readonly zookeeperServers: readonly string[]
 }
 
+export const toClusterSubject = ({ ports, write, endpoints, zookeeper }: LabClients, mode: ClusterSubject['mode'], faults: FaultInjector): ClusterSubject => ({
+  mode,
+  ports,
+  write,
+  faults,
+  endpoints,
+  zookeeperServers: zookeeper,
+})
+
 export const BROKER_IDS = [1, 2, 3] as const
 /** A machine under load needs minutes for what takes seconds. */
 const WAIT_TIMEOUT_MS: Millis = minutes(2)
 
 export const newDeadline = (subject: ClusterSubject, timeoutMs: Millis = seconds(30)): AbortSignal => subject.ports.clock.deadline(timeoutMs)
 
-/** Polls `check` every 500 ms until it returns a value. A timeout names `what`. */
-export const eventually = async <T>(subject: ClusterSubject, what: string, check: () => Promise<T | null | undefined | false>): Promise<T> => {
-  const { clock } = subject.ports
-  const end = clock.monotonic() + WAIT_TIMEOUT_MS
-  for (;;) {
-    const found = await check()
-    if (found !== null && found !== undefined && found !== false) return found
-    if (clock.monotonic() > end) throw new Error(`not within ${WAIT_TIMEOUT_MS / 1000} s: ${what}`)
-    await clock.sleep(500)
-  }
-}
+/** `waitForValue` on the subject's clock. */
+export const eventually = <T>(subject: ClusterSubject, what: string, check: () => Promise<T | null | undefined | false>): Promise<T> =>
+  waitForValue<T>(what, check, { clock: subject.ports.clock, every: 500, timeout: WAIT_TIMEOUT_MS })
 
 /** The code of the KdrError that `attempt` rejects with. */
 export const captureErrorCode = async (attempt: Promise<unknown>): Promise<string> => {

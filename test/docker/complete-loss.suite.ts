@@ -3,6 +3,7 @@ import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
 import { type DockerLabClients, openDockerLabClients, openTestEngine, snapshotProject } from './harness.ts'
 import type { SharedDockerLab } from './shared-lab.ts'
 
@@ -10,7 +11,7 @@ const TEST_TIMEOUT_MS = 15 * 60_000
 
 /** Needs a lab with an application, and leaves it healthy. */
 export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
-  describe(`everything lost in Docker on Kafka ${lab.kafka}`, { timeout: TEST_TIMEOUT_MS }, () => {
+  describe(`a complete loss in Docker on Kafka ${lab.kafka}`, { timeout: TEST_TIMEOUT_MS }, () => {
     const { name, sandbox, kafka } = lab
     const quorum = KAFKA_RELEASES[kafka].mode === 'zookeeper' ? 'zookeeper' : 'controller'
     const nodes = [1, 2, 3].flatMap((id) => [`${name}-${quorum}-${id}`, `${name}-kafka-${id}`])
@@ -23,27 +24,23 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
       engine = openTestEngine()
       clients = openDockerLabClients(sandbox, name)
       const saved = await sandbox.kdr(['backup', 'create', '--cluster', name, '--store', store])
-      expect(saved.code, saved.err).toBe(0)
+      expectExit(saved, 0)
     })
     afterAll(async () => {
       await clients?.close()
       engine?.close()
     })
 
-    const recover = async () => {
-      const grants = ['--non-interactive', '--allow', 'restart,change,stop,lose-data', '--confirm', name, '--accept-loss', 'all']
-      const { code, out, err } = await sandbox.kdr(['recover', 'complete-loss', '--cluster', name, '--backup', `${store}/latest`, ...grants])
-      return { code, output: (out + err).replaceAll(/\s+/g, ' ') }
-    }
+    const recover = () =>
+      sandbox.kdr(['recover', 'complete-loss', '--cluster', name, '--backup', `${store}/latest`, ...grantRecovery(name, 'lose-data'), '--accept-loss', 'all'])
     const expectRefused = async (...phrases: readonly string[]) => {
       const before = await snapshotProject(engine, clients.project)
-      const result = await recover()
-      expect(result.code, result.output).toBe(5)
-      for (const each of [...phrases, 'kdr recover zookeeper']) expect(result.output).toContain(each)
+      const output = flattenOutput(expectExit(await recover(), 5))
+      for (const each of [...phrases, 'kdr recover zookeeper']) expect(output).toContain(each)
       expect(await snapshotProject(engine, clients.project)).toEqual(before)
     }
 
-    it('refuses while stopped containers have their volumes, and names the way that keeps them', async () => {
+    it('refuses while stopped containers have their volumes, and names the recovery that keeps them', async () => {
       await Promise.all(nodes.map((node) => engine.docker.getContainer(node).kill()))
       await expectRefused('has its data')
     })
@@ -58,9 +55,8 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
       await engine.docker.getVolume(kept).remove()
     })
 
-    it('builds it again once nothing is left, with everything that used it', async () => {
-      const result = await recover()
-      expect(result.code, result.output).toBe(0)
+    it('rebuilds the cluster and its applications once no volume is left', async () => {
+      expectExit(await recover(), 0)
       const nodes = await clients.platform.members(AbortSignal.timeout(60_000))
       expect(nodes.filter(({ state }) => !state.known || state.value !== 'running').map((each) => each.name)).toEqual([])
       expect(Object.keys(await snapshotProject(engine, clients.project)).filter((each) => each.includes('_kdr-'))).toEqual([])

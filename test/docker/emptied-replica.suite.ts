@@ -9,10 +9,9 @@ import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
 import type { ReplicaOnDisk } from '../../src/model/disks.ts'
 import { testEmptiedReplica } from '../lab/emptied-replica.suite.ts'
+import { newDeadline } from '../real/waiting.ts'
 import { type DockerLabClients, openDockerLabClients, openTestEngine } from './harness.ts'
 import type { SharedDockerLab } from './shared-lab.ts'
-
-const newDeadline = () => AbortSignal.timeout(120_000)
 
 /** A tar archive rounds the times, and a remote engine does not report them. */
 const indexWithoutTimes = (replicas: readonly ReplicaOnDisk[]) =>

@@ -16,10 +16,10 @@ import { systemClock } from '../../src/adapters/system/clock.ts'
 import { KdrError } from '../../src/errors.ts'
 import { readKnown } from '../../src/survey/requests.ts'
 import { seconds } from '../../src/units.ts'
+import { newDeadline } from '../real/waiting.ts'
 import { type ShellProject, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-engine-test'
-const soon = () => AbortSignal.timeout(seconds(60))
 
 describe('an engine is reached', () => {
   let shells: ShellProject
@@ -51,12 +51,12 @@ describe('an engine is reached', () => {
   const tell = async (said: { host?: string; context?: string }, env: Readonly<Record<string, string>> = {}) => {
     const platform = open(said, env)
     try {
-      const { identity } = await platform.identity(soon())
-      const members = await platform.members(soon())
+      const { identity } = await platform.identity(newDeadline())
+      const members = await platform.members(newDeadline())
       const named = members.find(({ name }) => name.includes('named'))
       const uid = named?.uid.known ? named.uid.value : null
-      const ran = await platform.exec({ name: named?.name ?? '', uid }, ['bash', '-c', 'echo through; exit 4'], soon())
-      const log = await platform.logs(named?.name ?? '', { tail: 5, previous: false }, soon())
+      const ran = await platform.exec({ name: named?.name ?? '', uid }, ['bash', '-c', 'echo through; exit 4'], newDeadline())
+      const log = await platform.logs(named?.name ?? '', { tail: 5, previous: false }, newDeadline())
       return { identity, names: members.map(({ name }) => name), id: named?.id, ran, log }
     } finally {
       await platform.close()
@@ -138,7 +138,7 @@ describe('an engine is reached', () => {
     expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[0]).toBe('-o BatchMode=yes -T -- ssh://me@box.example:2222 docker system dial-stdio')
   })
 
-  it('and names the one container that it is silent about', async () => {
+  it('and names the one container for which it does not answer', async () => {
     const name = `${PROJECT}-named-1`
     const id = await shells.docker('inspect', '--format', '{{.Id}}', name)
     const holding = (client: Socket): void => {
@@ -146,7 +146,7 @@ describe('an engine is reached', () => {
       forward(client, client.pipe(held))
     }
     const platform = open({ host: `tcp://127.0.0.1:${await listen(createServer(holding))}` })
-    const seen = await readKnown({ clock: systemClock, surveySignal: soon() }, seconds(5), 'platform', platform.members)
+    const seen = await readKnown({ clock: systemClock, surveySignal: newDeadline() }, seconds(5), 'platform', platform.members)
     await platform.close()
     expect(seen).toMatchObject({
       known: false,
@@ -155,7 +155,7 @@ describe('an engine is reached', () => {
     })
   })
 
-  it('or is said not to be, and why', async () => {
+  it('or is reported as unreachable, with the reason', async () => {
     const closed = createServer()
     const port = await listen(closed)
     closed.close()
@@ -164,7 +164,7 @@ describe('an engine is reached', () => {
       [`unix://${home}/no.sock`, /does not answer \(ENOENT\)/],
     ] as const) {
       const platform = open({ host })
-      const error = await platform.members(soon()).catch((error: unknown) => error)
+      const error = await platform.members(newDeadline()).catch((error: unknown) => error)
       expect(error).toBeInstanceOf(KdrError)
       expect(error).toMatchObject({ code: 'docker-unreachable', message: expect.stringMatching(why) })
       await platform.close()

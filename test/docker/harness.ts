@@ -5,12 +5,9 @@ import { COMPOSE_PROJECT_LABEL } from '../../src/adapters/docker/containers.ts'
 import { resolveDockerEndpoint } from '../../src/adapters/docker/endpoint.ts'
 import { type DockerEngine, openDockerEngine } from '../../src/adapters/docker/engine.ts'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
-import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import type { LedgerPorts } from '../../src/drill/ledger.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import type { PlatformReader } from '../../src/ports/platform.ts'
-import { createSandbox, type KdrSandbox } from '../real/harness.ts'
+import { connectLabClients, createSandbox, getSandboxLabs, type KdrSandbox, type LabClients } from '../real/harness.ts'
 
 const INHERITED_VARIABLES = [
   'DOCKER_HOST',
@@ -36,7 +33,6 @@ export const createDockerSandbox = (): KdrSandbox => {
   }
 }
 
-export const getLabsFolder = ({ home }: KdrSandbox): string => path.join(home, 'kdr', 'labs')
 export const openTestEngine = (): DockerEngine => openDockerEngine(resolveDockerEndpoint({ host: null, context: null }, process.env))
 
 /** The id, status, start time and networks of every container of the project, and its volumes. It stays equal unless something was changed. */
@@ -71,7 +67,8 @@ export const watchProjectEvents = async ({ docker }: DockerEngine, project: stri
     text += String(chunk)
   })
   return async () => {
-    await new Promise((resolve) => setTimeout(resolve, 500))
+    // The engine sends an event a moment after its action.
+    await systemClock.sleep(500)
     if ('destroy' in stream && typeof stream.destroy === 'function') stream.destroy()
     const events = text.split('\n').flatMap((line): EngineEvent[] => (line.trim() === '' ? [] : [JSON.parse(line)]))
     return events
@@ -80,27 +77,14 @@ export const watchProjectEvents = async ({ docker }: DockerEngine, project: stri
   }
 }
 
-export interface DockerLabClients {
-  readonly ledgerPorts: LedgerPorts
-  readonly kafka: ReturnType<typeof openKafka>
+export interface DockerLabClients extends LabClients {
   readonly project: string
-  readonly platform: PlatformReader
-  close(): Promise<void>
+  readonly stateFile: string
 }
 
-/** The test's own adapters to the lab, independent of the kdr under test. */
 export const openDockerLabClients = (sandbox: KdrSandbox, name: string): DockerLabClients => {
-  const lab = findLab(name, getLabsFolder(sandbox))
+  const lab = findLab(name, getSandboxLabs(sandbox))
   if (lab?.settings.kind !== 'docker') throw new Error(`there is no lab ${name} in Docker`)
   const platform = openDocker({ cluster: name, ...lab.settings, env: process.env })
-  const kafka = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial: platform.dial, requestTimeout: 3000 })
-  return {
-    ledgerPorts: { clock: systemClock, kafka, probe: kafka },
-    kafka,
-    project: lab.settings.project,
-    platform,
-    close: async () => {
-      await Promise.allSettled([kafka.close(), platform.close()])
-    },
-  }
+  return { ...connectLabClients(platform, lab), project: lab.settings.project, stateFile: lab.stateFile }
 }

@@ -9,6 +9,7 @@ import { listProjectResources } from '../../src/lab/docker/project.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
 import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
+import { expectExit } from '../real/kdr-run.ts'
 import { createDockerSandbox, openTestEngine } from './harness.ts'
 
 const engine = openTestEngine()
@@ -20,7 +21,7 @@ afterAll(async () => {
   rmSync(home, { recursive: true, force: true })
 })
 
-const options = (name: string, more: Partial<LabUpOptions> = {}): LabUpOptions => ({
+const makeLabOptions = (name: string, more: Partial<LabUpOptions> = {}): LabUpOptions => ({
   name,
   platform: 'docker',
   kafka: '4',
@@ -31,18 +32,18 @@ const options = (name: string, more: Partial<LabUpOptions> = {}): LabUpOptions =
   signal: new AbortController().signal,
   ...more,
 })
-const left = async (name: string) => {
+const listLeftovers = async (name: string) => {
   const { containers, networks, volumes } = await listProjectResources(engine, toLabProjectName(name), AbortSignal.timeout(30_000))
   return { containers: [...containers].sort(), networks: [...networks].sort(), volumes: [...volumes].sort() }
 }
-const NOTHING = { containers: [], networks: [], volumes: [] }
+const NO_LEFTOVERS = { containers: [], networks: [], volumes: [] }
 
 describe('a lab', () => {
   const name = 'kdr-test-lab'
 
-  it('comes up once, is returned as it is, refused as anything else, and goes down without a trace', async () => {
+  it('starts once, is reused, is refused with other options, and is removed completely', async () => {
     try {
-      const up = await startLab(options(name))
+      const up = await startLab(makeLabOptions(name))
       expect(up).toMatchObject({ schema: 'kdr/lab/1', platform: 'docker', complete: true })
       expect(up.members.map(({ role, id, state }) => `${role} ${id} ${state}`)).toEqual([
         ...[101, 102, 103].map((id) => `controller ${id} running`),
@@ -51,54 +52,54 @@ describe('a lab', () => {
       const lab = findLab(name, home)
       // Whoever works with the project by hand needs no variable of kdr's.
       expect(readFileSync(lab?.settings.kind === 'docker' ? (lab.settings.files[0] ?? '') : '', 'utf8')).not.toMatch(/\$\{/)
-      const found = await left(name)
+      const found = await listLeftovers(name)
       expect([found.containers.length, found.networks.length, found.volumes.length]).toEqual([6, 1, 6])
-      expect(await startLab(options(name))).toEqual(up)
-      await expect(startLab(options(name, { kafka: '3.5' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
-      await expect(startLab(options(name, { platform: 'process' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
-      expect(await left(name)).toEqual(found)
+      expect(await startLab(makeLabOptions(name))).toEqual(up)
+      await expect(startLab(makeLabOptions(name, { kafka: '3.5' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      await expect(startLab(makeLabOptions(name, { platform: 'process' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      expect(await listLeftovers(name)).toEqual(found)
     } finally {
       await takeLabDown(name, home)
     }
-    expect(await left(name)).toEqual(NOTHING)
+    expect(await listLeftovers(name)).toEqual(NO_LEFTOVERS)
     expect(existsSync(path.join(home, name))).toBe(false)
     await expect(takeLabDown(name, home)).rejects.toMatchObject({ code: 'lab-not-found', exit: 'usage' })
   })
 
-  it('interrupted on its way up, is undone', async () => {
+  it('is removed again if its start is interrupted', async () => {
     const abort = new AbortController()
     const progress = (line: string) => {
       if (line.startsWith('starting kafka-1')) setTimeout(() => abort.abort(new Error('Ctrl-C')), 500)
     }
-    await expect(startLab(options('kdr-test-cut', { signal: abort.signal, progress }))).rejects.toThrow('Ctrl-C')
-    expect(await left('kdr-test-cut')).toEqual(NOTHING)
+    await expect(startLab(makeLabOptions('kdr-test-cut', { signal: abort.signal, progress }))).rejects.toThrow('Ctrl-C')
+    expect(await listLeftovers('kdr-test-cut')).toEqual(NO_LEFTOVERS)
     expect(existsSync(path.join(home, 'kdr-test-cut'))).toBe(false)
   })
 
-  it('takes no project over that it did not make', async () => {
+  it('does not take over a project that it did not create', async () => {
     const volume = 'kdr-test-foreign-data'
     await engine.docker.createVolume({ Name: volume, Labels: { [COMPOSE_PROJECT_LABEL]: toLabProjectName('kdr-test-foreign') } })
     try {
-      await expect(startLab(options('kdr-test-foreign'))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
-      expect((await left('kdr-test-foreign')).volumes).toEqual([volume])
+      await expect(startLab(makeLabOptions('kdr-test-foreign'))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      expect((await listLeftovers('kdr-test-foreign')).volumes).toEqual([volume])
     } finally {
       await engine.docker.getVolume(volume).remove()
     }
   })
 })
 
-describe('without what it needs', () => {
+describe('without its prerequisites', () => {
   const up = ['lab', 'up', '--platform', 'docker', '--name', 'kdr-test-none']
 
   it('says that there is no engine, and what to do', async () => {
     const result = await sandbox.kdr(up, { env: { DOCKER_HOST: 'unix:///nonexistent/docker.sock', DOCKER_CONTEXT: '' } })
-    expect(result.code, result.err).toBe(1)
+    expectExit(result, 1)
     expect(result.err).toMatch(/needs a Docker engine[\s\S]*DOCKER_HOST/)
   })
 
   it('says that there is no compose, and what to do', async () => {
     const result = await sandbox.kdr(up, { env: { PATH: '/nonexistent', KDR_DOCKER_COMPOSE: '' } })
-    expect(result.code, result.err).toBe(1)
+    expectExit(result, 1)
     expect(result.err).toMatch(/compose[\s\S]*KDR_DOCKER_COMPOSE/)
   })
 })

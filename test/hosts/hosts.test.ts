@@ -2,25 +2,23 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { systemClock } from '../../src/adapters/system/clock.ts'
+import { poll } from '../../src/ports/retry.ts'
 import { createKdrRunner } from '../helpers/kdr.ts'
+import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 import { KAFKA_HOSTS, removeKafkaFromHosts, runOnHost, startKafkaOnHosts } from './kafka-hosts.ts'
 
 const kdr = createKdrRunner()
-const GRANTS = ['--non-interactive', '--confirm', 'prod', '--allow', 'restart,change,stop']
+const GRANTS = grantRecovery('prod')
 
-interface Diagnosed {
+interface DiagnosisJson {
   readonly verdict: string
   readonly next: readonly string[]
 }
 
-/** Looks until kdr knows: on a busy machine, a look through ssh may take longer than a diagnosis waits. */
-const diagnose = async (wanted: (seen: Diagnosed) => boolean = ({ verdict }) => verdict !== 'unknown'): Promise<Diagnosed> => {
-  for (;;) {
-    const seen: Diagnosed = JSON.parse((await kdr(['diagnose', '--output', 'json'])).out)
-    if (wanted(seen)) return seen
-    await new Promise((resolve) => setTimeout(resolve, 1000))
-  }
-}
+/** Repeats the diagnosis until kdr knows: on a busy machine, a survey through ssh may time out. */
+const diagnose = (isExpected: (diagnosis: DiagnosisJson) => boolean = ({ verdict }) => verdict !== 'unknown'): Promise<DiagnosisJson> =>
+  poll(systemClock, async (): Promise<DiagnosisJson> => JSON.parse((await kdr(['diagnose', '--output', 'json'])).out), { until: isExpected, every: 1000 })
 
 beforeAll(async () => {
   writeFileSync(
@@ -42,23 +40,21 @@ describe('a cluster under systemd', () => {
     expect(out).toContain("ssh kafka-2 'sudo systemctl start kafka")
   })
 
-  it('gets a killed broker back', async () => {
+  it('recovers a killed broker', async () => {
     await runOnHost('kafka-2', 'systemctl kill -s KILL kafka')
     const { verdict, next } = await diagnose()
     expect(verdict).toBe('single-broker')
     expect(next.join(' ')).toContain('recover single-broker')
-    const { code, err } = await kdr(['recover', 'single-broker', ...GRANTS])
+    const { err } = expectExit(await kdr(['recover', 'single-broker', ...GRANTS]), 0)
     expect(err).toContain('kafka-2/kafka was killed (SIGKILL)')
-    expect(code, err).toBe(0)
     const { out } = await kdr(['runs', 'show', '--output', 'json'])
     expect(out).not.toContain('kafka-2/kafka.log (empty)')
     expect((await runOnHost('kafka-2', 'systemctl is-active kafka')).trim()).toBe('active')
   })
 
-  it('gets a frozen broker back, which never wakes up before it is killed', async () => {
+  it('recovers a frozen broker, which does not run again before it is killed', async () => {
     const before = await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)')
-    const { code, err, out } = await kdr(['recover', 'single-broker', ...GRANTS])
-    expect(code, err + out).toBe(0)
+    expectExit(await kdr(['recover', 'single-broker', ...GRANTS]), 0)
     expect(await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID')).not.toBe(before)
     expect(await runOnHost('kafka-3', 'journalctl -u kafka -o cat --no-pager')).toMatch(/status=9\/KILL/)
     // The limit that kdr set for its own stop is gone.
@@ -66,7 +62,6 @@ describe('a cluster under systemd', () => {
   })
 
   it('can be backed up through ssh', async () => {
-    const { code, err, out } = await kdr(['backup', 'create', '--store', path.join(kdr.home, 'backups')])
-    expect(code, err + out).toBe(0)
+    expectExit(await kdr(['backup', 'create', '--store', path.join(kdr.home, 'backups')]), 0)
   })
 })

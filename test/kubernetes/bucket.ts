@@ -4,8 +4,8 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { S3_ENVIRONMENT, startS3Server } from '../lab/s3.ts'
+import { waitForValue } from '../real/waiting.ts'
 import { type KafkaDeployment, KUBECONFIG, kubectl, LAB_STATE_FOLDER } from './harness.ts'
-import { waitForValue } from './test-namespace.ts'
 
 const CONTROL_PLANE = 'control-plane'
 const RELAY_ADDRESS = '10.98.0.10'
@@ -35,7 +35,9 @@ export const openLabBucket = async (
   ]
   const endpoint = `http://${RELAY_ADDRESS}:${server.port}`
   const healthCheck = `fetch('${endpoint}/healthz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))`
-  await waitForValue('the bucket has its address', () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', healthCheck]).status === 0, 60_000)
+  await waitForValue('the bucket has its address', () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', healthCheck]).status === 0, {
+    timeout: 60_000,
+  })
   const file = path.join(sandbox.home, 'bucket.yaml')
   const backup = { store: `s3://${await server.bucket('backups')}/prod`, s3: { endpoint, region: 'us-east-1' } }
   const makeClusterConfig = (name: string) => ({ platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } }, stability: { interval: '5s' }, backup })

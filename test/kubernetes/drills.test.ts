@@ -5,11 +5,12 @@ import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { testDrills } from '../lab/drills.suite.ts'
 import { createSandbox } from '../real/harness.ts'
+import { expectExit } from '../real/kdr-run.ts'
 import { describeKubernetesContract } from './contract.suite.ts'
 import { describeKubernetesEmptiedReplica } from './emptied-replica.suite.ts'
 import { KUBECONFIG, kubectl } from './harness.ts'
 
-const MINUTES = 15 * 60_000
+const SETUP_TIMEOUT_MS = 15 * 60_000
 
 describe('every scenario on Kubernetes with KRaft', () => {
   const sandbox = createSandbox()
@@ -20,26 +21,26 @@ describe('every scenario on Kubernetes with KRaft', () => {
   beforeAll(async () => {
     const result = await sandbox.kdr(['drill', 'schema-registry', '--platform', 'kubernetes', '--kafka', '4', '--keep', '--output', 'json'], { env })
     namespace = /kept namespace (kdr-drill-\w+)/.exec(result.err)?.[1] ?? ''
-    expect(result.code, result.out + result.err).toBe(0)
+    expectExit(result, 0)
     const platform = `kubernetes: { kubeconfig: ${KUBECONFIG}, namespace: ${namespace} }`
     writeFileSync(config, `clusters:\n  ${namespace}:\n    platform: { ${platform} }\n    stability: { interval: 5s }\n`)
-  }, MINUTES)
+  }, SETUP_TIMEOUT_MS)
   afterAll(async () => {
     if (namespace !== '') kubectl('delete', 'namespace', namespace, '--wait=false')
     await sandbox.clear()
   })
 
-  const ground = () => ({ sandbox, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
-  testDrills(ground, ['single-broker', 'zookeeper', 'multi-broker'])
+  const getTarget = () => ({ sandbox, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
+  testDrills(getTarget, ['single-broker', 'zookeeper', 'multi-broker'])
 
   describeKubernetesEmptiedReplica('kraft', () => ({ sandbox, namespace, config }))
 
   describeKubernetesContract('kraft', () => namespace)
 
   // Last, because it leaves one broker on a disk in memory.
-  testDrills(ground, ['disk-full'])
+  testDrills(getTarget, ['disk-full'])
 
-  it('leaves nothing behind unless it is told to', () => {
+  it('leaves only the namespace that --keep asked for', () => {
     const left = kubectl('get', 'namespaces', '-o', 'name').split('\n')
     expect(left.filter((name) => name.includes('kdr-drill-'))).toEqual([`namespace/${namespace}`])
   })

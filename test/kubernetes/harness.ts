@@ -5,13 +5,13 @@ import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { expect } from 'vitest'
-import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
-import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-import { systemClock } from '../../src/adapters/system/clock.ts'
-import { type DrillLedger, openLedger } from '../../src/drill/ledger.ts'
+import { type KubernetesSettings, openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import type { DrillLedger } from '../../src/drill/ledger.ts'
 import { buildLabManifests } from '../../src/lab/kubernetes/up.ts'
 import type { LabService, LabVersion } from '../../src/model/lab.ts'
-import { areAllInSync, createSandbox, type KdrResult, type KdrSandbox, waitUntil } from '../real/harness.ts'
+import { isUnknownRun, openTestLedger, retryUnknownSurvey, waitForFullIsr } from '../lab/test-lab.ts'
+import { connectLabClients, createSandbox, type KdrResult, type KdrSandbox, type LabClients } from '../real/harness.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 const LAB_SCRIPTS = path.join(import.meta.dirname, '..', 'lab', 'kubernetes')
 const LAB_CACHE = process.env['KDR_LAB_CACHE'] ?? path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr', 'kubernetes')
@@ -29,7 +29,8 @@ export interface KafkaDeployment {
   /** The flags that select the cluster. */
   readonly cluster: readonly string[]
   readonly ledger: DrillLedger
-  readonly kafka: ReturnType<typeof openKafka>
+  readonly clients: LabClients
+  readonly kafka: LabClients['kafka']
   kubectl(...args: readonly string[]): string
   /** Resolves when this incarnation of the pod is gone. kubectl's own wait can hang once a new pod has the same name. */
   deletePod(name: string, ...flags: readonly string[]): Promise<void>
@@ -105,14 +106,20 @@ export const countReadyPods = (namespace: string): Readonly<Record<string, numbe
   return Object.fromEntries(lines.split('\n').map((line) => [line.split(' ')[0] ?? '', Number(line.split(' ')[1] || 0)]))
 }
 
-const newDeadline = (timeoutMs = 30_000): AbortSignal => AbortSignal.timeout(timeoutMs)
+export const getKubernetesSettings = (namespace: string): KubernetesSettings => ({
+  cluster: namespace,
+  kubeconfig: KUBECONFIG,
+  context: null,
+  namespace,
+  selectors: {},
+  env: process.env,
+})
 
-/** A survey may time out on a busy machine. Try up to three times, as kdr itself advises. */
-const retryWhileUnknown = async <T>(attempt: () => Promise<T>, isUnknown: (result: T) => boolean): Promise<T> => {
-  for (let tries = 1; ; tries += 1) {
-    const result = await attempt()
-    if (!isUnknown(result) || tries === 3) return result
-  }
+/** The test's own adapters to a deployment of the runbook's Kafka. */
+export const openKubernetesClients = (mode: QuorumMode, namespace: string, timeout?: number): LabClients => {
+  const bootstrap = [0, 1, 2].map((pod) => `kafka-${pod}.kafka-headless.${namespace}.svc.cluster.local:9092`)
+  const zookeeper = mode === 'zookeeper' ? [0, 1, 2].map((pod) => `zookeeper-${pod}.zookeeper-headless:2181`) : []
+  return connectLabClients(openKubernetes(getKubernetesSettings(namespace)), { bootstrap, zookeeper }, timeout)
 }
 
 /** Deploys Kafka and `services`, and starts a ledger that writes to every broker until `close`. */
@@ -122,14 +129,13 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
   deployKafka(kind, namespace, more)
   const sandbox = createSandbox()
   const cluster = ['--config', writeConfig(sandbox.home, namespace), '--cluster', namespace]
-  const platform = openKubernetes({ cluster: namespace, kubeconfig: KUBECONFIG, context: null, namespace, selectors: {}, env: process.env })
-  const bootstrap = [0, 1, 2].map((pod) => `kafka-${pod}.kafka-headless.${namespace}.svc.cluster.local:9092`)
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial: platform.dial, requestTimeout: 3000 })
+  const clients = openKubernetesClients(kind, namespace)
+  const { kafka } = clients
   // Ready says that a port is open; on a busy machine a broker that has just started answers later.
-  await waitUntil('every broker answers', async () => (await kafka.metadata(newDeadline())).brokers.length === 3, 120_000)
-  const ledger = await openLedger({ clock: systemClock, kafka, probe: kafka }, [1, 2, 3], newDeadline(60_000))
+  await waitUntil('every broker answers', async () => (await kafka.metadata(newDeadline(30_000))).brokers.length === 3, 120_000)
+  const ledger = await openTestLedger(clients)
   const diagnosis = () =>
-    retryWhileUnknown(
+    retryUnknownSurvey(
       () => sandbox.json(['diagnose', ...cluster]) as Promise<{ readonly verdict: string }>,
       ({ verdict }) => verdict === 'unknown',
     )
@@ -139,6 +145,7 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
     namespace,
     cluster,
     ledger,
+    clients,
     kafka,
     kubectl: (...args) => kubectl('-n', namespace, ...args),
     deletePod: async (name, ...flags) => {
@@ -150,11 +157,7 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
     declare: () => deployKafka(kind, namespace, { ...more, KDR_LAB_WAIT: '0' }),
     deploy: () => deployKafka(kind, namespace, more),
     diagnosis,
-    recover: (...args) =>
-      retryWhileUnknown(
-        () => recover(...args),
-        ({ code, out }) => code === 7 && !out.includes('"step.intent"'),
-      ),
+    recover: (...args) => retryUnknownSurvey(() => recover(...args), isUnknownRun),
     uids: () => {
       const lines = kubectl(
         '-n',
@@ -172,20 +175,17 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
       )
     },
     healthy: async () => {
-      await waitUntil('full ISR', async () => areAllInSync([...(await kafka.metadata(newDeadline())).partitions.rows()]), 120_000)
+      await waitForFullIsr({ clients })
       await waitUntil('kdr finds it healthy', async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy', 60_000)
     },
     close: async () => {
       await ledger.stop()
-      await ledger.remove(newDeadline()).catch(() => {})
-      await kafka.close()
-      await platform.close()
+      await ledger.remove(newDeadline(30_000)).catch(() => {})
+      await clients.close()
       await sandbox.clear()
     },
   }
 }
-
-export const GRANT_FLAGS = ['--non-interactive', '--allow', 'restart,change,stop', '--output', 'ndjson', '--confirm']
 
 interface AuditEvent {
   readonly verb: string

@@ -1,14 +1,15 @@
 // The image that ships runs as CronJobs run it: without root, on a read-only file system, with the least permissions.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
+import { expectExit } from '../real/kdr-run.ts'
+import { waitForValue } from '../real/waiting.ts'
 import { deployKafka } from './harness.ts'
 import { applyYaml, deleteYaml, openAdminClient, readShippedManifest } from './service-accounts.ts'
-import { waitForValue } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-test-kraft'
 const POD = 'kdr-image'
 
-const podOf = (args: readonly string[]) => ({
+const makePod = (args: readonly string[]) => ({
   apiVersion: 'v1',
   kind: 'Pod',
   metadata: { name: POD, namespace: NAMESPACE },
@@ -29,31 +30,31 @@ const podOf = (args: readonly string[]) => ({
   },
 })
 
-let all: KubeClient
+let adminClient: KubeClient
 beforeAll(async () => {
   deployKafka('kraft', NAMESPACE)
-  all = openAdminClient(NAMESPACE)
-  await applyYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
+  adminClient = openAdminClient(NAMESPACE)
+  await applyYaml(adminClient, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
 })
 afterAll(async () => {
-  await deleteYaml(all, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
-  all.close()
+  await deleteYaml(adminClient, readShippedManifest('rbac-read-only.yaml', NAMESPACE))
+  adminClient.close()
 })
 
-const runIn = async (...args: readonly string[]): Promise<{ readonly code: number | undefined; readonly log: string }> => {
-  const pod = podOf(args)
-  await applyYaml(all, JSON.stringify(pod))
+const runInPod = async (...args: readonly string[]): Promise<{ readonly code: number | undefined; readonly log: string }> => {
+  const pod = makePod(args)
+  await applyYaml(adminClient, JSON.stringify(pod))
   try {
     const code = await waitForValue('the pod has ended', async () => {
-      const { status } = await all.core.readNamespacedPod({ name: POD, namespace: NAMESPACE })
+      const { status } = await adminClient.core.readNamespacedPod({ name: POD, namespace: NAMESPACE })
       const [container] = status?.containerStatuses ?? []
       return container?.state?.terminated === undefined ? null : { code: container.state.terminated.exitCode }
     })
-    return { ...code, log: await all.core.readNamespacedPodLog({ name: POD, namespace: NAMESPACE }) }
+    return { ...code, log: await adminClient.core.readNamespacedPodLog({ name: POD, namespace: NAMESPACE }) }
   } finally {
-    await all.core.deleteNamespacedPod({ name: POD, namespace: NAMESPACE, gracePeriodSeconds: 0 })
+    await adminClient.core.deleteNamespacedPod({ name: POD, namespace: NAMESPACE, gracePeriodSeconds: 0 })
     await waitForValue('the pod is gone', () =>
-      all.core.readNamespacedPod({ name: POD, namespace: NAMESPACE }).then(
+      adminClient.core.readNamespacedPod({ name: POD, namespace: NAMESPACE }).then(
         () => false,
         () => true,
       ),
@@ -62,12 +63,12 @@ const runIn = async (...args: readonly string[]): Promise<{ readonly code: numbe
 }
 
 it('diagnoses the cluster that it runs in', async () => {
-  const { code, log } = await runIn('diagnose', '--namespace', NAMESPACE, '--output', 'json')
-  expect(code, log).toBe(0)
+  const { code, log } = await runInPod('diagnose', '--namespace', NAMESPACE, '--output', 'json')
+  expectExit({ code: code ?? null, screen: log }, 0)
   expect(JSON.parse(log.slice(log.search(/^\{/m))).verdict).toBe('healthy')
 })
 
 it('keeps its journals in /state', async () => {
-  const { code, log } = await runIn('backup', 'create', '--namespace', NAMESPACE, '--store', '/state/backups')
-  expect(code, log).toBe(0)
+  const { code, log } = await runInPod('backup', 'create', '--namespace', NAMESPACE, '--store', '/state/backups')
+  expectExit({ code: code ?? null, screen: log }, 0)
 })

@@ -6,28 +6,29 @@ import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { formatYamlDocuments } from '../../src/cli/jobs/job-spec.ts'
+import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { kubectl } from './harness.ts'
 import { applyYaml, deleteYaml, readShippedManifest, writeAccountKubeconfig } from './service-accounts.ts'
-import { makeBusyboxStatefulSet, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
+import { makeBusyboxStatefulSet, openTestNamespace, type TestNamespace } from './test-namespace.ts'
 
 const BY_KDR = 'kdr-test-by-kdr'
 const BY_KUBECTL = 'kdr-test-by-kubectl'
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-manifests-'))
 
-let spaces: readonly [TestNamespace, TestNamespace]
+let testNamespaces: readonly [TestNamespace, TestNamespace]
 let platform: ReturnType<typeof openKubernetes>
 
-const clusterWide = (side: string) => [`storageclass/${side}`, `crd/accesslists.${side}.example.com`, `namespace/${side}-shop`]
+const listClusterObjects = (side: string) => [`storageclass/${side}`, `crd/accesslists.${side}.example.com`, `namespace/${side}-shop`]
 
 beforeAll(async () => {
-  kubectl('delete', '--ignore-not-found', ...[BY_KDR, BY_KUBECTL].flatMap(clusterWide))
-  spaces = await Promise.all([openTestNamespace(BY_KDR, {}), openTestNamespace(BY_KUBECTL, {})])
-  platform = openKubernetes(spaces[0].settings)
+  kubectl('delete', '--ignore-not-found', ...[BY_KDR, BY_KUBECTL].flatMap(listClusterObjects))
+  testNamespaces = await Promise.all([openTestNamespace(BY_KDR, {}), openTestNamespace(BY_KUBECTL, {})])
+  platform = openKubernetes(testNamespaces[0].settings)
 })
 afterAll(async () => {
   await platform.close()
-  kubectl('delete', '--ignore-not-found', '--wait=false', ...[BY_KDR, BY_KUBECTL].flatMap(clusterWide))
-  await Promise.all(spaces.map((space) => space.remove()))
+  kubectl('delete', '--ignore-not-found', '--wait=false', ...[BY_KDR, BY_KUBECTL].flatMap(listClusterObjects))
+  await Promise.all(testNamespaces.map((space) => space.remove()))
   rmSync(folder, { recursive: true })
 })
 
@@ -39,64 +40,64 @@ const write = (name: string, content: string | Buffer): string => {
 }
 
 /** A folder of ./manifests for one namespace. */
-const filesFor = (name: string, side: string): string => {
+const writeManifests = (name: string, side: string): string => {
   const source = path.join(import.meta.dirname, 'manifests', name)
   for (const file of readdirSync(source)) write(path.join(side, name, file), readFileSync(path.join(source, file), 'utf8').replaceAll('SIDE', side))
   return path.join(folder, side, name)
 }
 
-const planOf = async (files: readonly string[], by = platform) => {
+const planDeployment = async (files: readonly string[], by = platform) => {
   if (by.rebuild === null) throw new Error('Kubernetes builds no cluster')
   return by.rebuild.plan(files, newDeadline())
 }
 
 /** Returns what kdr announced. Afterwards nothing may be left to do: the step of a run waits for that. */
 const deploy = async (files: readonly string[], by = platform) => {
-  const plan = await planOf(files, by)
+  const plan = await planDeployment(files, by)
   await by.builder?.deploy(files, plan, newDeadline(120_000))
-  expect((await planOf(files, by)).changes).toEqual([])
+  expect((await planDeployment(files, by)).changes).toEqual([])
   return plan
 }
 
 const VOLATILE = ['uid', 'resourceVersion', 'generation', 'creationTimestamp', 'status', 'deployment.kubernetes.io/revision']
 
 /** What the API server stores, with every digit of large numbers. */
-const stored = (side: string, files: string): readonly unknown[] => {
-  const text = kubectl('get', '-f', files, '-o', 'json', '--kubeconfig', kubeconfigFor(side))
+const readStoredObjects = (side: string, files: string): readonly unknown[] => {
+  const text = kubectl('get', '-f', files, '-o', 'json', '--kubeconfig', writeKubeconfig(side))
   const exact = text.replaceAll(side, 'SIDE').replaceAll(/^(\s*)(-?\d{16,})(,?)$/gm, '$1"$2"$3')
   return JSON.parse(exact, (key, value) => (VOLATILE.includes(key) ? undefined : value)).items
 }
 
 /** With `--namespace`, kubectl would refuse objects of other namespaces. */
-const kubeconfigFor = (side: string): string => {
-  const config = JSON.parse(spaces[0].client.config.exportConfig())
+const writeKubeconfig = (side: string): string => {
+  const config = JSON.parse(testNamespaces[0].client.config.exportConfig())
   for (const { context } of config.contexts) context.namespace = side
   return write(`${side}.kubeconfig`, JSON.stringify(config))
 }
 
-const applyByKubectl = (files: string): string => kubectl('apply', '-f', files, '--kubeconfig', kubeconfigFor(BY_KUBECTL))
+const applyByKubectl = (files: string): string => kubectl('apply', '-f', files, '--kubeconfig', writeKubeconfig(BY_KUBECTL))
 
 const expectSame = (name: string, count: number): void => {
-  const objects = stored(BY_KDR, filesFor(name, BY_KDR))
+  const objects = readStoredObjects(BY_KDR, writeManifests(name, BY_KDR))
   expect(objects).toHaveLength(count)
-  expect(objects).toEqual(stored(BY_KUBECTL, filesFor(name, BY_KUBECTL)))
+  expect(objects).toEqual(readStoredObjects(BY_KUBECTL, writeManifests(name, BY_KUBECTL)))
 }
 
-const field = (object: string, jsonPath: string): string => kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
+const readField = (object: string, jsonPath: string): string => kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
 const BROKERS = JSON.stringify(makeBusyboxStatefulSet(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll('"app":"broker"', '"app":"kafka"')
-const brokers = (): string => write('brokers.json', BROKERS)
+const writeBrokersManifest = (): string => write('brokers.json', BROKERS)
 
 it('creates the same objects', async () => {
-  const { changes } = await deploy([filesFor('first', BY_KDR)])
+  const { changes } = await deploy([writeManifests('first', BY_KDR)])
   expect(changes.filter(({ change }) => change === 'create')).toHaveLength(21)
   // kubectl does not wait until the API server serves a new kind.
-  const files = filesFor('first', BY_KUBECTL)
+  const files = writeManifests('first', BY_KUBECTL)
   applyByKubectl(write('definition.yaml', readFileSync(path.join(files, 'custom.yml'), 'utf8').split('---')[0] ?? ''))
   kubectl('wait', '--for=condition=Established', `crd/accesslists.${BY_KUBECTL}.example.com`)
   applyByKubectl(files)
   expectSame('first', 22)
-  expect(field('networkpolicy/kafka', '.spec.ingress[0].from[0].podSelector.matchLabels.app')).toBe('billing')
-  expect(field('statefulset/kafka', '.spec.template.spec.volumes[0].configMap.defaultMode')).toBe('493')
+  expect(readField('networkpolicy/kafka', '.spec.ingress[0].from[0].podSelector.matchLabels.app')).toBe('billing')
+  expect(readField('statefulset/kafka', '.spec.template.spec.volumes[0].configMap.defaultMode')).toBe('493')
 })
 
 it('changes them in the same way, keeps what others have added, and announces every change without secrets', async () => {
@@ -104,8 +105,8 @@ it('changes them in the same way, keeps what others have added, and announces ev
     kubectl('-n', side, 'set', 'env', 'statefulset/kafka', '-c', 'kafka', 'BY_HAND=1', 'KAFKA_HEAP_OPTS=-Xmx9g')
     kubectl('-n', side, 'label', 'service/kafka', 'by=hand')
   }
-  const { changes } = await deploy([filesFor('second', BY_KDR)])
-  applyByKubectl(filesFor('second', BY_KUBECTL))
+  const { changes } = await deploy([writeManifests('second', BY_KDR)])
+  applyByKubectl(writeManifests('second', BY_KUBECTL))
   expectSame('second', 9)
   expect(changes).toHaveLength(9)
   expect(changes.flatMap(({ diff }) => diff)).toContain('- NetworkPolicy others spec.ingress[0]: {}')
@@ -113,16 +114,16 @@ it('changes them in the same way, keeps what others have added, and announces ev
 })
 
 it('changes one of two variables with the same name', async () => {
-  const files = filesFor('second', BY_KDR)
+  const files = writeManifests('second', BY_KDR)
   const text = readFileSync(path.join(files, 'changed.yaml'), 'utf8').replace('SET_TWICE, value: b', 'SET_TWICE, value: c')
   await deploy([write('twice.yaml', text)])
-  expect(field('statefulset/kafka', '.spec.template.spec.containers[1].env[*].value')).toBe('a c')
+  expect(readField('statefulset/kafka', '.spec.template.spec.containers[1].env[*].value')).toBe('a c')
 })
 
 it('creates objects again from what kubectl get saved', async () => {
   const objects = ['statefulset/kafka', 'service/kafka', 'deployment/billing', 'networkpolicy/kafka']
   const saved = write('saved.yaml', kubectl('-n', BY_KDR, 'get', ...objects, '-o', 'yaml', '--show-managed-fields'))
-  const specs = () => objects.map((object) => field(object, '.spec'))
+  const specs = () => objects.map((object) => readField(object, '.spec'))
   const before = specs()
   kubectl('-n', BY_KDR, 'delete', ...objects)
   await deploy([saved])
@@ -135,10 +136,10 @@ it('reads files from Windows, and kubectl reads what kdr writes', async () => {
   write('windows/utf-8.yaml', `${text('utf-8')}---\r\n${text('joined')}`)
   write('windows/utf-16le.yaml', Buffer.from(text('utf-16le'), 'utf16le'))
   const files = path.dirname(write('windows/utf-16be.yaml', Buffer.from(text('utf-16be'), 'utf16le').swap16()))
-  await deploy([files, brokers()])
+  await deploy([files, writeBrokersManifest()])
   applyByKubectl(files)
-  expect(stored(BY_KDR, files)).toEqual(stored(BY_KUBECTL, files))
-  expect(stored(BY_KDR, files)).toMatchObject([{ data }, { data }, { data }, { data }])
+  expect(readStoredObjects(BY_KDR, files)).toEqual(readStoredObjects(BY_KUBECTL, files))
+  expect(readStoredObjects(BY_KDR, files)).toMatchObject([{ data }, { data }, { data }, { data }])
 })
 
 it.each([
@@ -149,7 +150,7 @@ it.each([
 ])('refuses %s before any change, as kubectl does', async (_, text, why) => {
   const file = write('refused.yaml', `apiVersion: v1\n${text}\n`)
   expect(() => applyByKubectl(file)).toThrow()
-  const error = await planOf([file, brokers()]).catch((error: unknown) => error)
+  const error = await planDeployment([file, writeBrokersManifest()]).catch((error: unknown) => error)
   expect(error).toMatchObject({ code: 'bad-deployment', exit: 'usage', hint: expect.not.stringContaining('delete') })
   expect((error as Error).message).toContain(why)
   expect((error as Error).message).not.toMatch(new RegExp(`hunter2|${btoa('hunter2')}|${btoa('battery-staple')}`))
@@ -157,21 +158,21 @@ it.each([
 
 it('applies an object that is too large for the annotation of kubectl', async () => {
   const large = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'large' }, data: { text: 'x'.repeat(300_000) } }
-  await deploy([write('large.json', JSON.stringify(large)), brokers()])
-  expect(field('configmap/large', '.data.text')).toHaveLength(300_000)
+  await deploy([write('large.json', JSON.stringify(large)), writeBrokersManifest()])
+  expect(readField('configmap/large', '.data.text')).toHaveLength(300_000)
 })
 
 it("continues without a namespace's manifest under kdr's own Role, and says so", async () => {
-  const [{ client, settings }] = spaces
+  const [{ client, settings }] = testNamespaces
   const role = readShippedManifest('rbac-recovery.yaml', BY_KDR)
   await applyYaml(client, role)
   const limited = openKubernetes({ ...settings, kubeconfig: await writeAccountKubeconfig(client, 'kdr-recovery', folder) })
   try {
     const namespace = write('namespace.yaml', `apiVersion: v1\nkind: Namespace\nmetadata: { name: ${BY_KDR}, labels: { team: other } }\n`)
     const changed = write('labelled.json', BROKERS.replace('"name":"broker"', '"name":"broker","labels":{"by":"role"}'))
-    await waitForValue('the Role applies', () => planOf([changed], limited).catch(() => null))
+    await waitForValue('the Role applies', () => planDeployment([changed], limited).catch(() => null))
     expect((await deploy([namespace, changed], limited)).skipped).toEqual([`Namespace ${BY_KDR}, which kdr may not change`])
-    expect(field('statefulset/broker', '.metadata.labels.by')).toBe('role')
+    expect(readField('statefulset/broker', '.metadata.labels.by')).toBe('role')
   } finally {
     await limited.close()
     await deleteYaml(client, role)

@@ -6,7 +6,8 @@ import { checkKubePermissions } from '../../src/adapters/kubernetes/permissions.
 import { listMissingPermissions } from '../../src/judgement/kubernetes.ts'
 import type { PermissionScope } from '../../src/ports/platform.ts'
 import { createSandbox, type KdrSandbox } from '../real/harness.ts'
-import { deployKafka, GRANT_FLAGS } from './harness.ts'
+import { expectExit, grantRecovery } from '../real/kdr-run.ts'
+import { deployKafka } from './harness.ts'
 import {
   applyYaml,
   deleteYaml,
@@ -61,27 +62,27 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
 
   it('prints the page with the commands of this cluster', async () => {
     const page = await sandbox.kdr(['show', 'single-broker', '--broker', '3', ...cluster])
-    expect(page.code, page.err).toBe(0)
+    expectExit(page, 0)
     expect(page.out).toContain(`kubectl -n ${NAMESPACE}`)
   })
 
   it('previews a recovery to its last step', async () => {
     const dry = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', '--dry-run', ...cluster])
-    expect(dry.code, dry.out + dry.err).toBe(0)
+    expectExit(dry, 0)
     expect(dry.out).toContain('kafka-2')
   })
 
-  it('stops before the first gate, naming what it may not do', async () => {
+  it('stops before the first gate, and names the missing permissions', async () => {
     const before = await snapshotPods(all)
-    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...GRANT_FLAGS, NAMESPACE])
-    expect(result.code, result.out + result.err).toBe(5)
+    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...grantRecovery(NAMESPACE), '--output', 'ndjson'])
+    expectExit(result, 5)
     for (const verb of ['delete pods', 'get+create pods/exec', 'update statefulsets.apps/scale', 'get+create+update leases.coordination.k8s.io'])
       expect(result.out + result.err).toContain(verb)
     expect(await snapshotPods(all)).toEqual(before)
     expect(await sandbox.json(['runs', 'list'])).toMatchObject({ runs: [] })
   })
 
-  it('may look at everything, and lacks just what a recovery does', async () => {
+  it('has every read permission, and lacks only those of a recovery', async () => {
     const reader = openClientAs(kubeconfig, NAMESPACE)
     expect(await missing(reader, 'look')).toEqual([])
     expect(await missing(reader, 'recover')).toHaveLength(7)
@@ -90,7 +91,7 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
     reader.close()
   })
 
-  it('is told the Role that is missing, which is enough once it is granted', async () => {
+  it('gets the missing Role printed, which is enough once it is granted', async () => {
     const { findings } = (await sandbox.json(['doctor', ...cluster])) as { findings: { id: string; fix?: string }[] }
     const fix = findings.find(({ id }) => id === 'platform-permission')?.fix ?? ''
     await applyYaml(all, fix.slice(fix.indexOf('apiVersion:')))

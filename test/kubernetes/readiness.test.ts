@@ -4,15 +4,16 @@ import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { expectExit } from '../real/kdr-run.ts'
+import { waitForValue } from '../real/waiting.ts'
 import { type KafkaDeployment, KUBECONFIG, kubectl, openKafkaDeployment } from './harness.ts'
-import { waitForValue } from './test-namespace.ts'
 import { makeClaimWritable } from './volume-claims.ts'
 
 /** test/lab/image builds it, and the lab gives it to its Kubernetes nodes. */
 const IMAGE = 'kdr.local/kdr:1'
 const TOPIC = 'scheduled'
 
-interface Judged {
+interface ReadinessCheckJson {
   readonly id: string
   readonly result: string
   readonly severity: string
@@ -23,19 +24,19 @@ interface Judged {
 let deployment: KafkaDeployment
 
 /** As a person would paste it: the lab has a kubectl of its own. */
-const typed = (command: string) => {
+const runPrintedCommand = (command: string) => {
   const PATH = `${join(dirname(KUBECONFIG), '..', 'bin')}:${process.env['PATH']}`
   return spawnSync('sh', ['-c', command], { env: { ...process.env, KUBECONFIG, PATH }, encoding: 'utf8' })
 }
 
-const checks = async (): Promise<readonly Judged[]> => {
-  const { checks: all } = (await deployment.sandbox.json(['readiness', ...deployment.cluster])) as { readonly checks: readonly Judged[] }
+const readChecks = async (): Promise<readonly ReadinessCheckJson[]> => {
+  const { checks: all } = (await deployment.sandbox.json(['readiness', ...deployment.cluster])) as { readonly checks: readonly ReadinessCheckJson[] }
   return all
 }
 /** This is about the deployment: backups come later, and the disks are those of the machine that the lab runs on. */
-const LEFT_OUT = ['backup', 'backup-verified', 'drills', 'disks']
-const weak = async (): Promise<readonly Judged[]> =>
-  (await checks()).filter(({ id, result, severity }) => result !== 'PASS' && severity !== 'low' && !LEFT_OUT.includes(id))
+const IGNORED_CHECKS = ['backup', 'backup-verified', 'drills', 'disks']
+const listWeaknesses = async (): Promise<readonly ReadinessCheckJson[]> =>
+  (await readChecks()).filter(({ id, result, severity }) => result !== 'PASS' && severity !== 'low' && !IGNORED_CHECKS.includes(id))
 
 beforeAll(async () => {
   deployment = await openKafkaDeployment('kraft')
@@ -60,27 +61,27 @@ afterAll(async () => {
 
 describe('the runbook’s own deployment', () => {
   it('has weaknesses, and none after its fixes', async () => {
-    const before = await weak()
+    const before = await listWeaknesses()
     // The lab's StorageClass deletes a volume with its claim, as that of most providers does.
     expect(before.map(({ id }) => id)).toContain('data-volumes')
     for (const { id, commands } of before) {
       expect(commands, id).not.toEqual([])
       for (const command of commands) {
-        const { status, stderr } = typed(command)
+        const { status, stderr } = runPrintedCommand(command)
         expect(status, `${command}: ${stderr}`).toBe(0)
       }
     }
     await deployment.healthy()
-    expect(await weak()).toEqual([])
+    expect(await listWeaknesses()).toEqual([])
   })
 
-  it('is found weak where somebody has weakened it', async () => {
+  it('reports a weakness that was added', async () => {
     deployment.kubectl('delete', 'poddisruptionbudget', 'kafka')
-    const found = (await weak()).find(({ id }) => id === 'disruption-budget')
+    const found = (await listWeaknesses()).find(({ id }) => id === 'disruption-budget')
     expect(found?.severity).toBe('high')
     const [command = ''] = found?.commands ?? []
-    expect(typed(command).status).toBe(0)
-    await waitForValue('the new budget counts', async () => (await weak()).length === 0)
+    expect(runPrintedCommand(command).status).toBe(0)
+    await waitForValue('the new budget counts', async () => (await listWeaknesses()).length === 0)
   })
 })
 
@@ -90,7 +91,7 @@ describe('the printed jobs', () => {
     const job = `${name}-now`
     deployment.kubectl('create', 'job', job, `--from=cronjob/${name}`)
     const status = () => deployment.kubectl('get', 'job', job, '-o', 'jsonpath={.status.succeeded} {.status.failed}')
-    await waitForValue(`${job} ends`, () => /\d/.test(status()), 240_000)
+    await waitForValue(`${job} ends`, () => /\d/.test(status()), { timeout: 240_000 })
     const log = deployment.kubectl('logs', `job/${job}`)
     expect(status().trim(), log).toBe('1')
     return log
@@ -99,7 +100,7 @@ describe('the printed jobs', () => {
   beforeAll(async () => {
     const { sandbox, cluster } = deployment
     const printed = await sandbox.kdr(['readiness', 'install', ...cluster, '--store', '/backups', '--image', IMAGE, '--lab', deployment.namespace])
-    expect(printed.code, printed.err).toBe(0)
+    expectExit(printed, 0)
     const file = join(sandbox.home, 'jobs.yaml')
     // Nothing runs by itself while the test looks.
     writeFileSync(file, printed.out.replaceAll(/^( *)concurrencyPolicy: Forbid$/gm, '$1concurrencyPolicy: Forbid\n$1suspend: true'))
@@ -119,7 +120,7 @@ describe('the printed jobs', () => {
 
   it('serve what the alert rules read', async () => {
     const ready = () => deployment.kubectl('get', 'deployment', 'kdr-metrics', '-o', 'jsonpath={.status.readyReplicas}') === '1'
-    await waitForValue('the pod has looked at the cluster', ready, 120_000)
+    await waitForValue('the pod has looked at the cluster', ready, { timeout: 120_000 })
     const ask = "fetch('http://localhost:9464/metrics').then(async (answer) => console.log(await answer.text()))"
     const metrics = deployment.kubectl('exec', 'deployment/kdr-metrics', '--', 'node', '-e', ask)
     for (const id of [1, 2, 3]) expect(metrics).toMatch(new RegExp(`^kdr_broker_up\\{.*broker="${id}".*\\} 1$`, 'm'))
@@ -129,7 +130,7 @@ describe('the printed jobs', () => {
 
   it('is what kdr verify finds healthy', async () => {
     const { checks: all, exitCode } = (await deployment.sandbox.json(['verify', ...deployment.cluster])) as {
-      readonly checks: readonly Judged[]
+      readonly checks: readonly ReadinessCheckJson[]
       readonly exitCode: number
     }
     expect(all.filter(({ result }) => ['FAIL', 'UNKNOWN'].includes(result))).toEqual([])

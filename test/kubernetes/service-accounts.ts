@@ -67,8 +67,10 @@ export const writeKdrConfig = (folder: string, namespace: string, kubeconfig: st
   return ['--config', file, '--cluster', namespace]
 }
 
-/** The uid and restart count of every pod: equal only if none was deleted, created or restarted in between. */
+/** The uid, restart count and phase of every pod: equal only if none was deleted, created or restarted in between. */
 export const snapshotPods = async ({ core, namespace }: KubeClient): Promise<Readonly<Record<string, string>>> => {
   const { items } = await core.listNamespacedPod({ namespace })
-  return Object.fromEntries(items.map(({ metadata, status }) => [metadata?.name, `${metadata?.uid} ${status?.containerStatuses?.[0]?.restartCount}`]))
+  return Object.fromEntries(
+    items.map(({ metadata, status }) => [metadata?.name, `${metadata?.uid} ${status?.containerStatuses?.[0]?.restartCount} ${status?.phase?.toLowerCase()}`]),
+  )
 }

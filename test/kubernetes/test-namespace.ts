@@ -1,30 +1,10 @@
 // A namespace for one test, with small pods that serve a port or two, and a client to inspect them
 // independently of kdr.
-import { homedir } from 'node:os'
-import path from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { KubernetesObjectApi, type V1Pod } from '@kubernetes/client-node'
 import { type KubeClient, openKubeClient } from '../../src/adapters/kubernetes/client.ts'
 import type { KubernetesSettings } from '../../src/adapters/kubernetes/open-kubernetes.ts'
-
-const LAB_KUBECONFIG = path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr', 'kubernetes', 'state', 'kubeconfig')
-
-export const newDeadline = (timeoutMs = 30_000): AbortSignal => AbortSignal.timeout(timeoutMs)
-
-/** Polls `check` every 250 ms until it returns a value. */
-export const waitForValue = async <T>(
-  what: string,
-  check: () => Promise<T | null | undefined | false> | T | null | undefined | false,
-  timeoutMs = 60_000,
-): Promise<T> => {
-  const end = performance.now() + timeoutMs
-  for (;;) {
-    const found = await check()
-    if (found !== null && found !== undefined && found !== false) return found
-    if (performance.now() > end) throw new Error(`not within ${timeoutMs / 1000} s: ${what}`)
-    await sleep(250)
-  }
-}
+import { waitForValue } from '../real/waiting.ts'
+import { getKubernetesSettings } from './harness.ts'
 
 export interface TestNamespace {
   readonly settings: KubernetesSettings
@@ -38,8 +18,7 @@ export interface TestNamespace {
 
 /** `selectors` tells kdr which of the test's pods are nodes. A namespace that an interrupted run left behind is reused. */
 export const openTestNamespace = async (namespace: string, selectors: KubernetesSettings['selectors']): Promise<TestNamespace> => {
-  const kubeconfig = process.env['KUBECONFIG'] ?? LAB_KUBECONFIG
-  const settings: KubernetesSettings = { cluster: namespace, kubeconfig, context: null, namespace, selectors, env: process.env }
+  const settings: KubernetesSettings = { ...getKubernetesSettings(namespace), selectors }
   const client = openKubeClient(settings)
   const { core } = client
   const objects = KubernetesObjectApi.makeApiClient(client.config)
@@ -67,7 +46,7 @@ export const openTestNamespace = async (namespace: string, selectors: Kubernetes
         const isReady = now?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True')
         return isReady && now?.metadata?.deletionTimestamp === undefined && now
       },
-      240_000,
+      { timeout: 240_000 },
     )
   const remove = async (): Promise<void> => {
     await core.deleteNamespace({ name: namespace })

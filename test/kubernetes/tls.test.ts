@@ -9,23 +9,24 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openKubeDialer } from '../../src/adapters/kubernetes/network/dial.ts'
 import { createSandbox, type KdrSandbox } from '../real/harness.ts'
-import { makeService, newDeadline, openTestNamespace, type TestNamespace, waitForValue } from './test-namespace.ts'
+import { newDeadline, waitForValue } from '../real/waiting.ts'
+import { makeService, openTestNamespace, type TestNamespace } from './test-namespace.ts'
 
 const NAMESPACE = 'kdr-tls'
 const DOMAIN = `kafka-headless.${NAMESPACE}.svc.cluster.local`
 const ADVERTISED = [0, 1, 2].map((pod) => `kafka-${pod}.${DOMAIN}:9092`)
 const PASSWORD = randomBytes(12).toString('hex')
 
-let space: TestNamespace
+let testNamespace: TestNamespace
 let sandbox: KdrSandbox
 let pki: string
-let dialling: ReturnType<typeof openKubeDialer>
+let dialer: ReturnType<typeof openKubeDialer>
 
-const pem = (name: string): string => readFileSync(path.join(pki, name), 'utf8')
+const readPem = (name: string): string => readFileSync(path.join(pki, name), 'utf8')
 const openssl = (...args: readonly string[]): void => void execFileSync('openssl', args, { cwd: pki, stdio: 'pipe' })
 
 /** An authority that signed the brokers' certificate, and one that did not. */
-const certificates = (): void => {
+const createCertificates = (): void => {
   for (const name of ['ca', 'other'])
     openssl('req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', '-subj', `/CN=${name}`, '-keyout', `${name}.key`, '-out', `${name}.pem`)
   const names = [`*.${DOMAIN}`, `kafka-service.${NAMESPACE}.svc.cluster.local`].map((name) => `DNS:${name}`).join(',')
@@ -110,13 +111,13 @@ const deployment = {
 
 const configure = (): void => {
   mkdirSync(path.join(sandbox.home, 'pki'))
-  writeFileSync(path.join(sandbox.home, 'pki', 'ca.pem'), pem('ca.pem'))
+  writeFileSync(path.join(sandbox.home, 'pki', 'ca.pem'), readPem('ca.pem'))
   writeFileSync(path.join(sandbox.home, 'password'), `${PASSWORD}\n`, { mode: 0o600 })
   writeFileSync(
     path.join(sandbox.home, 'kdr.yaml'),
     `clusters:
   secure:
-    platform: { kubernetes: { kubeconfig: ${space.settings.kubeconfig}, namespace: ${NAMESPACE} } }
+    platform: { kubernetes: { kubeconfig: ${testNamespace.settings.kubeconfig}, namespace: ${NAMESPACE} } }
     kafka:
       tls: { ca: pki/ca.pem }
       sasl: { mechanism: scram-sha-512, username: kdr, password: { file: password } }
@@ -126,23 +127,23 @@ const configure = (): void => {
 
 beforeAll(async () => {
   pki = mkdtempSync(path.join(tmpdir(), 'kdr-pki-'))
-  certificates()
-  space = await openTestNamespace(NAMESPACE, {})
+  createCertificates()
+  testNamespace = await openTestNamespace(NAMESPACE, {})
   sandbox = createSandbox()
   configure()
-  dialling = openKubeDialer(space.client)
-  const stringData = { 'broker.pem': `${pem('broker.key')}${pem('broker.pem')}`, 'ca.pem': pem('ca.pem'), password: PASSWORD }
-  await space.apply({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 'kafka', namespace: NAMESPACE }, stringData })
+  dialer = openKubeDialer(testNamespace.client)
+  const stringData = { 'broker.pem': `${readPem('broker.key')}${readPem('broker.pem')}`, 'ca.pem': readPem('ca.pem'), password: PASSWORD }
+  await testNamespace.apply({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 'kafka', namespace: NAMESPACE }, stringData })
   const ports = [{ port: 9092 }]
-  await space.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', publishNotReadyAddresses: true, selector: { app: 'kafka' }, ports }))
-  await space.apply(makeService(NAMESPACE, 'kafka-service', { selector: { app: 'kafka' }, ports }))
-  await space.apply(deployment)
-  await Promise.all([0, 1, 2].map((pod) => space.ready(`kafka-${pod}`)))
+  await testNamespace.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', publishNotReadyAddresses: true, selector: { app: 'kafka' }, ports }))
+  await testNamespace.apply(makeService(NAMESPACE, 'kafka-service', { selector: { app: 'kafka' }, ports }))
+  await testNamespace.apply(deployment)
+  await Promise.all([0, 1, 2].map((pod) => testNamespace.ready(`kafka-${pod}`)))
 })
 
 afterAll(async () => {
-  dialling.close()
-  await space.remove()
+  dialer.close()
+  await testNamespace.remove()
   await sandbox.clear()
   rmSync(pki, { recursive: true, force: true })
 })
@@ -151,14 +152,14 @@ const kafka = (bootstrap: readonly string[], ca: string, password = PASSWORD) =>
   openKafka({
     bootstrap,
     clientId: 'kdr-test',
-    tls: { ca: pem(ca), cert: null, key: null, rejectUnauthorized: true },
+    tls: { ca: readPem(ca), cert: null, key: null, rejectUnauthorized: true },
     sasl: { mechanism: 'scram-sha-512', username: 'kdr', password },
-    dial: dialling.dial,
+    dial: dialer.dial,
     requestTimeout: 5000,
   })
 
 /** What a ping through this client says of the first broker. */
-const pinged = async (endpoint: string, ca: string, password = PASSWORD) => {
+const pingBroker = async (endpoint: string, ca: string, password = PASSWORD) => {
   const client = kafka([endpoint], ca, password)
   try {
     const [ping] = await client.ping([endpoint], newDeadline())
@@ -177,7 +178,7 @@ describe('TLS and SCRAM through the tunnel', () => {
         const now = await client.metadata(newDeadline()).catch(() => null)
         return now?.brokers.length === 3 && now
       },
-      120_000,
+      { timeout: 120_000 },
     )
     expect(view.brokers.map(({ endpoint }) => endpoint).sort()).toEqual(ADVERTISED)
     const pings = await client.ping(ADVERTISED, newDeadline())
@@ -186,24 +187,24 @@ describe('TLS and SCRAM through the tunnel', () => {
   })
 
   it('refuses a certificate of another authority', async () => {
-    expect(await pinged(ADVERTISED[0] ?? '', 'other.pem')).toMatchObject({
+    expect(await pingBroker(ADVERTISED[0] ?? '', 'other.pem')).toMatchObject({
       answer: 'silent',
       detail: expect.stringMatching(/self.signed certificate|unable to verify/i),
     })
   })
 
   it('refuses a certificate that does not bear the name it was dialled by', async () => {
-    expect(await pinged('kafka-0.kafka-headless:9092', 'ca.pem')).toMatchObject({
+    expect(await pingBroker('kafka-0.kafka-headless:9092', 'ca.pem')).toMatchObject({
       answer: 'silent',
       detail: expect.stringContaining("does not match certificate's altnames"),
     })
   })
 
   it('is refused a login with another password', async () => {
-    expect(await pinged(ADVERTISED[0] ?? '', 'ca.pem', 'another')).toMatchObject({ answer: 'ready', detail: expect.stringContaining('refused the login') })
+    expect(await pingBroker(ADVERTISED[0] ?? '', 'ca.pem', 'another')).toMatchObject({ answer: 'ready', detail: expect.stringContaining('refused the login') })
   })
 
-  it('diagnoses from outside, and lets no secret out', async () => {
+  it('diagnoses from outside, and prints no secret', async () => {
     const diagnose = () => sandbox.kdr(['diagnose', '--config', path.join(sandbox.home, 'kdr.yaml'), '--cluster', 'secure', '--output', 'json'])
     const result = await waitForValue(
       'kdr finds it healthy',
@@ -211,7 +212,7 @@ describe('TLS and SCRAM through the tunnel', () => {
         const now = await diagnose()
         return now.code === 0 && (JSON.parse(now.out) as { verdict: string }).verdict === 'healthy' && now
       },
-      120_000,
+      { timeout: 120_000 },
     )
     expect(result.out + result.err).not.toContain(PASSWORD)
   })

@@ -1,8 +1,8 @@
 // Volume claims that non-root pods can write to. The lab's volumes are folders owned by root: Kubernetes sets the group only on real disks.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { waitForValue } from '../real/waiting.ts'
 import { type KafkaDeployment, kubectl } from './harness.ts'
-import { waitForValue } from './test-namespace.ts'
 
 const applyManifest = ({ sandbox }: KafkaDeployment, manifest: Readonly<Record<string, unknown>>): void => {
   const file = join(sandbox.home, 'claim.json')
@@ -21,7 +21,9 @@ export const makeClaimWritable = async (deployment: KafkaDeployment, claim: stri
       volumes: [{ name: 'claim', persistentVolumeClaim: { claimName: claim } }],
     },
   })
-  await waitForValue('the folder is open', () => deployment.kubectl('get', 'pod', 'open-claim', '-o', 'jsonpath={.status.phase}') === 'Succeeded', 120_000)
+  await waitForValue('the folder is open', () => deployment.kubectl('get', 'pod', 'open-claim', '-o', 'jsonpath={.status.phase}') === 'Succeeded', {
+    timeout: 120_000,
+  })
   deployment.kubectl('delete', 'pod', 'open-claim')
 }
 

@@ -4,6 +4,7 @@ import { canMountTmpfs } from '../../src/lab/disk-faults.ts'
 import { FAULTS_BY_PLATFORM } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import type { KdrSandbox } from '../real/harness.ts'
+import { expectExit } from '../real/kdr-run.ts'
 
 interface DrillTarget {
   readonly sandbox: KdrSandbox
@@ -15,19 +16,26 @@ const TEST_TIMEOUT_MS = 15 * 60_000
 
 /** A complete loss also loses the records after the last backup, and takes minutes longer. */
 const IN_PLACE_SCENARIOS = SCENARIOS.filter(({ rebuilds }) => rebuilds !== true)
-/** Only root can give a broker a disk to fill. */
-const PROCESS_SCENARIO_IDS = IN_PLACE_SCENARIOS.filter(({ drill }) => drill.usual !== 'fill-disk' || canMountTmpfs()).map(({ id }) => id)
+const IN_PLACE_SCENARIO_IDS = IN_PLACE_SCENARIOS.map(({ id }) => id)
 export const CONTAINER_SCENARIO_IDS = IN_PLACE_SCENARIOS.filter(({ drill }) => FAULTS_BY_PLATFORM.docker.includes(drill.usual)).map(({ id }) => id)
 const REBUILD_SCENARIO_IDS = SCENARIOS.filter(({ rebuilds }) => rebuilds === true).map(({ id }) => id)
 
+/** Only root can give a process a disk to fill. */
+export const canDrill = ({ drill }: (typeof SCENARIOS)[number]): boolean => drill.usual !== 'fill-disk' || canMountTmpfs()
+
 const expectDrillRecovers = async ({ sandbox, flags }: DrillTarget, id: string, ledger: object): Promise<void> => {
   const result = await sandbox.kdr(['drill', id, ...flags, '--output', 'json'])
-  expect(result.code, result.out + result.err).toBe(0)
+  expectExit(result, 0)
   expect(JSON.parse(result.out)).toMatchObject({ scenario: id, diagnosis: { right: true }, outcome: 'recovered', ledger, problems: [] })
 }
 
-export const testDrills = (getTarget: () => DrillTarget, ids: readonly string[] = PROCESS_SCENARIO_IDS): void => {
-  it.each(ids)('%s: diagnosed and recovered without a lost record', (id) => expectDrillRecovers(getTarget(), id, { lost: 0, unread: {} }), TEST_TIMEOUT_MS)
+/** Without `ids`: every scenario that repairs a lab of processes in place. */
+export const testDrills = (getTarget: () => DrillTarget, ids?: readonly string[]): void => {
+  const impossible = ids === undefined ? IN_PLACE_SCENARIOS.filter((scenario) => !canDrill(scenario)).map(({ id }) => id) : []
+  for (const id of ids ?? IN_PLACE_SCENARIO_IDS) {
+    const expectRecovers = () => expectDrillRecovers(getTarget(), id, { lost: 0, unread: {} })
+    it.skipIf(impossible.includes(id))(`${id}: diagnosed and recovered without a lost record`, expectRecovers, TEST_TIMEOUT_MS)
+  }
 }
 
 export const testRebuildDrills = (getTarget: () => DrillTarget): void => {

@@ -2,7 +2,9 @@
 // Kafka would elect that broker, and truncate the two good copies to nothing.
 import { expect, it } from 'vitest'
 import type { KafkaProbe, KafkaReader } from '../../src/ports/kafka.ts'
-import { areAllInSync, type KdrSandbox, parseEvents, waitUntil } from '../real/harness.ts'
+import { areAllInSync, type KdrSandbox } from '../real/harness.ts'
+import { expectExit, grantRecovery, parseEvents } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 export interface EmptiedReplicaTarget {
   readonly sandbox: KdrSandbox
@@ -18,7 +20,6 @@ export interface EmptiedReplicaTarget {
 
 const PARTITION = { topic: '__kdr_emptied', partition: 0 }
 const RECORD_COUNT = 1000
-const newDeadline = () => AbortSignal.timeout(60_000)
 
 /** `minIsr` 1: broker 1 alone may have acknowledged more records, so the run must not say that none are lost. */
 export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr: 1 | 2): void => {
@@ -39,13 +40,13 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       await stopBrokers()
       await removeFolder(`${PARTITION.topic}-${PARTITION.partition}`)
 
-      const grants = ['--non-interactive', '--allow', 'restart,change,stop,delete', '--confirm', name]
+      const grants = grantRecovery(name, 'delete')
       const result = await sandbox.kdr(['recover', 'multi-broker', ...flags, ...grants, '--output', 'ndjson'])
-      const events = parseEvents(result)
-      expect(events.find((event) => event['step'] === 'record-replicas' && event.type === 'step.settled')?.['detail'], result.out + result.err).toContain(
+      const events = parseEvents(expectExit(result, minIsr === 2 ? 0 : 9))
+      expect(events.find((event) => event['step'] === 'record-replicas' && event.type === 'step.settled')?.['detail']).toContain(
         `${PARTITION.topic}-0: broker 1 has no folder of the partition, and lacks ${RECORD_COUNT} records of broker`,
       )
-      expect(events.at(-1), result.out + result.err).toMatchObject(
+      expect(events.at(-1)).toMatchObject(
         minIsr === 2
           ? { outcome: 'recovered', exitCode: 0, rpoRecords: 0 }
           : { outcome: 'unverified', exitCode: 9, rpoRecords: null, why: expect.stringContaining('only on a replica that lost them') },

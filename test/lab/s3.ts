@@ -5,9 +5,10 @@ import { once } from 'node:events'
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { CreateBucketCommand, PutBucketVersioningCommand, S3Client } from '@aws-sdk/client-s3'
+import { systemClock } from '../../src/adapters/system/clock.ts'
 import { claimLabPorts, releaseLabPorts } from '../../src/lab/setup-claims.ts'
+import { poll } from '../../src/ports/retry.ts'
 import { KDR_CACHE_FOLDER } from './real-lab.ts'
 
 const SEAWEEDFS_VERSION = '4.48'
@@ -69,17 +70,8 @@ const spawnSeaweedFs = (weed: string, data: string, port: number): ChildProcess 
 }
 
 const waitForHealthy = async (endpoint: string, child: ChildProcess): Promise<void> => {
-  const end = performance.now() + 60_000
-  while (performance.now() < end && child.exitCode === null) {
-    if (
-      await fetch(`${endpoint}/healthz`).then(
-        ({ ok }) => ok,
-        () => false,
-      )
-    )
-      return
-    await sleep(100)
-  }
+  const isHealthy = async () => (await fetch(`${endpoint}/healthz`).catch(() => null))?.ok === true
+  if (await poll(systemClock, isHealthy, { until: (healthy) => healthy || child.exitCode !== null, every: 100, timeout: 60_000 })) return
   child.kill('SIGKILL')
   throw new Error(`SeaweedFS did not come up at ${endpoint}${child.exitCode === null ? '' : `: it ended with ${child.exitCode}`}`)
 }

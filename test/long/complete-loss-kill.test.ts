@@ -10,14 +10,14 @@ describe.each(['3.5', '4'] as const)('kdr killed in a recovery from complete los
   })
   afterAll(() => stopProcessLab(lab))
 
-  it.each(['infrastructure', 'services'] as const)('in the phase %s: resumed, it ends well', async (phase) => {
+  it.each(['infrastructure', 'services'] as const)('in the phase %s: the resumed run succeeds', async (phase) => {
     const lost = await loseEverything(lab, `${phase}-resumed`)
     await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
     await lost.resume()
     await lost.expectRecovered()
   })
 
-  it.each(['infrastructure', 'data', 'services'] as const)('in the phase %s: given up, a new one ends well', async (phase) => {
+  it.each(['infrastructure', 'data', 'services'] as const)('in the phase %s: a new run takes over and succeeds', async (phase) => {
     const lost = await loseEverything(lab, `${phase}-anew`)
     await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
     await lost.recoverAgain()

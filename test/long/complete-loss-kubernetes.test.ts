@@ -7,8 +7,9 @@ import type { ClusterSubject } from '../contract/subject.ts'
 import { openKubernetesSubject } from '../kubernetes/contract.suite.ts'
 import { countReadyPods, deployServices, KUBECONFIG, kubectl, REBUILT_DRILL_REPORT } from '../kubernetes/harness.ts'
 import { createSandbox } from '../real/harness.ts'
+import { expectExit } from '../real/kdr-run.ts'
 
-const MINUTES = 30 * 60_000
+const TIMEOUT_MS = 30 * 60_000
 
 describe('a complete loss on Kubernetes with ZooKeeper', () => {
   const sandbox = createSandbox()
@@ -19,9 +20,9 @@ describe('a complete loss on Kubernetes with ZooKeeper', () => {
     const flags = ['--platform', 'kubernetes', '--kafka', '3.5', '--keep', '--output', 'json']
     const result = await sandbox.kdr(['drill', 'complete-loss', ...flags], { env: { KUBECONFIG } })
     namespace = /kept namespace (kdr-drill-\w+)/.exec(result.err)?.[1] ?? ''
-    expect(result.code, result.out + result.err).toBe(0)
+    expectExit(result, 0)
     expect(JSON.parse(result.out)).toMatchObject({ ...REBUILT_DRILL_REPORT, kafka: '3.5' })
-  }, MINUTES)
+  }, TIMEOUT_MS)
   afterAll(async () => {
     await opened?.close()
     if (namespace !== '') kubectl('delete', 'namespace', namespace, '--wait=false')
@@ -44,7 +45,7 @@ describe('a complete loss on Kubernetes with ZooKeeper', () => {
     )
     const flags = ['--platform', 'kubernetes', '--config', config, '--cluster', namespace, '--output', 'json']
     const result = await sandbox.kdr(['drill', 'complete-loss', ...flags], { env: { KUBECONFIG } })
-    expect(result.code, result.out + result.err).toBe(0)
+    expectExit(result, 0)
     expect(JSON.parse(result.out)).toMatchObject(REBUILT_DRILL_REPORT)
     expect(countReadyPods(namespace)).toEqual({ app1: 1, 'schema-registry': 2 })
   })

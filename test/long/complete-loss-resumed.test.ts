@@ -3,29 +3,29 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type ProcessLab, stopProcessLab } from '../real/harness.ts'
 import { KILL_POINTS_BY_PHASE, loseEverything, startLossLab } from '../real/lost-cluster.ts'
 
-const MINUTES = 10 * 60_000
+const TIMEOUT_MS = 10 * 60_000
 
-interface Assessed {
+interface AssessmentJson {
   readonly window: { readonly seconds: number } | null
   readonly records: { readonly lost: number | null; readonly sure: boolean }
   readonly partitions: readonly { readonly topic: string; readonly lost: number | null }[]
 }
 
-describe('kdr killed in a recovery from complete loss, Kafka 4', { timeout: MINUTES }, () => {
+describe('kdr killed in a recovery from complete loss, Kafka 4', { timeout: TIMEOUT_MS }, () => {
   let lab: ProcessLab
   beforeAll(async () => {
     lab = await startLossLab('lostkilled', '4')
-  }, MINUTES)
+  }, TIMEOUT_MS)
   afterAll(() => stopProcessLab(lab))
 
-  it('resumed, it ends well, and kdr assess counts what no backup had', async () => {
+  it('the resumed run succeeds, and kdr assess counts the records that no backup had', async () => {
     const lost = await loseEverything(lab, 'resumed')
     await lost.killedAt(KILL_POINTS_BY_PHASE.data)
     await lost.resume()
     await lost.expectRecovered()
-    const { partitions } = (await lost.assess(24)) as Assessed
+    const { partitions } = (await lost.assess(24)) as AssessmentJson
     expect(partitions.filter(({ topic }) => topic === 'orders').reduce((sum, each) => sum + (each.lost ?? Number.NaN), 0)).toBe(lost.unsaved)
-    const alone = (await lost.assess(7, lost.backup)) as Assessed
+    const alone = (await lost.assess(7, lost.backup)) as AssessmentJson
     expect(alone.records).toEqual({ lost: null, sure: false })
     expect(alone.window?.seconds).toBeGreaterThan(0)
   })

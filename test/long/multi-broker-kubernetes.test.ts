@@ -1,8 +1,9 @@
 // A majority lost in Kubernetes, drilled: scaled to nothing, and nothing is lost.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type KafkaDeployment, openKafkaDeployment } from '../kubernetes/harness.ts'
+import { expectExit } from '../real/kdr-run.ts'
 
-const LONG = 900_000
+const TIMEOUT_MS = 900_000
 
 describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes', (kind) => {
   let deployment: KafkaDeployment
@@ -14,12 +15,12 @@ describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes
   const ofSet = (path: string) => deployment.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
 
   it(
-    'drills: scaled to nothing, told, and recovered in the order that the data asks for, without a lost record',
+    'drills a StatefulSet that is scaled to 0, and loses no record',
     async () => {
       await deployment.healthy()
       const before = deployment.uids()
       const result = await deployment.sandbox.kdr(['drill', 'multi-broker', '--platform', 'kubernetes', ...deployment.cluster, '--output', 'json'])
-      expect(result.code, result.out + result.err).toBe(0)
+      expectExit(result, 0)
       expect(JSON.parse(result.out)).toMatchObject({
         fault: 'scale-to-zero',
         diagnosis: { expected: 'multi-broker', got: 'multi-broker' },
@@ -32,6 +33,6 @@ describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes
       expect(claims(deployment.uids())).toEqual(claims(before))
       await deployment.healthy()
     },
-    LONG,
+    TIMEOUT_MS,
   )
 })

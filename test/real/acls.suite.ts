@@ -15,7 +15,9 @@ import type { LabVersion } from '../../src/model/lab.ts'
 import { captureErrorCode, requireKnown } from '../contract/subject.ts'
 import { hideOffsetsTopic } from '../lab/hidden-offsets.ts'
 import { type RealLab, startRealLab } from '../lab/real-lab.ts'
-import { createSandbox, waitUntil } from './harness.ts'
+import { createSandbox } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
+import { waitUntil } from './waiting.ts'
 
 const LIMITED_USER = { username: 'limited', password: 'limited-s3cret' }
 const newDeadline = (length = 30_000) => AbortSignal.timeout(length)
@@ -130,7 +132,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       await lab?.down()
     })
 
-    it('creates ACLs of every kind, and reads them back, again and again the same', async () => {
+    it('creates ACLs of every kind, idempotently, and reads them back', async () => {
       expect(requireKnown(await admin.acls(newDeadline()))).toEqual([])
       await admin.createAcls(ACLS, newDeadline())
       await admin.createAcls(ACLS.slice(0, 2), newDeadline())
@@ -178,7 +180,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       expect((await admin.topics(['__consumer_offsets'], newDeadline())).topics).toEqual([])
     })
 
-    it('commits for no group that somebody is in', async () => {
+    it('does not commit for a group with members', async () => {
       const { Kafka, logLevel } = (await import('kafkajs')).default
       const client = new Kafka({ brokers: [...(findLab(lab.name, lab.home)?.bootstrap ?? [])], logLevel: logLevel.NOTHING })
       const consumer = client.consumer({ groupId: 'open-busy' })
@@ -213,7 +215,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       }
     })
 
-    it('says of everything a principal may not see that it is unknown', async () => {
+    it('reports everything that a principal may not describe as unknown', async () => {
       await waitUntil('the ACLs are everywhere', async () => (await limited.topics(['open'], newDeadline())).topics.length === 1)
       for (const answer of [await limited.acls(newDeadline()), await limited.quotas(newDeadline()), await limited.scramUsers(newDeadline())]) {
         expect(answer).toMatchObject({ known: false, why: expect.stringContaining('CLUSTER_AUTHORIZATION_FAILED') })
@@ -225,7 +227,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       expect(overrides.get('open')).toMatchObject({ known: false, why: expect.stringContaining('TOPIC_AUTHORIZATION_FAILED') })
     })
 
-    it('reads no groups as long as some may be hidden, but those that are named and open', async () => {
+    it('reads only named, readable groups while some groups may be hidden', async () => {
       expect(await captureErrorCode(limited.groupOffsets(null, newDeadline()))).toBe('groups-incomplete')
       expect(await limited.groupOffsets(['open-busy'], newDeadline())).toMatchObject([{ group: 'open-busy', offsets: [{ offset: 0n }] }])
       expect(await captureErrorCode(limited.groupOffsets(['closed'], newDeadline()))).toBe('groups-incomplete')
@@ -235,7 +237,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       await waitUntil('it may describe the cluster', async () => /offsets of group closed.*GROUP_AUTHORIZATION_FAILED/.test(await whyNot()))
     })
 
-    it('is refused by name what it may not do', async () => {
+    it('names the operations that are denied', async () => {
       const refused = await limited.createTopics([{ name: 'mine', partitions: 1, replicationFactor: 1, configs: {} }], newDeadline())
       expect(refused.get('mine')).toMatch(/^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/)
       expect(await captureErrorCode(limited.deleteTopics(['open'], newDeadline()))).toBe('kafka-topic-authorization-failed')
@@ -249,7 +251,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       expect(await captureErrorCode(limited.commitOffsets('closed', [row], newDeadline()))).toBe('kafka-group-authorization-failed')
     })
 
-    it('says beforehand what a principal may do, whether or not it is there', async () => {
+    it('checks the permissions of a principal in advance, also on resources that do not exist', async () => {
       const { principal, cluster, topics, groups } = await limited.authorizedOperations(
         ['open', 'hidden', 'nowhere'],
         ['open-busy', 'open-new', 'closed'],
@@ -275,7 +277,7 @@ export const describeAcls = (kafka: LabVersion): void => {
       ]).toEqual([true, true])
     })
 
-    it('creates what denies before what allows: where that fails, nobody may meanwhile do what was forbidden', async () => {
+    it('creates DENY ACLs before ALLOW ACLs, so that a failure in between permits nothing forbidden', async () => {
       const deny = makeAcl('late', 'TOPIC', 'open', 'READ', { permission: 'DENY' })
       // No cluster has this name: the broker refuses the binding.
       const refused = makeAcl('late', 'CLUSTER', 'no-such-cluster', 'ALTER')
@@ -298,7 +300,7 @@ export const describeAcls = (kafka: LabVersion): void => {
           '--output',
           'json',
         ])
-      const restore = () => run('limited', 'restore', 'latest', 'all', '--topic-prefix', 'dr.', '--non-interactive', '--allow', 'change')
+      const restore = () => run('limited', 'restore', 'latest', 'all', '--topic-prefix', 'dr.', ...RESTORE_GRANTS)
       afterAll(() => sandbox.clear())
 
       it('is refused before anything is created, naming what would be refused, and works once the commands it prints were run', async () => {
@@ -312,11 +314,11 @@ export const describeAcls = (kafka: LabVersion): void => {
         await admin.append({ topic: 'kept', partition: 0 }, [{ key: null, value: Buffer.from('kept') }], newDeadline())
         await admin.commitOffsets('kept-group', [{ topic: 'kept', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }], newDeadline(60_000))
         const created = await run('super', 'create', '--topic', 'kept')
-        expect(created.code, created.out + created.err).toBe(0)
+        expectExit(created, 0)
         await admin.createAcls([makeAcl('limited', 'GROUP', '*', 'DESCRIBE')], newDeadline())
 
         const refused = await restore()
-        expect(refused.code, refused.out + refused.err).toBe(5)
+        expectExit(refused, 5)
         const { why, hint } = JSON.parse(refused.out)
         expect(why).toContain('kdr (User:limited) lacks permissions that this restore needs')
         expect(why).toMatch(/AlterConfigs, Create, Describe, DescribeConfigs, Read, Write on topic dr\.kept; Read on group kept-group/)
@@ -328,7 +330,7 @@ export const describeAcls = (kafka: LabVersion): void => {
           [...(await limited.authorizedOperations(['dr.kept'], [], newDeadline())).topics.values()].every((one) => requireKnown(one).has('WRITE')),
         )
         const done = await restore()
-        expect(done.code, done.out + done.err).toBe(0)
+        expectExit(done, 0)
         expect(JSON.parse(done.out)).toMatchObject({ records: 1, groups: 1, status: 'complete' })
         expect((await limited.topics(['__consumer_offsets'], newDeadline())).missing).toMatchObject([{ error: 'TOPIC_AUTHORIZATION_FAILED' }])
       })

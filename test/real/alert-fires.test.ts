@@ -8,7 +8,9 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { findClosedAddress } from '../helpers/closed-address.ts'
-import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
+import { waitUntil } from './waiting.ts'
 
 const noPrometheus = spawnSync('prometheus', ['--version']).status !== 0
 const NAME = 'alerts'
@@ -42,7 +44,7 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
     const textfile = join(sandbox.home, 'kdr.prom')
     const measure = () => sandbox.kdr(['readiness', '--cluster', NAME, '--format', 'prometheus', '--file', textfile])
     const first = await measure()
-    expect(first.code, first.err).toBe(0)
+    expectExit(first, 0)
     // The node exporter runs as another user.
     expect(statSync(textfile).mode & 0o777).toBe(0o644)
     node = createServer((_, response) => void response.setHeader('content-type', 'text/plain; version=0.0.4').end(readFileSync(textfile)))
@@ -96,7 +98,7 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
     await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', NAME])
     await waitUntil('the alert fires', async () => (await firing()).includes('KafkaBrokerDown 2'), 180_000)
     const recovered = await lab.sandbox.kdr(['recover', 'single-broker', '--cluster', NAME, '--non-interactive', '--allow', 'restart,change'])
-    expect(recovered.code, recovered.err).toBe(0)
+    expectExit(recovered, 0)
     await waitUntil('the alert is quiet', async () => !(await firing()).includes('KafkaBrokerDown 2'), 120_000)
   })
 })

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { createKdrRunner, type KdrRunner } from '../helpers/kdr.ts'
+import { expectExit } from './kdr-run.ts'
 
 interface Rule {
   readonly alert: string
@@ -29,8 +30,7 @@ beforeAll(() => {
 afterAll(() => kdr.remove())
 
 const rulesFor = async (cluster: string, source: string): Promise<readonly Rule[]> => {
-  const { code, out, err } = await kdr(['readiness', 'install', 'alerts', '--cluster', cluster, '--metrics', source])
-  expect(code, err).toBe(0)
+  const { out } = expectExit(await kdr(['readiness', 'install', 'alerts', '--cluster', cluster, '--metrics', source]), 0)
   writeFileSync(join(kdr.home, 'kdr.rules.yml'), out)
   return (parse(out) as { readonly groups: readonly { readonly rules: readonly Rule[] }[] }).groups.flatMap(({ rules }) => rules)
 }

@@ -3,7 +3,9 @@
 import { mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { createTestTopics, type KdrResult, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { createTestTopics, type KdrResult, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
 interface Assessed {
   readonly against: { readonly kind: string; readonly name: string }
@@ -15,7 +17,6 @@ interface Assessed {
 }
 
 const ORDERS = 'orders'
-const soon = () => AbortSignal.timeout(120_000)
 let lab: ProcessLab
 let store: string
 let backup: string
@@ -24,17 +25,17 @@ let survey: string
 const kdr = (...args: readonly string[]): Promise<KdrResult> => lab.sandbox.kdr([...args, '--cluster', lab.name, '--store', store])
 const done = async (...args: readonly string[]): Promise<string> => {
   const result = await kdr(...args)
-  expect(result.code, `${args.join(' ')}: ${result.out}${result.err}`).toBe(0)
+  expectExit(result, 0, `${args.join(' ')}`)
   return result.out.trim()
 }
 const assess = async (code: number, ...args: readonly string[]): Promise<Assessed> => {
   const result = await kdr('assess', '--output', 'json', ...args)
-  expect(result.code, result.out + result.err).toBe(code)
+  expectExit(result, code)
   return JSON.parse(result.out) as Assessed
 }
 const write = async (topic: string, partition: number, count: number): Promise<void> => {
   const records = Array.from({ length: count }, (_, at) => ({ key: Buffer.from(`${at}`), value: Buffer.from('x'.repeat(50)) }))
-  await lab.clients.kafka.append({ topic, partition }, records, soon())
+  await lab.clients.kafka.append({ topic, partition }, records, newDeadline())
 }
 const lostIn = ({ partitions }: Assessed) =>
   Object.fromEntries(partitions.filter(({ lost }) => lost !== 0).map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]))
@@ -43,9 +44,9 @@ beforeAll(async () => {
   lab = await startProcessLab('assess', '4')
   store = path.join(lab.sandbox.home, 'store')
   mkdirSync(store)
-  await lab.clients.kafka.createTopics([{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }], soon())
+  await lab.clients.kafka.createTopics([{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }], newDeadline())
   for (const partition of [0, 1, 2]) await write(ORDERS, partition, 100)
-  await lab.clients.kafka.commitOffsets('billing', [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }], soon())
+  await lab.clients.kafka.commitOffsets('billing', [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }], newDeadline())
   backup = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
   await write(ORDERS, 0, 30)
   await write(ORDERS, 2, 7)
@@ -58,7 +59,7 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     await write(ORDERS, 1, 5)
     const found = await assess(0, '--against', survey)
     // No recovery is known yet: the newest survey may be from after a loss.
-    expect((await kdr('assess')).code).toBe(7)
+    expectExit(await kdr('assess'), 7)
     expect(found).toMatchObject({ against: { kind: 'survey', name: survey }, records: { lost: 0, sure: true }, window: null, groups: [] })
     expect(await done('backup', 'list')).not.toContain('survey')
     expect((await assess(0, '--against', `cluster:${lab.name}`)).against.kind).toBe('cluster')
@@ -70,19 +71,19 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
   it('saves to a file, which it never replaces by itself', async () => {
     const file = path.join(lab.sandbox.home, 'survey.json')
     await done('assess', '--save', file)
-    expect((await kdr('assess', '--save', file)).code).toBe(2)
+    expectExit(await kdr('assess', '--save', file), 2)
     expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ schema: 'kdr/survey/1', cluster: 'assess', complete: true, missing: [] })
     expect((await assess(0, '--against', file)).against).toEqual(expect.objectContaining({ kind: 'survey', name: file }))
   })
 
   it('counts a deleted topic, and after its restore exactly what came after the backup', async () => {
-    await lab.clients.kafka.deleteTopics([ORDERS], soon())
+    await lab.clients.kafka.deleteTopics([ORDERS], newDeadline())
     const gone = await assess(24, '--against', survey)
     expect(lostIn(gone)).toEqual({ 'orders-0': 'missing 130', 'orders-1': 'missing 100', 'orders-2': 'missing 107' })
     // A schedule goes on after the loss.
     await done('assess', '--save')
-    const restored = await kdr('backup', 'restore', backup, 'all', '--non-interactive', '--allow', 'change')
-    expect([0, 20], restored.out + restored.err).toContain(restored.code)
+    const restored = await kdr('backup', 'restore', backup, 'all', ...RESTORE_GRANTS)
+    expectExit(restored, [0, 20])
     // Producers are back, and the log has grown past what was lost.
     await write(ORDERS, 0, 60)
     const after = await assess(24)
@@ -99,10 +100,10 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const second = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
     await write(ORDERS, 1, 3)
     const latest = await done('assess', '--save')
-    await lab.clients.kafka.deleteTopics([ORDERS], soon())
+    await lab.clients.kafka.deleteTopics([ORDERS], newDeadline())
     await waitUntil('the topic is gone', async () => !(await lab.clients.rows()).some(({ topic }) => topic === ORDERS))
-    const restored = await kdr('backup', 'restore', second, 'all', '--non-interactive', '--allow', 'change')
-    expect([0, 20], restored.out + restored.err).toContain(restored.code)
+    const restored = await kdr('backup', 'restore', second, 'all', ...RESTORE_GRANTS)
+    expectExit(restored, [0, 20])
     const found = await assess(24)
     expect([found.against, ...found.alsoAgainst].map(({ name }) => name).sort()).toEqual([survey, latest])
     expect(lostIn(found)['orders-1']).toBe('recreated 3')
@@ -119,13 +120,13 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     await write(torn, 0, 12)
     const before = await kdr('assess', '--save')
     await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '1'])
-    await lab.clients.platform.start({ name: 'kafka2', uid: null }, soon())
+    await lab.clients.platform.start({ name: 'kafka2', uid: null }, newDeadline())
     await waitUntil('broker 2 is elected', async () => {
-      await lab.clients.kafka.electLeaders('unclean', [{ topic: torn, partition: 0 }], soon())
+      await lab.clients.kafka.electLeaders('unclean', [{ topic: torn, partition: 0 }], newDeadline())
       return led(2, 1)()
     })
     await write(torn, 0, 90)
-    await lab.clients.platform.start({ name: 'kafka1', uid: null }, soon())
+    await lab.clients.platform.start({ name: 'kafka1', uid: null }, newDeadline())
     await waitUntil('broker 1 has followed', led(2, 2))
     const found = await assess(24, '--against', before.out.trim())
     expect(lostIn(found)).toEqual({ '__kdr_torn-0': 'truncated 12' })

@@ -10,18 +10,19 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { isWritingArchive } from './backup-harness.ts'
-import { type KdrResult, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type KdrResult, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { openTestProducer, type TestProducer } from './test-producer.ts'
+import { waitUntil } from './waiting.ts'
 
 const { Kafka, logLevel } = createRequire(import.meta.url)('kafkajs') as typeof import('kafkajs')
 
 const MB = 1_000_000
 const DAY_MS = 86_400_000
-const RESTORE_FLAGS = ['--non-interactive', '--allow', 'change'] as const
 
 /** `thorough` adds the tests that take too long for CI. */
 export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } = {}): void => {
-  describe(`traps of backups on Kafka ${kafka}`, () => {
+  describe(`edge cases of backups on Kafka ${kafka}`, () => {
     const name = `traps${kafka.replace('.', '')}`
     let lab: ProcessLab
     let store: string
@@ -38,12 +39,12 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       lab.sandbox.kdr(['backup', ...args, '--cluster', name, '--store', store, '--output', 'json'], options)
     const create = async (topic: string, code = 0, ...flags: readonly string[]) => {
       const result = await backup(['create', '--topic', topic, ...flags])
-      expect(result.code, result.out + result.err).toBe(code)
+      expectExit(result, code)
       return JSON.parse(result.out)
     }
     const restore = async (backedUp: string, code: number, ...flags: readonly string[]) => {
-      const result = await backup(['restore', backedUp, 'all', ...RESTORE_FLAGS, ...flags])
-      expect(result.code, result.out + result.err).toBe(code)
+      const result = await backup(['restore', backedUp, 'all', ...RESTORE_GRANTS, ...flags])
+      expectExit(result, code)
       return JSON.parse(result.out)
     }
     const commit = (group: string, topic: string, offset: bigint) =>
@@ -59,12 +60,12 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       },
     })
 
-    it('retention that is quicker leaves a gap with a name, in a backup that has all there was', async () => {
+    it('records a gap where retention overtakes the backup, and keeps all other records', async () => {
       await producer.createTopic('retained')
       await producer.writeBulk('retained', 2 * MB)
       const cut = () => lab.clients.kafka.deleteRecords([{ topic: 'retained', partition: 0, before: 1900n }], newDeadline())
       const result = await backup(['create', '--topic', 'retained', '--rate', '500KB'], whileWriting(cut))
-      expect(result.code, result.out + result.err).toBe(0)
+      expectExit(result, 0)
       const created = JSON.parse(result.out)
       expect(created).toMatchObject({
         status: 'complete',
@@ -72,12 +73,12 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       })
       expect(created.records).toBe(2000 - (1900 - Number(created.gaps[0].from)))
       const verified = await backup(['verify', created.name, '--level', 'record'])
-      expect(verified.code, verified.out).toBe(0)
+      expectExit(verified, 0)
       const restored = await restore(created.name, 0, '--topic-prefix', 'gap.')
       expect(restored).toMatchObject({ status: 'complete', records: created.records })
     })
 
-    it('keeps to a rate, and groups stay where they were when it began', async () => {
+    it('keeps to a rate limit, and saves the group offsets from its beginning', async () => {
       await producer.createTopic('paced')
       await producer.writeBulk('paced', 3 * MB)
       await commit('pacing', 'paced', 1500n)
@@ -86,7 +87,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
         await commit('pacing', 'paced', 3800n)
       }
       const result = await backup(['create', '--topic', 'paced', '--rate', '1MB'], whileWriting(writeMore))
-      expect(result.code, result.out + result.err).toBe(0)
+      expectExit(result, 0)
       const created = JSON.parse(result.out)
       expect(created.records).toBe(3000)
       const rate = created.bytes / created.seconds
@@ -100,7 +101,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       expect(await committed('pacing', 'paced.paced')).toBe(1500n)
     })
 
-    it('a topic made again with fewer records is another one; one cut beyond what was kept goes on, with a gap', async () => {
+    it('detects a recreated topic with fewer records, and records a gap in a topic whose log start has moved', async () => {
       await producer.createTopic('again')
       await producer.writeValues('again', ['old 0', 'old 1', 'old 2'])
       await create('again')
@@ -118,7 +119,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       })
     })
 
-    it('compaction that may have forgotten deletes forces a full backup', async () => {
+    it('forces a full backup if compaction may have removed tombstones', async () => {
       await producer.createTopic('forgetful', { 'cleanup.policy': 'compact', 'delete.retention.ms': '1' })
       await producer.writeValues('forgetful', ['one'])
       await create('forgetful')
@@ -138,14 +139,14 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
         },
       })
       expect((performance.now() - stopped) / 1000).toBeLessThan(2)
-      expect(result.code, result.out + result.err).toBe(signal === 'SIGINT' ? 130 : 143)
+      expectExit(result, signal === 'SIGINT' ? 130 : 143)
       expect(readdirSync(store)).toEqual(filesBefore)
     })
 
-    it('Ctrl-C stops a restore within two seconds, resumable, and the same command goes on with it', async () => {
+    it('Ctrl-C stops a restore within two seconds, and the same command resumes it', async () => {
       const { name: full } = await create('paced', 0, '--full')
       let stopped = 0
-      const args = ['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'stopped.']
+      const args = ['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'stopped.']
       const loading = async () => {
         const [end] = await lab.clients.kafka.offsets({ ask: 'high-watermark' }, [{ topic: 'stopped.paced', partition: 0 }], newDeadline())
         return end?.offset.known === true && end.offset.value > 0n
@@ -158,9 +159,9 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
           }),
       })
       expect((performance.now() - stopped) / 1000).toBeLessThan(2)
-      expect(result.code, result.out + result.err).toBe(6)
+      expectExit(result, 6)
       const again = await backup(args)
-      expect(again.code, again.out + again.err).toBe(0)
+      expectExit(again, 0)
       expect(await producer.count('stopped.paced')).toBe(4000)
       expect(await producer.readValues('stopped.paced')).toEqual(await producer.readValues('paced'))
     })
@@ -168,12 +169,12 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
     it('a target with more partitions is refused, and nothing is created', async () => {
       const { name: full } = await create('again')
       await producer.createTopic('more.again', {}, 2)
-      const result = await backup(['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'more.'])
-      expect(result.code, result.out + result.err).toBe(5)
+      const result = await backup(['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'more.'])
+      expectExit(result, 5)
       expect(result.out + result.err).toContain('it has 2 partitions')
     })
 
-    it('fewer replicas than have to be in sync are capped, and said', async () => {
+    it('caps min ISR at a lower replication factor, and reports that', async () => {
       await producer.createTopic('capped', { 'min.insync.replicas': '2' })
       await producer.writeValues('capped', ['x'])
       const { name: full } = await create('capped')
@@ -182,17 +183,17 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       expect(await producer.count('capped.capped')).toBe(1)
     })
 
-    it('records past their retention come back whole, and it is said beforehand that they will go', async () => {
+    it('restores records past their retention, and warns that Kafka will delete them', async () => {
       await producer.createTopic('expiring', { 'retention.ms': String(DAY_MS) })
       await producer.writeValues('expiring', ['a year old', 'as old'], Date.now() - 365 * DAY_MS)
       const { name: full } = await create('expiring')
       const result = await lab.sandbox.kdr(['backup', 'restore', full, 'all', '--dry-run', '--cluster', name, '--store', store, '--topic-prefix', 'old.', '-v'])
-      expect(result.code, result.err).toBe(0)
+      expectExit(result, 0)
       expect(result.out.replace(/\s+/g, ' ')).toContain('2 records of old.expiring exceed its retention')
       expect(await restore(full, 0, '--topic-prefix', 'old.')).toMatchObject({ records: 2 })
     })
 
-    it('a group that somebody is in is left alone: said, incomplete, and mended by the same command once it is empty', async () => {
+    it('skips a group with members, reports the restore as incomplete, and completes it once the group is empty', async () => {
       await producer.createTopic('busy')
       await producer.writeValues('busy', ['a', 'b', 'c'])
       await commit('busy-group', 'busy', 2n)
@@ -219,7 +220,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       expect(await committed('busy-group', 'busy.busy')).toBe(2n)
     })
 
-    it('text of the old script comes back only as what it is, and knowingly', async () => {
+    it('restores an archive of the old script only as text, and only with --lossy', async () => {
       const old = 'full_backup_20250102_030405'
       const at = path.join(lab.sandbox.home, old, 'legacy')
       for (const folder of [store, at]) mkdirSync(folder, { recursive: true })
@@ -229,8 +230,8 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const manifest = { backup_date: '20250102_030405', backup_type: 'full', kafka_brokers: 'k:9092', topics_count: 1, topics: ['legacy'] }
       writeFileSync(path.join(lab.sandbox.home, old, 'backup-manifest.json'), JSON.stringify(manifest))
       execFileSync('tar', ['-czf', path.join(store, `${old}.tar.gz`), '-C', lab.sandbox.home, old])
-      const result = await backup(['restore', old, 'all', ...RESTORE_FLAGS])
-      expect(result.code, result.out + result.err).toBe(5)
+      const result = await backup(['restore', old, 'all', ...RESTORE_GRANTS])
+      expectExit(result, 5)
       expect(result.out + result.err).toContain('--lossy')
       expect((await lab.clients.kafka.topics(['legacy'], newDeadline())).topics).toEqual([])
       expect(await restore(old, 20, '--lossy')).toMatchObject({ status: 'incomplete', records: 3, offsets: 'preserved' })
@@ -246,7 +247,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
         (await lab.clients.kafka.offsets({ ask: 'high-watermark' }, at, newDeadline())).some(({ offset }) => offset.known && offset.value > 0n)
       let killed: { readonly broker: number; readonly at: number } | null = null
       let namedAt = 0
-      const running = backup(['restore', full, 'all', ...RESTORE_FLAGS, '--topic-prefix', 'last.', '--replication-factor', '1', '--rate', '500KB'], {
+      const running = backup(['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'last.', '--replication-factor', '1', '--rate', '500KB'], {
         started: (child) =>
           void child.stderr?.on('data', (text: Buffer) => {
             if (killed !== null && namedAt === 0 && String(text).includes(`waiting for broker ${killed.broker}, which led last.alone-0`))
@@ -257,17 +258,17 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const broker = (await lab.clients.rows()).find(({ topic }) => topic === 'last.alone')?.leader ?? 0
       killed = { broker, at: performance.now() }
       const broke = await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', String(broker), '--name', name])
-      expect(broke.code, broke.err).toBe(0)
+      expectExit(broke, 0)
       await waitUntil('the broker is named', async () => namedAt > 0, 30_000)
       expect((namedAt - killed.at) / 1000).toBeLessThan(10)
       await lab.clients.platform.start({ name: `kafka${broker}`, uid: null }, newDeadline(120_000))
       const result = await running
-      expect(result.code, result.out + result.err).toBe(0)
+      expectExit(result, 0)
       expect(await producer.readValues('last.alone')).toEqual(await producer.readValues('alone'))
     }
-    if (thorough) it('the broker of an only copy is named within ten seconds of its death, waited for, and gone on with', testOnlyReplica)
+    it.skipIf(!thorough)('names the dead broker of a single replica within ten seconds, waits for it, and continues', testOnlyReplica)
 
-    describe('a broker that cannot be had is named within ten seconds, and it is no success', () => {
+    describe('names an unreachable broker within ten seconds, and fails', () => {
       const sockets = new Set<Socket>()
       const silent = createServer((socket) => void sockets.add(socket.on('error', () => {})))
       afterAll(() => {

@@ -1,17 +1,16 @@
 // Backups through bin/kdr.js: an empty lab, the corpus, and a store in a folder.
 import { mkdirSync, readdirSync } from 'node:fs'
 import path from 'node:path'
-import { expect } from 'vitest'
 import { findLab } from '../../src/lab/labs.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { type Corpus, type CorpusSnapshot, openCorpus } from './corpus/corpus.ts'
 import { createSandbox, type KdrResult, type KdrSandbox } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 
 /** Matches archives only: the lock has a partial file too, before kdr reads the cluster. */
 export const isWritingArchive = async (store: string): Promise<boolean> => readdirSync(store).some((name) => name.includes('.tar') && name.includes('.partial'))
 
 /** Enough for a restore into new topics, which deletes nothing and loses nothing. */
-export const RESTORE_GRANTS = ['--non-interactive', '--allow', 'change'] as const
 /** Topics with LogAppendTime at the source, and topics with offsets that hold no record. */
 export const ALLOWED_DIFFERENCES = { stamped: ['corpus.stamped'], mapped: ['corpus.transactions', 'corpus.compacted', 'corpus.open'] } as const
 
@@ -61,7 +60,7 @@ export const openBackupHarness = async (kafka: LabVersion): Promise<BackupHarnes
   const getBootstrap = (name: string): readonly string[] => findLab(name, path.join(sandbox.home, 'kdr', 'labs'))?.bootstrap ?? []
   const runJson = async (args: readonly string[]): Promise<unknown> => {
     const result = await sandbox.kdr([...args, '--output', 'json'])
-    expect(result.code, `kdr ${args.join(' ')}: ${result.out}${result.err}`).toBe(0)
+    expectExit(result, 0, `kdr ${args.join(' ')}`)
     return JSON.parse(result.out)
   }
   const up = async (name: string): Promise<readonly string[]> => {

@@ -1,11 +1,14 @@
 // Kills kdr with SIGKILL at random moments of a backup and of a restore. A killed run never counts as complete,
 // and the same command run again finishes the work, with no record duplicated or missing.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { systemClock } from '../../src/adapters/system/clock.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { ALLOWED_DIFFERENCES, type BackupHarness, openBackupHarness, RESTORE_GRANTS } from './backup-harness.ts'
+import { ALLOWED_DIFFERENCES, type BackupHarness, openBackupHarness } from './backup-harness.ts'
 import type { CorpusSnapshot } from './corpus/corpus.ts'
 import { diffSnapshots } from './corpus/differences.ts'
-import { type KdrResult, waitUntil } from './harness.ts'
+import type { KdrResult } from './harness.ts'
+import { expectExit, grantRecovery, RESTORE_GRANTS } from './kdr-run.ts'
+import { waitUntil } from './waiting.ts'
 
 interface KillCounts {
   readonly creates: number
@@ -78,19 +81,19 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
     const verifyNewBackups = async () => {
       for (const each of (await backups.names()).filter((name) => !verifiedNames.has(name))) {
         const result = await backups.backup(['verify', each, '--store', backups.store, '--level', 'record', '--output', 'json'])
-        expect(result.code, result.out + result.err).toBe(0)
+        expectExit(result, 0)
         verifiedNames.add(each)
       }
     }
     const expectSameRecords = async (prefix: string) =>
       expect(diffSnapshots(original, await backups.snapshot(name, prefix), ALLOWED_DIFFERENCES), `KDR_SEED=${SEED}`).toEqual([])
 
-    it('takes so long when nobody kills it', async () => {
+    it('measures a backup and a restore without a kill', async () => {
       const created = await create()
-      expect(created.code, created.out + created.err).toBe(0)
+      expectExit(created, 0)
       full = JSON.parse(created.out).name
       const restored = await restore('whole.')
-      expect(restored.code, restored.out + restored.err).toBe(0)
+      expectExit(restored, 0)
       seconds = { create: created.seconds, restore: restored.seconds }
       await expectSameRecords('whole.')
     })
@@ -100,30 +103,30 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
       // If kdr was killed after it wrote the backup manifest, the backup is complete. Otherwise it is not listed.
       await verifyNewBackups()
       const again = await create()
-      expect(again.code, again.out + again.err).toBe(0)
+      expectExit(again, 0)
       expect(JSON.parse(again.out)).toMatchObject({ status: 'complete', records: original.records.length })
       await verifyNewBackups()
     })
 
-    it.each(Array.from({ length: restores }, (_, n) => n))('restore %i: killed, and run again, it is the same', async (round) => {
+    it.each(Array.from({ length: restores }, (_, n) => n))('restore %i: killed and run again, it restores the same records', async (round) => {
       const prefix = `round${round}.`
       await restore(prefix, killedAfter(random() * seconds.restore * 1000))
       const again = await runAgain(prefix, round % 2 === 0)
-      expect(again.code, `KDR_SEED=${SEED} ${again.out}${again.err}`).toBe(0)
+      expectExit(again, 0, `KDR_SEED=${SEED}`)
       await expectSameRecords(prefix)
     })
 
     const restoreWithBrokerKilled = async () => {
       const running = restore('beside.')
-      await new Promise((resolve) => setTimeout(resolve, (0.3 + random() * 0.4) * seconds.restore * 1000))
+      await systemClock.sleep((0.3 + random() * 0.4) * seconds.restore * 1000)
       await backups.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
       const result = await running
-      const grants = ['--non-interactive', '--allow', 'restart,change,stop', '--confirm', name]
+      const grants = grantRecovery(name)
       const recovered = await backups.sandbox.kdr(['recover', 'single-broker', '--cluster', name, ...grants])
-      expect(recovered.code, recovered.out + recovered.err).toBe(0)
+      expectExit(recovered, 0)
       // Also after a successful restore: a broker that dies this early forgets DeleteRecords for partitions that have no other replica.
       await waitUntil('it ends well', async () => (await runAgain('beside.', result.code !== 0)).code === 0, 300_000)
       await expectSameRecords('beside.')
     }
-    if (broker) it('with a broker killed meanwhile: run again once it is back, it is the same', restoreWithBrokerKilled)
+    it.skipIf(!broker)('restores the same records after a broker was killed during the first attempt', restoreWithBrokerKilled)
   })

@@ -2,6 +2,7 @@
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { openTestProducer } from './test-producer.ts'
 
 const NAME = 'sharded'
@@ -30,28 +31,28 @@ it('makes one backup, with the records of every topic once', async () => {
   const killed = await kdr(['backup', 'create', '--cluster', NAME, '--shard', `2/${OF}`, '--output', 'ndjson'], {
     started: (child) => child.stdout?.on('data', (text) => String(text).includes('backup.progress') && child.kill('SIGKILL')),
   })
-  expect(killed.signal, killed.out + killed.err).toBe('SIGKILL')
+  expectExit(killed, 'SIGKILL')
   const [first, third] = await others
-  for (const result of [first, third]) expect(result.code, result.err).toBe(0)
+  for (const result of [first, third]) expectExit(result, 0)
   const { name } = JSON.parse(first.out) as { readonly name: string }
 
   const early = await kdr(['backup', 'seal', name])
-  expect(early.code, early.err).toBe(5)
+  expectExit(early, 5)
   expect(early.err).toContain('shard 2 of 3 is missing')
   const again = await shard(2, '--of', name)
-  expect(again.code, again.out + again.err).toBe(0)
+  expectExit(again, 0)
 
   const sealed = await kdr(['backup', 'seal', name, '--output', 'json'])
-  expect(sealed.code, sealed.out + sealed.err).toBe(0)
+  expectExit(sealed, 0)
   expect(JSON.parse(sealed.out)).toMatchObject({ name, status: 'complete', gaps: [] })
   const verified = await kdr(['backup', 'verify', name, '--level', 'record'])
-  expect(verified.code, verified.out + verified.err).toBe(0)
+  expectExit(verified, 0)
   const restore = (number: number) =>
     kdr([
       ...['backup', 'restore', name, 'all', '--cluster', NAME, '--shard', `${number}/2`, '--topic', 'orders-*', '--topic-prefix', 'again.'],
-      ...['--non-interactive', '--allow', 'change'],
+      ...RESTORE_GRANTS,
     ])
-  for (const { code, out, err } of await Promise.all([restore(1), restore(2)])) expect(code, out + err).toBe(0)
+  for (const result of await Promise.all([restore(1), restore(2)])) expectExit(result, 0)
   const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) expect(await made.count(`again.${topic}`)).toBe(await made.count(topic))
 })

@@ -5,11 +5,12 @@ import { readdirSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { ALLOWED_DIFFERENCES, type BackupHarness, isWritingArchive, openBackupHarness, RESTORE_GRANTS } from './backup-harness.ts'
+import { ALLOWED_DIFFERENCES, type BackupHarness, isWritingArchive, openBackupHarness } from './backup-harness.ts'
 import type { CorpusSnapshot } from './corpus/corpus.ts'
 import { copyBackups, extractManifest, flipBit, removeArchiveEntry, swapSegments, truncateFile } from './corpus/damage.ts'
 import { diffSnapshots, filterSnapshot } from './corpus/differences.ts'
-import { waitUntil } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
+import { waitUntil } from './waiting.ts'
 
 const countRecords = ({ records }: CorpusSnapshot) => records.length
 
@@ -36,7 +37,7 @@ export const describeBackups = (kafka: LabVersion) =>
       backups.backup(['verify', name, '--store', store, '--output', 'json', ...flags])
     const expectRefused = async (code: number, name: string, store: string, prefix: string): Promise<string> => {
       const result = await backups.backup(['restore', name, 'all', '--cluster', target, '--store', store, '--topic-prefix', prefix, ...RESTORE_GRANTS])
-      expect(result.code, result.out + result.err).toBe(code)
+      expectExit(result, code)
       return result.out + result.err
     }
 
@@ -57,16 +58,16 @@ export const describeBackups = (kafka: LabVersion) =>
 
     it('is listed, shown, and verified file by file and record by record', async () => {
       const shown = await backups.backup(['show', 'latest', '--store', backups.store])
-      expect(shown.code, shown.err).toBe(0)
+      expectExit(shown, 0)
       expect(shown.out).toContain('corpus.codec.zstd')
       for (const flags of [[], ['--level', 'record']]) {
         const result = await verify(full, backups.store, ...flags)
-        expect(result.code, result.out + result.err).toBe(0)
+        expectExit(result, 0)
         expect(JSON.parse(result.out)).toMatchObject({ schema: 'kdr/backup-verification/1', name: full, problems: [] })
       }
     })
 
-    it('answers the shell lines of the runbook', () => {
+    it('works with the shell commands of the runbook', () => {
       const folder = path.join(backups.sandbox.home, 'shell')
       const lines = [
         `mkdir ${folder} && cd ${folder} && cp '${archive(full)}' latest_backup.tar.gz`,
@@ -83,19 +84,19 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(times).toMatch(/^Backup time: 20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d[.\d]*Z\nRecovery time: 20\d{6}_\d{6}\n$/)
     })
 
-    it('interrupted, is no backup', async () => {
+    it('leaves no backup if it is interrupted', async () => {
       const result = await backups.backup(['create', '--cluster', source, '--store', backups.store, '--rate', '2MB'], {
         started: (child) => {
           void waitUntil('it is being written', () => isWritingArchive(backups.store), 60_000).then(() => setTimeout(() => child.kill('SIGINT'), 300))
         },
       })
-      expect([1, 6, 130], result.out + result.err).toContain(result.code)
+      expectExit(result, [1, 6, 130])
       expect(await backups.names()).toEqual([full])
       // Verification results are not backups either.
       expect(readdirSync(backups.store).filter((name) => name !== 'verified' && !name.startsWith(full))).toEqual([])
     })
 
-    it('goes on with what came since', async () => {
+    it('backs up the new records incrementally', async () => {
       await backups.write('more', source)
       atIncremental = await backups.snapshot(source)
       const created = await backups.create(source, '--incremental')
@@ -110,25 +111,25 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(await backups.names()).toEqual([full, second])
     })
 
-    it('begins anew where a topic is another one of the same name, though longer', async () => {
+    it('starts again from the beginning of a recreated topic, although it is longer', async () => {
       await backups.write('recreate', source, '35')
       const created = await backups.create(source, '--incremental')
       expect(created).toMatchObject({ type: 'full', status: 'complete', forcedFull: expect.stringContaining('corpus.recreated') })
       forced = created.name
     })
 
-    it('needs a cluster that is empty, and makes nothing of it without a grant', async () => {
+    it('needs an empty cluster, and changes nothing without a grant', async () => {
       await backups.down(source)
       await backups.up(target)
       const result = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, '--non-interactive'])
-      expect(result.code, result.out + result.err).toBe(4)
+      expectExit(result, 4)
       const dry = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, '--dry-run'])
-      expect(dry.code, dry.out + dry.err).toBe(0)
+      expectExit(dry, 0)
       expect(dry.out.replace(/\s+/g, ' ')).toContain('reset consumers that store offsets outside Kafka (Flink, Connect sinks)')
       expect((await backups.snapshot(target)).topics).toEqual([])
     })
 
-    it('comes back record by record, first metadata, then data, and groups go on', async () => {
+    it('restores metadata first, then every record and the group offsets', async () => {
       const metadata = await backups.restore(target, full, 'metadata')
       expect(metadata.topics).toBe(atFull.topics.length)
       const restored = await backups.restore(target, full, 'data')
@@ -139,25 +140,25 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('is not loaded twice: once more changes nothing', async () => {
+    it('changes nothing in a second restore', async () => {
       const result = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, ...RESTORE_GRANTS])
-      expect(result.code, result.out + result.err).toBe(0)
+      expectExit(result, 0)
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('comes back from a chain, under new names beside what is there', async () => {
+    it('restores a chain under new names, beside the existing topics', async () => {
       const restored = await backups.restore(target, second, 'all', '--topic-prefix', 'chain.')
       expect(restored).toMatchObject({ records: countRecords(atIncremental) })
       expect(diffSnapshots(atIncremental, await backups.snapshot(target, 'chain.'), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('of the topic that was made again brings nothing of the old one', async () => {
+    it('restores no record from before a topic was recreated', async () => {
       await backups.restore(target, forced, 'all', '--topic-prefix', 'anew.', '--topic', 'corpus.recreated')
       const { records } = await backups.snapshot(target, 'anew.')
       expect(records.map(({ value }) => Buffer.from(value ?? '', 'base64').toString())).toEqual(Array.from({ length: 35 }, (_, n) => `NEW${n}`))
     })
 
-    it('leaves topics of others alone: with records, or with other partitions', async () => {
+    it('refuses existing topics that have records or another partition count', async () => {
       await backups.write('strangers', target, 'theirs.')
       const output = await expectRefused(5, full, backups.store, 'theirs.')
       expect(output).toContain('theirs.corpus.codec.none')
@@ -181,7 +182,7 @@ export const describeBackups = (kafka: LabVersion) =>
         const store = copyBackups(backups.store, path.join(backups.sandbox.home, `broken-${how}`), names)
         damage(store)
         const result = await verify(name, store)
-        expect(result.code, result.out + result.err).toBe(21)
+        expectExit(result, 21)
         const output = await expectRefused(21, name, store, 'broken.')
         rmSync(store, { recursive: true })
         return result.out + output
@@ -194,16 +195,16 @@ export const describeBackups = (kafka: LabVersion) =>
         )
       })
 
-      it('an end that is missing', async () => {
+      it('a truncated archive', async () => {
         const bytes = statSync(archive(full)).size
         expect(await expectDamageFound('cut', [full], (store) => truncateFile(path.join(store, `${full}.tar.gz`), Math.floor(bytes / 2)))).toContain(full)
       })
 
-      it('a link that is missing', async () => {
+      it('a missing backup in the chain', async () => {
         expect(await expectDamageFound('link', [second], () => {}, second)).toContain(full)
       })
 
-      it('two segments in each other’s place', async () => {
+      it('two swapped segments', async () => {
         let swapped: readonly string[] = []
         const output = await expectDamageFound('swap', [full], (store) => {
           swapped = swapSegments(store, full)
@@ -216,17 +217,17 @@ export const describeBackups = (kafka: LabVersion) =>
         expect(await expectDamageFound('segment', [full], (store) => removeArchiveEntry(store, full, gone?.path ?? ''))).toContain(full)
       })
 
-      it('so that nothing of any of them is there', async () => {
+      it('and no topic of these backups is created', async () => {
         expect((await backups.snapshot(target, 'broken.')).topics).toEqual([])
       })
 
       it('a store or a backup that is not there: exit 23', async () => {
-        expect((await backups.backup(['list', '--store', path.join(backups.sandbox.home, 'nowhere')])).code).toBe(23)
-        expect((await verify('full_backup_20200101_000000')).code).toBe(23)
+        expectExit(await backups.backup(['list', '--store', path.join(backups.sandbox.home, 'nowhere')]), 23)
+        expectExit(await verify('full_backup_20200101_000000'), 23)
       })
     })
 
-    it('up to a point in time holds no record that is younger', async () => {
+    it('restores no record that is newer than a point in time', async () => {
       const at = Date.parse('2020-01-01T00:00:00Z')
       await backups.restore(target, full, 'all', '--topic-prefix', 'old.', '--topic', 'corpus.times', '--to-time', new Date(at).toISOString())
       const expected = filterSnapshot(atFull, (topic) => topic === 'corpus.times').records.filter(({ timestamp }) => timestamp <= at)

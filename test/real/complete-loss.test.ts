@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
 import { expectLossAssessed, type LossDrillReport, RECOVERED_LOSS_REPORT } from './complete-loss-report.ts'
 import { createSandbox, readAllFiles } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
 
 const sandbox = createSandbox()
 let s3: S3Server
@@ -20,7 +21,7 @@ afterAll(async () => {
 const MINUTES = 10 * 60_000
 it('with KRaft: from an S3 server, with every record of the backups, both registries and the application', { timeout: MINUTES }, async () => {
   const up = await sandbox.kdr(['lab', 'up', '--name', 'lost', '--kafka', '4', '--with', 'schema-registry,application'])
-  expect(up.code, up.err).toBe(0)
+  expectExit(up, 0)
   const env = { ...S3_ENVIRONMENT, AWS_ENDPOINT_URL_S3: s3.endpoint }
   const report = (await sandbox.json(['drill', 'complete-loss', '--cluster', 'lost', '--store', 's3://rehearsals/kafka'], { env })) as LossDrillReport
   expect(report).toMatchObject(RECOVERED_LOSS_REPORT)

@@ -7,7 +7,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openConnect } from '../../src/adapters/connect/open-connect.ts'
 import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { findLab } from '../../src/lab/labs.ts'
-import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { grantRecovery } from './kdr-run.ts'
+import { waitUntil } from './waiting.ts'
 
 const NAME = 'connect4'
 let lab: ProcessLab
@@ -131,7 +133,7 @@ it('comes after the broker it depends on', async () => {
 })
 
 it('is unknown, not healthy and not down, where it does not answer', async () => {
-  await lab.sandbox.kdr(['recover', 'single-broker', '--config', config, '--non-interactive', '--allow', 'restart,change,stop', '--confirm', 'prod'])
+  await lab.sandbox.kdr(['recover', 'single-broker', '--config', config, ...grantRecovery('prod')])
   worker?.kill('SIGKILL')
   await waitUntil('unknown', async () => ((await diagnosis()) as { verdict: string }).verdict === 'unknown')
   expect(await diagnosis()).toMatchObject({ because: expect.stringContaining(`the connectors of ${url}`) })

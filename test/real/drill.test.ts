@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { createSandbox } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
 
 const sandbox = createSandbox()
 afterAll(() => sandbox.clear())
@@ -30,7 +31,7 @@ it('brings up a lab of its own, recovers it verified, and leaves nothing behind'
 
 it('runs in simulation where Java or Maven is missing, and says so', async () => {
   const result = await sandbox.kdr(['drill', 'single-broker', '--output', 'json'], { env: { PATH: '/nonexistent', JAVA_HOME: '', KAFKA_HOME: '' } })
-  expect(result.code, result.err).toBe(0)
+  expectExit(result, 0)
   expect(result.err).toContain('The drill is simulated')
   expect(JSON.parse(result.out)).toMatchObject({ ...SCORE, platform: 'simulated' })
 })

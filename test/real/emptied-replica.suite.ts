@@ -1,10 +1,11 @@
 // A removed partition folder on brokers that are processes.
 import { rmSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect } from 'vitest'
+import { afterAll, beforeAll, describe } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { testEmptiedReplica } from '../lab/emptied-replica.suite.ts'
 import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
 
 export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
   describe(`processes of Kafka ${kafka}`, () => {
@@ -17,7 +18,7 @@ export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
 
     const stop = async (fault: string, broker: number): Promise<void> => {
       const result = await lab.sandbox.kdr(['lab', 'break', fault, '--name', name, '--broker', `${broker}`])
-      expect(result.code, result.err).toBe(0)
+      expectExit(result, 0)
     }
     testEmptiedReplica(
       () => ({

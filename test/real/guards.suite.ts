@@ -1,10 +1,11 @@
 // Every state in which G1, G2 or G5 must refuse, on real brokers: exit 5, the partitions named, nothing touched.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { systemClock } from '../../src/adapters/system/clock.ts'
 import { getGuardName } from '../../src/model/guards.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { createTestTopics, type KdrSandbox, type LabClients, type ProcessLab, parseEvents, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
-
-const makeGrantFlags = (name: string) => ['--non-interactive', '--allow', 'restart,change,stop', '--confirm', name]
+import { createTestTopics, type KdrSandbox, type LabClients, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit, grantRecovery, parseEvents } from './kdr-run.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
 interface GuardCase {
   readonly state: string
@@ -19,7 +20,6 @@ interface GuardCase {
   readonly startsWithBrokerDown?: true
 }
 
-const newDeadline = () => AbortSignal.timeout(120_000)
 const makeFaultInjector = (fault: string, broker?: number) => (sandbox: KdrSandbox, _: LabClients, name: string) =>
   sandbox.kdr(['lab', 'break', fault, '--name', name, ...(broker === undefined ? [] : ['--broker', String(broker)])])
 
@@ -67,14 +67,13 @@ const withAdminClient = async (clients: LabClients, work: (client: import('kafka
 
 /** Recovers the broker. A second run meanwhile must exit with 8 and name the run that holds the lock. */
 const recoverAndExpectLock = async ({ sandbox, name }: ProcessLab) => {
-  const recovery = ['recover', 'single-broker', '--cluster', name, ...makeGrantFlags(name)]
+  const recovery = ['recover', 'single-broker', '--cluster', name, ...grantRecovery(name)]
   const first = sandbox.kdr(recovery)
   await waitUntil('the first run has begun', async () => (await sandbox.kdr(['runs', 'list', '--output', 'json'])).out.includes('unfinished'), 30_000)
   const second = await sandbox.kdr(recovery)
-  expect(second.code, second.err).toBe(8)
+  expectExit(second, 8)
   expect(second.err).toMatch(/single-broker-[0-9a-f]+/)
-  const { code, out, err } = await first
-  expect(code, out + err).toBe(0)
+  expectExit(await first, 0)
 }
 
 const listGuardCases = (quorum: string): readonly GuardCase[] => [
@@ -158,13 +157,13 @@ export const describeGuards = (kafka: LabVersion): void => {
         name,
         '--broker',
         '1',
-        ...makeGrantFlags(name),
+        ...grantRecovery(name),
         '--force',
         'G1',
         '--accept-loss',
         '__kdr_alone:0',
       ])
-      expect(result.code, result.err).toBe(4)
+      expectExit(result, 4)
       expect(result.out + result.err).toContain('--accept-loss __kdr_alone:1')
       expect(await clients.uids()).toEqual(uids)
       await clients.kafka.deleteTopic('__kdr_alone', newDeadline())
@@ -180,7 +179,7 @@ export const describeGuards = (kafka: LabVersion): void => {
         )
         await createTestTopics(clients, topics)
         await before?.(sandbox, clients, name)
-        await new Promise((resolve) => setTimeout(resolve, 1000))
+        await systemClock.sleep(1000)
         const uids = await clients.uids()
         const result = await sandbox.kdr([
           'recover',
@@ -189,11 +188,11 @@ export const describeGuards = (kafka: LabVersion): void => {
           name,
           '--broker',
           String(broker),
-          ...makeGrantFlags(name),
+          ...grantRecovery(name),
           '--output',
           'ndjson',
         ])
-        expect(result.code, result.out + result.err).toBe(5)
+        expectExit(result, 5)
         const { why } = parseEvents(result).at(-1) as { why?: string }
         expect(why).toContain(getGuardName(guard))
         for (const partition of names) expect(why).toContain(partition)
@@ -210,13 +209,13 @@ export const describeGuards = (kafka: LabVersion): void => {
         lab.name,
         '--broker',
         '1',
-        ...makeGrantFlags(lab.name),
+        ...grantRecovery(lab.name),
         '--force',
         'G5',
         '--force',
         'G2',
       ])
-      expect(result.code, result.err).toBe(5)
+      expectExit(result, 5)
     })
   })
 }

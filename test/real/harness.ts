@@ -4,6 +4,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
+import { openServiceProbe } from '../../src/adapters/http/client.ts'
 import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
@@ -12,10 +13,10 @@ import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import type { PartitionRow } from '../../src/model/partitions.ts'
-import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../src/ports/kafka.ts'
-import type { KafkaBackupReader, KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
-import type { ReadPorts } from '../../src/ports/world.ts'
+import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
+import { expectExit } from './kdr-run.ts'
+import { newDeadline } from './waiting.ts'
 
 const KDR_BIN = path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js')
 
@@ -115,7 +116,8 @@ const spawnKdr = (
 
 export interface LabClients {
   readonly ports: ReadPorts
-  readonly kafka: KafkaReader & KafkaProbe & KafkaWriter & KafkaBackupReader & KafkaRestoreWriter
+  readonly write: WritePorts
+  readonly kafka: ReturnType<typeof openKafka>
   readonly platform: PlatformReader & PlatformWriter
   readonly endpoints: readonly string[]
   readonly zookeeper: readonly string[]
@@ -125,28 +127,39 @@ export interface LabClients {
   close(): Promise<void>
 }
 
-/** The test's own adapters to the lab, independent of the kdr under test. */
-export const openLabClients = ({ home }: KdrSandbox, name: string): LabClients => {
-  const lab = findLab(name, path.join(home, 'kdr', 'labs'))
-  if (lab === null) throw new Error(`there is no lab ${name}`)
-  const platform = openProcess(lab.stateFile)
-  const dial = platform.dial
-  const kafka = openKafka({ bootstrap: lab.bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: 3000 })
-  const registry = openSchemaRegistry({ dial, ca: null, auth: null, timeout: 3000 })
-  const coordination = lab.zookeeper.length === 0 ? null : openZooKeeper({ servers: lab.zookeeper, dial, timeout: 3000 })
-  const newDeadline = () => AbortSignal.timeout(20_000)
+/** The test's own adapters to a cluster, independent of the kdr under test. */
+export const connectLabClients = (
+  platform: LabClients['platform'],
+  { bootstrap, zookeeper }: { readonly bootstrap: readonly string[]; readonly zookeeper: readonly string[] },
+  timeout = 3000,
+): LabClients => {
+  const { dial } = platform
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: timeout })
+  const http = { dial, ca: null, auth: null, timeout: 3000 }
+  const registry = openSchemaRegistry(http)
+  const coordination = zookeeper.length === 0 ? null : openZooKeeper({ servers: zookeeper, dial, timeout })
   return {
     ports: { clock: systemClock, platform, kafka, backup: kafka, coordination, connect: null, registry, files: createFileReader() },
+    write: { platform, kafka, probe: kafka, restore: kafka, registry, services: openServiceProbe(http) },
     kafka,
     platform,
-    endpoints: lab.bootstrap,
-    zookeeper: lab.zookeeper,
-    uids: async () => Object.fromEntries((await platform.members(newDeadline())).map(({ name: node, uid }) => [node, uid.known ? uid.value : 'unknown'])),
-    rows: async () => [...(await kafka.metadata(newDeadline())).partitions.rows()],
+    endpoints: bootstrap,
+    zookeeper,
+    uids: async () => Object.fromEntries((await platform.members(newDeadline(20_000))).map(({ name, uid }) => [name, uid.known ? uid.value : 'unknown'])),
+    rows: async () => [...(await kafka.metadata(newDeadline(20_000))).partitions.rows()],
     close: async () => {
-      await Promise.allSettled([kafka.close(), coordination?.close(), platform.close()])
+      await Promise.allSettled([kafka.close(), coordination?.close()])
+      await Promise.allSettled([platform.close()])
     },
   }
+}
+
+export const getSandboxLabs = ({ home }: KdrSandbox): string => path.join(home, 'kdr', 'labs')
+
+export const openLabClients = (sandbox: KdrSandbox, name: string): LabClients => {
+  const lab = findLab(name, getSandboxLabs(sandbox))
+  if (lab === null) throw new Error(`there is no lab ${name}`)
+  return connectLabClients(openProcess(lab.stateFile), lab)
 }
 
 /** Every file below a folder, its content included. */
@@ -155,17 +168,6 @@ export const readAllFiles = (folder: string): readonly { readonly file: string; 
     .map((file) => path.join(folder, file))
     .filter((file) => statSync(file).isFile())
     .map((file) => ({ file, text: readFileSync(file, 'utf8') }))
-
-export interface NdjsonEvent {
-  readonly type: string
-  readonly [field: string]: unknown
-}
-
-export const parseEvents = (result: KdrResult): readonly NdjsonEvent[] =>
-  result.out
-    .split('\n')
-    .filter((line) => line !== '')
-    .map((line) => JSON.parse(line) as NdjsonEvent)
 
 /** Every partition at full ISR, with a leader. */
 export const areAllInSync = (rows: readonly PartitionRow[]): boolean => rows.every(({ isr, replicas, leader }) => isr.length === replicas.length && leader >= 0)
@@ -180,12 +182,11 @@ export const createTestTopics = async (
   }
 }
 
-export const waitUntil = async (what: string, condition: () => Promise<boolean>, timeoutMs = 90_000): Promise<void> => {
-  const end = performance.now() + timeoutMs
-  while (!(await condition().catch(() => false))) {
-    if (performance.now() > end) throw new Error(`not within ${timeoutMs / 1000} s: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 300))
-  }
+/** Creates `__kdr_orders`: one partition led by each broker, three replicas, min ISR 2. */
+export const createOrdersTopic = async (clients: LabClients): Promise<void> => {
+  const ids = (await clients.kafka.metadata(newDeadline(20_000))).brokers.map(({ id }) => id).sort((a, b) => a - b)
+  const assignments = ids.map((_, first) => [0, 1, 2].map((next) => ids[(first + next) % ids.length] ?? 1))
+  await createTestTopics(clients, { __kdr_orders: { assignments, minIsr: 2 } })
 }
 
 export interface ProcessLab {
@@ -194,17 +195,14 @@ export interface ProcessLab {
   readonly clients: LabClients
 }
 
-/** Starts a lab in a new sandbox, with topic `__kdr_orders`: three partitions, one led by each broker, min ISR 2. */
+/** Starts a lab in a new sandbox, with the topic of `createOrdersTopic`. */
 export const startProcessLab = async (name: string, kafka: string, flags: readonly string[] = []): Promise<ProcessLab> => {
   const sandbox = createSandbox()
   // The topics are part of the messy profile.
   const empty = flags.includes('messy') ? [] : ['--empty']
-  const up = await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags])
-  if (up.code !== 0) throw new Error(`lab ${name} did not come up: ${up.err}`)
+  expectExit(await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags]), 0, `kdr lab up --name ${name}`)
   const clients = openLabClients(sandbox, name)
-  const ids = (await clients.kafka.metadata(AbortSignal.timeout(20_000))).brokers.map(({ id }) => id).sort((a, b) => a - b)
-  const assignments = ids.map((_, first) => [0, 1, 2].map((next) => ids[(first + next) % ids.length] ?? 1))
-  await createTestTopics(clients, { __kdr_orders: { assignments, minIsr: 2 } })
+  await createOrdersTopic(clients)
   return { sandbox, name, clients }
 }
 

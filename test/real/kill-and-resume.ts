@@ -1,16 +1,17 @@
 // One killed recovery and its resumption, checked against what the processes themselves show.
 import path from 'node:path'
 import { expect } from 'vitest'
-import { areAllInSync, type ProcessLab, parseEvents, waitUntil } from './harness.ts'
+import { waitForFullIsr } from '../lab/test-lab.ts'
+import type { ProcessLab } from './harness.ts'
+import { expectExit, grantRecovery, parseEvents } from './kdr-run.ts'
 
 const KILL_PRELOAD = path.join(import.meta.dirname, 'kill-at.mjs')
-const GRANT_FLAGS = ['--non-interactive', '--allow', 'restart,change,stop', '--confirm']
 
 /** Returns the journal of the recovery. */
 export const runWithoutKill = async ({ sandbox, name }: ProcessLab): Promise<ReturnType<typeof parseEvents>> => {
   await sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
-  const result = await sandbox.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...GRANT_FLAGS, name])
-  expect(result.code, result.out + result.err).toBe(0)
+  const result = await sandbox.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...grantRecovery(name)])
+  expectExit(result, 0)
   return parseEvents(await sandbox.kdr(['runs', 'show', '--output', 'ndjson']))
 }
 
@@ -22,24 +23,24 @@ export const killAndResume = async (
 ): Promise<boolean> => {
   const label = JSON.stringify(env)
   await sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
-  const killed = await sandbox.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...flags, ...GRANT_FLAGS, name], {
+  const killed = await sandbox.kdr(['recover', 'single-broker', '--cluster', name, '--broker', '2', ...flags, ...grantRecovery(name)], {
     env,
     preload: KILL_PRELOAD,
   })
   const wasKilled = killed.signal === 'SIGKILL'
-  if (!wasKilled) expect(killed.code, `${label}: ${killed.err}`).toBe(0)
+  if (!wasKilled) expectExit(killed, 0, label)
   const between = await clients.uids()
   const { runs } = (await sandbox.json(['runs', 'list'])) as { runs: { outcome: string | null }[] }
   const finished = runs[0]?.outcome === 'recovered'
   if (wasKilled && !finished) {
-    const resumed = await sandbox.kdr(['runs', 'resume', ...GRANT_FLAGS, name])
-    expect(resumed.code, `${label}: ${resumed.out}${resumed.err}`).toBe(0)
+    const resumed = await sandbox.kdr(['runs', 'resume', ...grantRecovery(name)])
+    expectExit(resumed, 0, label)
   }
   const after = await clients.uids()
   expect(after['kafka2'], label).not.toBeNull()
   // No node is started twice: every process that ran when kdr was killed still runs.
   for (const [node, uid] of Object.entries(between)) if (uid !== null) expect(after[node], `${label}: ${node}`).toBe(uid)
-  await waitUntil('full ISR', async () => areAllInSync(await clients.rows()))
+  await waitForFullIsr({ clients })
   expect(
     (await clients.rows()).filter(({ topic }) => topic.startsWith('__kdr_canary_')),
     label,

@@ -1,7 +1,8 @@
 // kill -9 of kdr itself around an effect of a real recovery: resumed, it reaches the same end and applies nothing twice.
 // Every line of the journal: test/long.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type ProcessLab, parseEvents, startProcessLab, stopProcessLab } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { parseEvents } from './kdr-run.ts'
 import { killAndResume } from './kill-and-resume.ts'
 
 describe('kdr killed around an effect, Kafka 3.5', () => {

@@ -16,6 +16,7 @@ import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import type { ClusterNode } from '../../src/model/node.ts'
 import { type RealLab, startRealLab } from '../lab/real-lab.ts'
+import { waitForValue } from './waiting.ts'
 
 const NO_ABORT = new AbortController().signal
 
@@ -44,30 +45,19 @@ const restartNode = async (lab: RealLab, name: string) => {
   return readNode(lab, name)
 }
 /** A command typed with & returns before its node runs, and so before its new log begins. */
-const waitForRunning = async (lab: RealLab, name: string, before: string | null) => {
-  for (let tries = 0; ; tries += 1) {
+const waitForRunning = (lab: RealLab, name: string, before: string | null) =>
+  waitForValue(`${name} runs`, async () => {
     const node = await readNode(lab, name)
-    if (node.state.known && node.state.value === 'running' && getUid(node) !== before) return node
-    if (tries > 300) throw new Error(`${name} never ran`)
-    await sleep(100)
-  }
-}
-const waitForLogLine = async (lab: RealLab, name: string, text: string) => {
-  const log = join(lab.folder, name, 'out.log')
-  for (let tries = 0; !readFileSync(log, 'utf8').includes(text); tries += 1) {
-    if (tries > 600) throw new Error(`${name} never logged ${text}`)
-    await sleep(100)
-  }
-}
+    return node.state.known && node.state.value === 'running' && getUid(node) !== before && node
+  })
+const waitForLogLine = (lab: RealLab, name: string, text: string) =>
+  waitForValue(`${name} logs ${text}`, () => readFileSync(join(lab.folder, name, 'out.log'), 'utf8').includes(text))
 /** ZooKeeper: the dead broker's session has to expire first, or the next start exits with NODEEXISTS. KRaft's brokers wait by themselves. */
 const waitForSessionExpiry = async (lab: RealLab, id: number) => {
   const servers = findLab(lab.name, lab.home)?.zookeeper ?? []
   if (servers.length === 0) return
   const zk = openZooKeeper({ servers, timeout: 3000, dial: (host, port) => connect({ host, port }) })
-  for (let tries = 0; (await zk.get(`/brokers/ids/${id}`, NO_ABORT)) !== null; tries += 1) {
-    if (tries > 300) throw new Error(`broker ${id} is still registered`)
-    await sleep(100)
-  }
+  await waitForValue(`broker ${id} is no longer registered`, async () => (await zk.get(`/brokers/ids/${id}`, NO_ABORT)) === null)
   await zk.close()
 }
 const STARTED_LOG_LINES = { zookeeper: '] started (kafka.server.KafkaServer)', kraft: 'Kafka Server started' }
@@ -94,7 +84,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
     })
     afterAll(() => lab.down())
 
-    it('is up: three brokers, three of the quorum, all running', async () => {
+    it('runs three brokers and three quorum nodes', async () => {
       const status = await readLabStatus(lab.name, lab.home)
       expect(status).toMatchObject({ schema: 'kdr/lab/1', name: lab.name, platform: 'process', kafka: version, complete: true })
       const ports = readProcessState(lab.stateFile).ports
@@ -127,7 +117,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       expect(other.volumes[0]?.clusterId).toMatchObject({ known: true, value: node.volumes[0]?.clusterId.known ? node.volumes[0].clusterId.value : '' })
     })
 
-    it('is returned as it is when brought up again, and refused for another version', async () => {
+    it('is reused by a second lab up, and refused for another version', async () => {
       const before = await readLabStatus(lab.name, lab.home)
       expect(await startLab(lab.options)).toEqual(before)
       const other = kafka === '4' ? '3.5' : '4'
@@ -162,7 +152,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       await expect(platform.start({ name: 'kafka3', uid: null }, NO_ABORT)).rejects.toMatchObject({ code: 'member-changed' })
     })
 
-    it('hang-broker: SIGSTOP, and stopping it does not wait for what cannot answer', async () => {
+    it('hang-broker: SIGSTOP, and a stop does not wait for the frozen process', async () => {
       expect(await openLabFaults(lab.stateFile).inject('hang-broker', { broker: 2 }, NO_ABORT)).toEqual(['kafka2'])
       await sleep(100)
       const hung = await readNode(lab, 'kafka2')
@@ -221,7 +211,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       ])
     })
 
-    it('stops all of the quorum it has, and refuses the one it has not', async () => {
+    it('stops all nodes of its quorum, and refuses the fault of the other quorum kind', async () => {
       const [right, wrong] = mode === 'zookeeper' ? (['stop-zookeeper', 'stop-controllers'] as const) : (['stop-controllers', 'stop-zookeeper'] as const)
       await expect(openLabFaults(lab.stateFile).inject(wrong, {}, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-role', exit: 'usage' })
       expect(await openLabFaults(lab.stateFile).inject(right, {}, NO_ABORT)).toEqual([1, 2, 3].map((at) => `${quorum[0]}${at}`))
@@ -229,7 +219,7 @@ export const describeProcessLab = (kafka: LabVersion) =>
       expect(nodes.map((node) => node.state)).toEqual(['stopped', 'stopped', 'stopped'])
     })
 
-    it('goes down and leaves nothing behind, damaged as it is', async () => {
+    it('is removed completely, although it is damaged', async () => {
       const { ports } = readProcessState(lab.stateFile)
       await openLabFaults(lab.stateFile).inject('hang-broker', { broker: 2 }, NO_ABORT)
       if (mode === 'kraft') writeFileSync(lab.stateFile, '{"half":')

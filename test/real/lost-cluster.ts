@@ -4,7 +4,9 @@ import path from 'node:path'
 import { expect } from 'vitest'
 import { findLab } from '../../src/lab/labs.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { type KdrResult, type ProcessLab, readAllFiles, startProcessLab, waitUntil } from './harness.ts'
+import { type KdrResult, type ProcessLab, readAllFiles, startProcessLab } from './harness.ts'
+import { expectExit, grantRecovery } from './kdr-run.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
 const KILL_PRELOAD = path.join(import.meta.dirname, 'kill-at.mjs')
 const ORDERS_TOPIC = 'orders'
@@ -41,8 +43,6 @@ export interface LostCluster {
 const CLUSTER_NAME = 'plant'
 const SCRAM_SETTINGS = { mechanism: 'SCRAM-SHA-512', iterations: 4096 }
 const QUOTA = { entity: [{ type: 'user', name: 'alice' }], values: { producer_byte_rate: 5_000_000 } }
-
-const newDeadline = () => AbortSignal.timeout(60_000)
 
 const writeRecords = async ({ clients }: ProcessLab, keys: readonly string[]): Promise<void> => {
   const records = keys.map((key) => ({ key: Buffer.from(key), value: Buffer.alloc(VALUE_BYTES, key) }))
@@ -108,11 +108,7 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
   }
   const store = path.join(sandbox.home, `store-${round}`)
   mkdirSync(store)
-  const expectSuccess = async (running: Promise<KdrResult>): Promise<string> => {
-    const { code, out, err } = await running
-    expect(code, out + err).toBe(0)
-    return out
-  }
+  const expectSuccess = async (running: Promise<KdrResult>): Promise<string> => expectExit(await running, 0).out
   const create = async (...flags: readonly string[]): Promise<string> =>
     (
       JSON.parse(await expectSuccess(sandbox.kdr(['backup', 'create', '--cluster', CLUSTER_NAME, '--store', store, '--output', 'json', ...flags]))) as {
@@ -130,7 +126,7 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
   await expectSuccess(sandbox.kdr(['assess', '--save', '--cluster', CLUSTER_NAME, '--store', store]))
   await expectSuccess(sandbox.kdr(['lab', 'break', 'lose-everything', '--name', name]))
 
-  const grants = ['--non-interactive', '--allow', 'restart,change,stop,lose-data', '--confirm', CLUSTER_NAME, '--accept-loss', 'all']
+  const grants = [...grantRecovery(CLUSTER_NAME, 'lose-data'), '--accept-loss', 'all']
   const recover = ['recover', 'complete-loss', '--cluster', CLUSTER_NAME, '--backup', path.join(store, 'latest'), ...grants]
   const latest = async (): Promise<string> => ((await sandbox.json(['runs', 'list'])) as { runs: readonly { run: string }[] }).runs[0]?.run ?? ''
   return {
@@ -140,7 +136,7 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
     killedAt: async ({ type, step, delay = 0 }) => {
       const env = { KDR_KILL_TYPE: type, KDR_KILL_STEP: step, KDR_KILL_DELAY: String(delay) }
       const killed = await sandbox.kdr(recover, { env, preload: KILL_PRELOAD })
-      expect(killed.signal, `${killed.code} ${killed.out}${killed.err}`).toBe('SIGKILL')
+      expectExit(killed, 'SIGKILL')
       expect((await readApplication(lab)).state).not.toBe('running')
     },
     resume: async () => void (await expectSuccess(sandbox.kdr(['runs', 'resume', ...grants]))),
@@ -167,7 +163,7 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
         'json',
         ...(against === undefined ? [] : ['--against', against]),
       ])
-      expect(running.code, running.out + running.err).toBe(code)
+      expectExit(running, code)
       return JSON.parse(running.out)
     },
   }

@@ -7,10 +7,11 @@ import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
-import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
 const NAME = 'oauth'
-const soon = () => AbortSignal.timeout(60_000)
 let lab: ProcessLab
 let address = ''
 
@@ -42,8 +43,8 @@ beforeAll(async () => {
     writeFileSync(file, text)
     const module = 'org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";'
     appendFileSync(file, `\nsasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=${module}\n`)
-    await platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, soon())
-    await platform.start({ name, uid: null }, soon())
+    await platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, newDeadline())
+    await platform.start({ name, uid: null }, newDeadline())
   }
   await waitUntil('all are in sync', async () => (await lab.clients.rows()).every(({ isr }) => isr.length === 3))
 })
@@ -64,10 +65,10 @@ const clientOf = (secret: string): string => {
 it('diagnoses and backs up a cluster with the client.properties of its tools', async () => {
   const flags = ['--bootstrap', address, '--command-config', clientOf('s3same')]
   const diagnosed = await lab.sandbox.kdr(['diagnose', ...flags])
-  expect(diagnosed.code, diagnosed.out + diagnosed.err).toBe(0)
+  expectExit(diagnosed, 0)
   expect(diagnosed.out).toContain('Verdict: healthy')
   const backedUp = await lab.sandbox.kdr(['backup', 'create', ...flags, '--store', path.join(lab.sandbox.home, 'backups')])
-  expect(backedUp.code, backedUp.out + backedUp.err).toBe(0)
+  expectExit(backedUp, 0)
 })
 
 it('says that the token server refuses the client', async () => {

@@ -3,21 +3,16 @@ import path from 'node:path'
 import { expect, it } from 'vitest'
 import { createModuleTracer, MODULES_NEEDING_BROKERS } from '../bundle/on-demand.ts'
 import type { ProcessLab } from './harness.ts'
+import { expectExit, flattenOutput } from './kdr-run.ts'
 
 /** The lab has records in topics called shop.*. */
 export const testLazyModules = (lab: () => ProcessLab): void =>
   it('uses every module that is loaded on demand and needs brokers', async () => {
     const { sandbox, name } = lab()
     const tracer = createModuleTracer(sandbox.home)
-    const kdr = async (line: string, store: string, env: Readonly<Record<string, string>> = {}) => {
-      const result = await sandbox.kdr([...line.split(' '), '--cluster', name, '--store', path.join(sandbox.home, store)], { env: { ...tracer.env, ...env } })
-      return { ...result, text: `kdr ${line}\n${result.out}${result.err}` }
-    }
-    const expectSuccess = async (...args: Parameters<typeof kdr>): Promise<string> => {
-      const { code, text, out } = await kdr(...args)
-      expect(code, text).toBe(0)
-      return out
-    }
+    const kdr = (line: string, store: string, env: Readonly<Record<string, string>> = {}) =>
+      sandbox.kdr([...line.split(' '), '--cluster', name, '--store', path.join(sandbox.home, store)], { env: { ...tracer.env, ...env } })
+    const expectSuccess = async (...args: Parameters<typeof kdr>): Promise<string> => expectExit(await kdr(...args), 0, `kdr ${args[0]}`).out
     const inShards = (line: string, store: string) => Promise.all(['1/2', '2/2'].map((shard) => expectSuccess(`${line} --shard ${shard}`, store)))
 
     const { name: backup } = JSON.parse(await expectSuccess('backup create --output json', 'whole'))
@@ -26,7 +21,7 @@ export const testLazyModules = (lab: () => ProcessLab): void =>
     await expectSuccess('assess --save', 'whole')
     await expectSuccess(`assess --against ${new Date().toISOString()}`, 'whole')
     await expectSuccess(`assess --against ${backup}`, 'whole')
-    expect((await kdr('readiness', 'whole')).text).toContain('no backup of this cluster was ever verified')
+    expect(flattenOutput(await kdr('readiness', 'whole'))).toContain('no backup of this cluster was ever verified')
     await inShards('backup restore latest all --topic shop.* --topic-prefix copy. --no-groups --non-interactive --allow change', 'whole')
     expect(tracer.unused(MODULES_NEEDING_BROKERS)).toEqual([])
   })

@@ -6,7 +6,8 @@ import { hasValidBatchCrc, walkBatches } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { KafkaBackupReader, KafkaRestoreWriter, ProducerIdentity, RawFetchResult, RawProduceResult } from '../../src/ports/kafka-backup.ts'
-import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { waitUntil } from './waiting.ts'
 
 const MIB = 1024 * 1024
 const soon = (): AbortSignal => AbortSignal.timeout(30_000)

@@ -6,6 +6,7 @@ import { ClusterClient } from '../../src/adapters/kafka/connection/cluster.ts'
 import { produceRecords, RecordLeaderCache } from '../../src/adapters/kafka/data/records.ts'
 import type { KafkaRecord } from '../../src/ports/kafka.ts'
 import type { LabClients } from './harness.ts'
+import { newDeadline } from './waiting.ts'
 
 export interface RegistryResponse {
   readonly status: number
@@ -22,7 +23,6 @@ export const callRegistry = async (address: string, method: string, path: string
   return { status: response.status, body: await response.json() }
 }
 
-const newDeadline = () => AbortSignal.timeout(60_000)
 const SCHEMAS_PARTITION = { topic: '_schemas', partition: 0 }
 const COMPACT_CONFIGS = { 'cleanup.policy': 'compact', 'min.insync.replicas': '2' }
 

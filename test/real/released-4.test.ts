@@ -9,8 +9,10 @@ import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { unpackReleasedSamples } from '../released/release-samples.ts'
-import { type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { testLazyModules } from './on-demand.suite.ts'
+import { waitUntil } from './waiting.ts'
 
 const CLUSTER = 'released'
 
@@ -80,9 +82,9 @@ describe.each([
     const old = await restored()
     if (old.length > 0) await lab.clients.kafka.deleteTopics(old, signal)
     await waitUntil('the topics are gone', async () => (await restored()).length === 0)
-    const flags = ['--cluster', CLUSTER, '--store', path.join(folder, store), '--non-interactive', '--allow', 'change']
+    const flags = ['--cluster', CLUSTER, '--store', path.join(folder, store), ...RESTORE_GRANTS]
     const result = await lab.sandbox.kdr(['backup', 'restore', 'latest', 'all', ...flags])
-    expect(result.code, result.out + result.err).toBe(0)
+    expectExit(result, 0)
     seen = await look(lab, topics)
   })
 
@@ -96,11 +98,10 @@ describe.each([
     expect(offsets).toEqual(billing.map((offset, partition) => ['shop.orders', partition, offset]))
   })
 
-  if (schemas > 0)
-    it('has its schemas', () => {
-      const keys = seen.filter(({ topic }) => topic === '_schemas').map(({ key }) => textOf(key) ?? '')
-      expect(keys.filter((key) => key.includes('"SCHEMA"'))).toHaveLength(schemas)
-    })
+  it.skipIf(schemas === 0)('has its schemas', () => {
+    const keys = seen.filter(({ topic }) => topic === '_schemas').map(({ key }) => textOf(key) ?? '')
+    expect(keys.filter((key) => key.includes('"SCHEMA"'))).toHaveLength(schemas)
+  })
 })
 
 it('assesses the restored cluster against a survey of 7d68559', async () => {

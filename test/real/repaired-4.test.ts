@@ -3,9 +3,10 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
-const soon = () => AbortSignal.timeout(120_000)
 const isRoot = process.getuid?.() === 0
 let lab: ProcessLab
 let home: string
@@ -16,7 +17,7 @@ const recover = (broker: number, ...more: readonly string[]) =>
 const grants = () => ['--allow', 'restart,change,stop', '--confirm', lab.name]
 const kill = (broker: number) => lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', String(broker)])
 const change = (name: string, how: (text: string) => string) => writeFileSync(properties(name), how(readFileSync(properties(name), 'utf8')))
-const start = async (name: string) => lab.clients.platform.start({ name, uid: null }, soon()).catch(() => {})
+const start = async (name: string) => lab.clients.platform.start({ name, uid: null }, newDeadline()).catch(() => {})
 const dead = (name: string) => waitUntil(`${name} has ended`, async () => (await lab.clients.uids())[name] === null)
 const whole = () => waitUntil('every replica is in sync', async () => areAllInSync(await lab.clients.rows()))
 
@@ -33,13 +34,13 @@ describe('a broker that died of a wrong configuration', { timeout: 300_000 }, ()
     await start('kafka3')
     await dead('kafka3')
     const asked = await recover(3)
-    expect(asked.code, asked.err).toBe(4)
+    expectExit(asked, 4)
     const wrong = await recover(3, ...grants())
     expect(wrong.code, wrong.out).not.toBe(0)
     expect(`${wrong.out}${wrong.err}`.replace(/\s+/g, ' ')).toContain('Invalid value abc for configuration num.io.threads')
     change('kafka3', (text) => text.replace('num.io.threads=abc\n', ''))
     const right = await recover(3, ...grants())
-    expect(right.code, `${right.out}${right.err}`).toBe(0)
+    expectExit(right, 0)
   })
 })
 
@@ -51,26 +52,26 @@ describe('a second log directory', { timeout: 400_000 }, () => {
     change('kafka2', (text) => text.replace(/^log\.dirs=.*/m, (line) => `${line},${second()}`))
     mkdirSync(second())
     const recovered = await recover(2, ...grants())
-    expect(recovered.code, `${recovered.out}${recovered.err}`).toBe(0)
+    expectExit(recovered, 0)
     expect(readFileSync(path.join(second(), 'meta.properties'), 'utf8')).toContain('cluster.id=')
   })
 
   it('that failed keeps its broker from being stopped, until it is there again', async () => {
     const around = Array.from({ length: 6 }, () => [1, 2, 3])
-    await lab.clients.kafka.createTopic('__kdr_spread', around, {}, soon())
+    await lab.clients.kafka.createTopic('__kdr_spread', around, {}, newDeadline())
     await whole()
     const before = (await lab.clients.uids())['kafka2']
     renameSync(second(), `${second()}.away`)
     await waitUntil('the broker has noticed', async () => {
-      const dirs = (await lab.clients.kafka.logDirs([2], soon())).get(2)
+      const dirs = (await lab.clients.kafka.logDirs([2], newDeadline())).get(2)
       return dirs?.known === true && dirs.value.some(({ error }) => error !== null)
     })
     const refused = await recover(2, ...grants())
-    expect(refused.code, `${refused.out}${refused.err}`).toBe(5)
+    expectExit(refused, 5)
     expect((await lab.clients.uids())['kafka2']).toBe(before)
     renameSync(`${second()}.away`, second())
     const recovered = await recover(2, ...grants())
-    expect(recovered.code, `${recovered.out}${recovered.err}`).toBe(0)
+    expectExit(recovered, 0)
     await whole()
   })
 })
@@ -98,9 +99,9 @@ describe.runIf(isRoot)('a full disk', { timeout: 300_000 }, () => {
     await start('kafka1')
     await dead('kafka1')
     const refused = await recover(1, ...grants())
-    expect(refused.code, `${refused.out}${refused.err}`).toBe(5)
+    expectExit(refused, 5)
     execFileSync('mount', ['-o', 'remount,size=400m', data()])
     const recovered = await recover(1, ...grants())
-    expect(recovered.code, `${recovered.out}${recovered.err}`).toBe(0)
+    expectExit(recovered, 0)
   })
 })

@@ -5,6 +5,7 @@ import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { createSandbox, readAllFiles } from './harness.ts'
+import { expectExit, grantRecovery } from './kdr-run.ts'
 
 const sandbox = createSandbox()
 const name = 'secret'
@@ -12,7 +13,7 @@ const SECRETS = { config: 'cfg-s3cret-77', environment: 'env-s3cret-88', log: 'l
 
 beforeAll(async () => {
   const up = await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', '3.5', '--empty'])
-  expect(up.code, up.err).toBe(0)
+  expectExit(up, 0)
 })
 afterAll(() => sandbox.clear())
 
@@ -28,13 +29,10 @@ it('hides what a log, the environment and a secret file hold, in a whole recover
     `[2026-11-22 03:00:00,000] INFO sasl.jaas.config = ScramLoginModule required username="kdr" password="${SECRETS.log}"; (kafka)\n[2026-11-22 03:00:01,000] INFO token ${SECRETS.environment} seen (kafka)\n`,
   )
   const env = { KDR_PROD_PASSWORD: SECRETS.environment }
-  const result = await sandbox.kdr(
-    ['recover', 'single-broker', '--cluster', name, '--non-interactive', '--allow', 'restart,change,stop', '--confirm', name, '-v'],
-    {
-      env,
-    },
-  )
-  expect(result.code, result.err).toBe(0)
+  const result = await sandbox.kdr(['recover', 'single-broker', '--cluster', name, ...grantRecovery(name), '-v'], {
+    env,
+  })
+  expectExit(result, 0)
   expectHidden(result.out + result.err)
   const kept = readAllFiles(path.join(sandbox.home, 'kdr', 'runs'))
   expect(kept.some(({ file, text }) => file.endsWith('kafka3.log') && text.includes('sasl.jaas.config'))).toBe(true)

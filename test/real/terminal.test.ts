@@ -1,6 +1,7 @@
 // At a real terminal: Enter, n and Ctrl-D decline, Ctrl-C stops, only y goes on; a pipe or CI never asks.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type KdrSandbox, type LabClients, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
 import { KDR_COMMAND, runInTerminal } from './pseudo-terminal.ts'
 
 describe('the interactive flow at a terminal', () => {
@@ -27,7 +28,7 @@ describe('the interactive flow at a terminal', () => {
   ])('%s declines: exit 3, nothing changed', async (_, typed) => {
     const before = await clients.uids()
     const { code, screen } = await typing(recover, [[QUESTION, typed]])
-    expect(code, screen).toBe(3)
+    expectExit({ code, screen }, 3)
     expect(await clients.uids()).toEqual(before)
   })
 
@@ -37,7 +38,7 @@ describe('the interactive flow at a terminal', () => {
       [QUESTION, 'maybe\r'],
       ['Type y to do it', '\u0004'],
     ])
-    expect(code, screen).toBe(3)
+    expectExit({ code, screen }, 3)
     expect(await clients.uids()).toEqual(before)
   })
 
@@ -47,7 +48,7 @@ describe('the interactive flow at a terminal', () => {
       ['Look before', 'y\r'],
       [QUESTION, 'n\r'],
     ])
-    expect(code, screen).toBe(3)
+    expectExit({ code, screen }, 3)
     expect(await clients.uids()).toEqual(before)
   })
 
@@ -58,7 +59,7 @@ describe('the interactive flow at a terminal', () => {
   ])('%s never asks and never means yes: exit 4', async (_, line, env) => {
     const before = await clients.uids()
     const { code, screen } = await typing(line, [], env)
-    expect(code, screen).toBe(4)
+    expectExit({ code, screen }, 4)
     expect(screen).not.toContain(QUESTION)
     expect(await clients.uids()).toEqual(before)
   })
@@ -66,7 +67,7 @@ describe('the interactive flow at a terminal', () => {
   it('Ctrl-C at the question: 130, nothing changed', async () => {
     const before = await clients.uids()
     const { code, screen } = await typing(recover, [[QUESTION, '\u0003']])
-    expect(code, screen).toBe(130)
+    expectExit({ code, screen }, 130)
     expect(await clients.uids()).toEqual(before)
   })
 
@@ -75,12 +76,12 @@ describe('the interactive flow at a terminal', () => {
       [QUESTION, 'y\r'],
       ['rejoined', '\u0003'],
     ])
-    expect(code, screen).toBe(6)
+    expectExit({ code, screen }, 6)
     expect(screen).toContain('kdr runs resume')
     const resumed = await typing(`${KDR_COMMAND} runs resume`, [
       [QUESTION, 'y\r'],
       [QUESTION, 'y\r'],
     ])
-    expect(resumed.code, resumed.screen).toBe(0)
+    expectExit(resumed, 0)
   })
 })

@@ -5,8 +5,7 @@ import { type DecodedRecord, decodeRecords, encodeBatches } from '../../src/mode
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
 import type { KafkaBackupReader, KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
-
-const newDeadline = () => AbortSignal.timeout(60_000)
+import { newDeadline } from './waiting.ts'
 
 export interface TestProducer {
   /** Its records are kept for ever, unless `configs` say otherwise. */

@@ -7,8 +7,10 @@ import { type ProcessNode, readProcessState } from '../../src/adapters/process/s
 import { canMountTmpfs, mountLabDisks } from '../../src/lab/disk-faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import { LAB_APPLICATION_TOPIC } from '../../src/model/lab.ts'
-import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab, waitUntil } from './harness.ts'
+import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { expectExit } from './kdr-run.ts'
 import { callRegistry } from './registry-client.ts'
+import { newDeadline, waitUntil } from './waiting.ts'
 
 const NAME = 'verify4'
 const SUBJECT = 'orders-value'
@@ -16,7 +18,6 @@ let lab: ProcessLab
 let config = ''
 let nodes: readonly ProcessNode[] = []
 
-const soon = () => AbortSignal.timeout(60_000)
 const nodeOf = (role: ProcessNode['roles'][number]): ProcessNode => {
   const found = nodes.find(({ roles }) => roles.includes(role))
   if (found === undefined) throw new Error(`the lab has no ${role}`)
@@ -74,7 +75,7 @@ describe('kdr verify', () => {
     const ran = await lab.sandbox.kdr(['verify', '--config', config, '--junit', junit], { env: { COLUMNS: '80' } })
     expect(ran.out).toMatch(/^PASS: \d+ inconclusive, \d+ passed of \d+ checks$/m)
     expect(ran.out).toMatch(/A test event arrives in its topic/)
-    expect(ran.code, ran.out).toBe(0)
+    expectExit(ran, 0)
     expect(readFileSync(junit, 'utf8')).toMatch(/failures="0" errors="0"/)
     // Nothing of it stays, and there is nothing to resume.
     expect((await lab.clients.rows()).filter(({ topic }) => topic.startsWith('__kdr_canary_'))).toEqual([])
@@ -94,9 +95,9 @@ describe('kdr verify', () => {
     const row = (await lab.clients.rows()).find(({ topic }) => topic === '__kdr_orders')
     if (row === undefined) throw new Error('no partition')
     const value = Buffer.alloc(100_000, 'x')
-    for (let sent = 0; sent < 20; sent += 1) await kafka.append(row, [{ key: null, value }], soon())
+    for (let sent = 0; sent < 20; sent += 1) await kafka.append(row, [{ key: null, value }], newDeadline())
     const [first = 1, second = 2, third = 3] = row.replicas
-    await kafka.reassign([{ ...row, replicas: [first, second] }], soon())
+    await kafka.reassign([{ ...row, replicas: [first, second] }], newDeadline())
     await waitUntil('two replicas', async () =>
       (await lab.clients.rows()).some((now) => now.topic === row.topic && now.partition === row.partition && now.replicas.length === 2),
     )
@@ -106,17 +107,17 @@ describe('kdr verify', () => {
           kafka.alterConfigs(
             { type: 'broker', name: String(id) },
             { 'leader.replication.throttled.rate': rate, 'follower.replication.throttled.rate': rate },
-            soon(),
+            newDeadline(),
           ),
         ),
         kafka.alterConfigs(
           { type: 'topic', name: row.topic },
           { 'leader.replication.throttled.replicas': replicas, 'follower.replication.throttled.replicas': replicas },
-          soon(),
+          newDeadline(),
         ),
       ])
     await throttle('1', '*')
-    await kafka.reassign([{ ...row, replicas: row.replicas }], soon())
+    await kafka.reassign([{ ...row, replicas: row.replicas }], newDeadline())
     const document = await verify('system')
     expect(ids(document, 'FAIL')).toEqual(['under-replicated'])
     expect(having(document, 'FAIL')[0]).toContain(`${row.topic}-${row.partition}`)
@@ -127,7 +128,7 @@ describe('kdr verify', () => {
 
   it('fails for schemas with other ids than before', async () => {
     const manifest = path.join(lab.sandbox.home, 'schemas.json')
-    expect((await lab.sandbox.kdr(['schemas', 'export', manifest, '--config', config])).code).toBe(0)
+    expectExit(await lab.sandbox.kdr(['schemas', 'export', manifest, '--config', config]), 0)
     expect(having(await verify('system', '--schemas', manifest), 'FAIL')).toEqual([])
     const [registry = ''] = nodeOf('schema-registry').listeners
     await callRegistry(registry, 'DELETE', `/subjects/${SUBJECT}`)
@@ -139,17 +140,17 @@ describe('kdr verify', () => {
 
   it('fails for a registry that reads and cannot write', async () => {
     const { kafka } = lab.clients
-    await kafka.alterConfigs({ type: 'topic', name: '_schemas' }, { 'max.message.bytes': '10' }, soon())
+    await kafka.alterConfigs({ type: 'topic', name: '_schemas' }, { 'max.message.bytes': '10' }, newDeadline())
     const document = await verify('system')
     expect(ids(document, 'FAIL')).toEqual(['registry-proof'])
     expect(having(document, 'FAIL')[0]).toContain('a write fails')
-    await kafka.alterConfigs({ type: 'topic', name: '_schemas' }, { 'max.message.bytes': null }, soon())
+    await kafka.alterConfigs({ type: 'topic', name: '_schemas' }, { 'max.message.bytes': null }, newDeadline())
     await waitUntil('the registry writes again', async () => ids(await verify('system'), 'FAIL').length === 0)
   })
 
   it('fails for a committed offset beyond the end, and for lag that grows', async () => {
     const commit = (group: string, topic: string, offset: bigint) =>
-      lab.clients.kafka.commitOffsets(group, [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: '' }], soon())
+      lab.clients.kafka.commitOffsets(group, [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: '' }], newDeadline())
     await commit('ahead', '__kdr_orders', 1_000_000n)
     const ahead = await verify('application')
     expect(having(ahead, 'FAIL')).toEqual([expect.stringMatching(/^group-offsets: ahead is at 1000000 of __kdr_orders-0, which ends at \d+$/)])
@@ -157,7 +158,7 @@ describe('kdr verify', () => {
     // The application writes one record a second, and this group reads none.
     const rows = (await lab.clients.rows()).filter(({ topic }) => topic === LAB_APPLICATION_TOPIC)
     const offsets = rows.map(({ topic, partition }) => ({ topic, partition, offset: 0n, leaderEpoch: -1, metadata: '' }))
-    await lab.clients.kafka.commitOffsets('behind', offsets, soon())
+    await lab.clients.kafka.commitOffsets('behind', offsets, newDeadline())
     const behind = await verify('application')
     expect(having(behind, 'FAIL')).toEqual([expect.stringMatching(/^lag: behind is \d+ records? behind, and that grows; it has no running consumer$/)])
   })
@@ -172,12 +173,12 @@ describe('kdr verify', () => {
   it.skipIf(!canMountTmpfs())('fails for a disk that is 90 % full', async () => {
     const node = nodeOf('broker')
     const [folder = ''] = node.dataDirs
-    await stopNodeProcess(node, { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null }, 60_000, soon())
+    await stopNodeProcess(node, { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null }, 60_000, newDeadline())
     await mountLabDisks(node.name, node.dataDirs)
     const { statfsSync } = await import('node:fs')
     const { blocks, bfree, bsize } = statfsSync(folder)
     writeFileSync(path.join(folder, 'filler'), Buffer.alloc(Math.max(0, Math.floor((bfree - blocks * 0.1) * bsize))))
-    await startNodeProcess(node, { name: node.name, uid: null }, soon())
+    await startNodeProcess(node, { name: node.name, uid: null }, newDeadline())
     await waitUntil('every replica is back', async () => areAllInSync(await lab.clients.rows()))
     const strict = path.join(lab.sandbox.home, 'strict.yaml')
     writeFileSync(strict, readFileSync(config, 'utf8').replace('diskUsed: 0.99', 'diskUsed: 0.85'))

@@ -9,6 +9,7 @@ import { openZooKeeper, type ZooKeeperSettings } from '../../src/adapters/zookee
 import { ensureKafkaJars } from '../../src/lab/kafka-runtime.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
+import { waitForValue } from './waiting.ts'
 
 const never = new AbortController().signal
 const folder = mkdtempSync(join(tmpdir(), 'kdr-zookeeper-'))
@@ -45,9 +46,7 @@ const childrenOf = async (server: string, more: Partial<ZooKeeperSettings> = {})
 
 const untilServing = async (server: string, more: Partial<ZooKeeperSettings>): Promise<void> => {
   const zk = open(server, more)
-  for (const end = performance.now() + 60_000; performance.now() < end; await new Promise((resolve) => setTimeout(resolve, 300)))
-    if ((await zk.fourLetterWord('srvr', [server], never)).get(server)?.known) return
-  throw new Error(`${server} does not serve`)
+  await waitForValue(`${server} serves`, async () => (await zk.fourLetterWord('srvr', [server], never)).get(server)?.known)
 }
 
 let sasl = ''

@@ -3,12 +3,15 @@ import { connect } from 'node:net'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { readNodeProcess, startNodeProcess } from '../../src/adapters/process/control.ts'
 import { readProcessState } from '../../src/adapters/process/state-file.ts'
+import { systemClock } from '../../src/adapters/system/clock.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import { isZooKeeperServing } from '../../src/lab/probe.ts'
+import { poll } from '../../src/ports/retry.ts'
 import type { ZooKeeperReader } from '../../src/ports/services.ts'
 import { type RealLab, startRealLab } from '../lab/real-lab.ts'
+import { waitUntil } from './waiting.ts'
 
 const never = new AbortController().signal
 let lab: RealLab
@@ -94,10 +97,7 @@ describe('four-letter words', () => {
       await other.close()
       // The others elect a new leader once they have missed the old one for syncLimit.
       const patient = open(5000)
-      const end = performance.now() + 60_000
-      let found: unknown = null
-      while (found === null && performance.now() < end) found = await patient.get('/cluster/id', never).catch(() => null)
-      expect(found).not.toBeNull()
+      await waitUntil('the others serve', () => patient.get('/cluster/id', never), 60_000)
       await patient.close()
     })
   })
@@ -111,9 +111,8 @@ describe('without a quorum', () => {
     if (alone === undefined) throw new Error('no ZooKeeper')
     await startNodeProcess(alone, { name: alone.name, uid: null }, never)
     const address = alone.listeners[0] ?? ''
-    const end = performance.now() + 30_000
-    let answer = (await zk.fourLetterWord('srvr', [address], never)).get(address)
-    while (!answer?.known && performance.now() < end) answer = (await zk.fourLetterWord('srvr', [address], never)).get(address)
+    const ask = async () => (await zk.fourLetterWord('srvr', [address], never)).get(address)
+    const answer = await poll(systemClock, ask, { until: (each) => each?.known === true, every: 100, timeout: 30_000 })
     expect(answer).toMatchObject({ known: true, value: expect.stringContaining('not currently serving requests') })
     expect(await isZooKeeperServing(address)).toBe(false)
     await expect(zk.get('/cluster/id', never)).rejects.toMatchObject({ code: 'zookeeper-unreachable' })

@@ -47,7 +47,7 @@ describe('lose-everything', () => {
 
   it.skipIf(!canMountTmpfs())('also removes a disk that a fault has mounted and filled', async () => {
     const [, broker] = nodes
-    if (broker === undefined) return
+    if (broker === undefined) throw new Error('the fixture has no broker')
     await killNodeProcess(broker, never)
     await mountLabDisks(broker.name, broker.dataDirs)
     await open({ disks: 'folders' }).inject('lose-everything', {}, never)

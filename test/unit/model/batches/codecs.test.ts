@@ -29,7 +29,8 @@ const xerial = (blocks: readonly Buffer[]): Buffer => {
 describe('compress', () => {
   const bytes = fc.uint8Array({ maxLength: 100_000 }).map((array) => Buffer.from(array))
 
-  test.each([0, 1, 2, 3, 4].filter(canCompressWith))('writes with codec %i what decompress reads', (codec) => {
+  test.for([0, 1, 2, 3, 4])('writes with codec %i what decompress reads', (codec, { skip }) => {
+    skip(!canCompressWith(codec), 'this Node cannot write the codec')
     fc.assert(
       fc.property(bytes, (data) => {
         expect(Buffer.compare(decompressRecords(codec, compressRecords(codec, data)), data)).toBe(0)
@@ -43,8 +44,7 @@ describe('compress', () => {
     expect((flags >> 5) & 1).toBe(1)
   })
 
-  test('says so where this Node cannot', () => {
-    if (canCompressWith(4)) return
+  test.skipIf(canCompressWith(4))('refuses zstd if this Node cannot write it', () => {
     expect(() => compressRecords(4, TEXT)).toThrow(expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }))
   })
 })

@@ -17,7 +17,8 @@ const own = (error: unknown): boolean => error instanceof KdrError && error.code
 const ZSTD = Buffer.from('KLUv/QRopQAAaGFja25vd2xlZGdlZCABAPigzi/M32QN', 'base64')
 
 describe('damaged batches are read or refused', () => {
-  it.each([0, 1, 2, 3, 4].filter(canCompressWith))('with codec %i', (codec) => {
+  it.for([0, 1, 2, 3, 4])('with codec %i', (codec, { skip }) => {
+    skip(!canCompressWith(codec), 'this Node cannot write the codec')
     const records = Array.from({ length: 20 }, (_, at) => makeStoredRecord(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)))
     const batches = Buffer.concat(encodeBatches(records, { codec, maxBytes: 900 }).map(({ batch }) => batch))
     return fuzzParser(

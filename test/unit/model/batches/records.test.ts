@@ -18,7 +18,8 @@ const encodeOne = (list: readonly DecodedRecord[], codec = 0): Buffer => {
 const decodeAll = (bytes: Buffer): DecodedRecord[] => [...walkBatches(bytes)].flatMap((batch) => decodeRecords(batch))
 
 describe('records', () => {
-  test.each([0, 1, 2, 3, 4].filter(canCompressWith))('round-trip with codec %i: null, empty, repeated headers, any time', (codec) => {
+  test.for([0, 1, 2, 3, 4])('round-trip with codec %i: null, empty, repeated headers, any time', (codec, { skip }) => {
+    skip(!canCompressWith(codec), 'this Node cannot write the codec')
     fc.assert(
       fc.property(recordsArbitrary(), (list) => {
         const batch = encodeOne(list, codec)

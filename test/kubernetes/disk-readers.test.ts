@@ -1,0 +1,109 @@
+// Disks of brokers that have no pod, or one that crashes, looked at side by side in pods of kdr's own, beside those that a killed kdr has left.
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import { newDeadline, waitForValue } from '../real/waiting.ts'
+import { makeBusyboxStatefulSet, openTestNamespace, type TestNamespace } from './test-namespace.ts'
+
+const NAMESPACE = 'kdr-looks'
+const NAMES = [0, 1, 2, 3, 4, 5].map((ordinal) => `many-${ordinal}`)
+const LABELS = { 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/purpose': 'look-at-disks' }
+
+let testNamespace: TestNamespace
+let platform: ReturnType<typeof openKubernetes>
+
+/** Service accounts of the pods that looked. */
+const accounts = new Set<string | undefined>()
+
+const listReaderPods = async (): Promise<readonly string[]> => {
+  const labelSelector = Object.entries(LABELS)
+    .map(([key, value]) => `${key}=${value}`)
+    .join()
+  const { items } = await testNamespace.client.core.listNamespacedPod({ namespace: NAMESPACE, labelSelector })
+  for (const { spec } of items) accounts.add(spec?.serviceAccountName)
+  return items.map(({ metadata }) => `${metadata?.name} ${metadata?.uid}`)
+}
+
+/** As a kdr that was killed while it looked leaves it. */
+const createLeftoverPod = (name: string) =>
+  testNamespace.apply({
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name, namespace: NAMESPACE, labels: LABELS },
+    spec: { containers: [{ name: 'kdr', image: 'kdr.local/tools:1', command: ['sleep', '900'] }], terminationGracePeriodSeconds: 1 },
+  })
+
+/** As charts and operators have it: what the account may do, its pods may. */
+const withAccount = (set: ReturnType<typeof makeBusyboxStatefulSet>) => {
+  const { spec } = set as { readonly spec: { readonly template: { readonly spec: object } } }
+  const template = { ...spec.template, spec: { ...spec.template.spec, serviceAccountName: 'brokers' } }
+  return { ...set, spec: { ...spec, template } }
+}
+
+beforeAll(async () => {
+  testNamespace = await openTestNamespace(NAMESPACE, { broker: 'app=many' })
+  platform = openKubernetes(testNamespace.settings)
+  const identify =
+    'printf "cluster.id=abc\\nnode.id=%s\\n" $(($(hostname | tail -c 2) + 1)) > /data/meta.properties; touch /data/recovery-point-offset-checkpoint'
+  const waits = "trap 'exit 0' TERM; sleep 100000 & wait"
+  await testNamespace.apply({ apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'brokers', namespace: NAMESPACE } })
+  await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'crashing', `${identify}; exit 1`, { storageClass: 'standard' }))
+  const set = makeBusyboxStatefulSet(NAMESPACE, 'many', `${identify}; ${waits}`, { replicas: NAMES.length, storageClass: 'standard', policy: 'Parallel' })
+  await testNamespace.apply(withAccount(set))
+  await Promise.all(NAMES.map((name) => testNamespace.ready(name)))
+  await testNamespace.client.apps.patchNamespacedStatefulSet({
+    name: 'many',
+    namespace: NAMESPACE,
+    body: [{ op: 'replace', path: '/spec/replicas', value: 0 }],
+  })
+  await waitForValue('every pod is gone', async () => (await Promise.all(NAMES.map((name) => testNamespace.pod(name)))).every((pod) => pod === null), {
+    timeout: 120_000,
+  })
+})
+
+afterAll(async () => {
+  await platform.close()
+  await testNamespace.remove()
+})
+
+it('reads several disks at a time, and removes the pods that a killed kdr has left', async () => {
+  await createLeftoverPod('kdr-look-many-1')
+  await createLeftoverPod('kdr-look-gone-7')
+  const left = await listReaderPods()
+  expect(left).toHaveLength(2)
+  accounts.clear()
+  let looking = true
+  let most = 0
+  const watching = waitForValue(
+    'the looks end',
+    async () => {
+      most = Math.max(most, (await listReaderPods()).filter((pod) => !left.includes(pod)).length)
+      return !looking
+    },
+    { timeout: 240_000 },
+  )
+  const looks = NAMES.map((name) => platform.inspect({ name, uid: null }, { replicas: false }, newDeadline(200_000)))
+  await Promise.all(looks).finally(() => {
+    looking = false
+  })
+  await watching
+  expect(most).toBeGreaterThan(2)
+  expect(accounts).toContain('brokers')
+  expect(await listReaderPods()).toEqual([])
+  const seen = (await platform.members(newDeadline())).filter(({ name }) => NAMES.includes(name))
+  expect(seen.map(({ id, volumes }) => [id.known && id.value, volumes.every(({ state }) => state.known && state.value === 'intact')])).toEqual(
+    NAMES.map((_, at) => [at + 1, true]),
+  )
+})
+
+it('reads the disk of a pod that crashes at every start, from a second pod', async () => {
+  const crashing = openKubernetes({ ...testNamespace.settings, selectors: { broker: 'app=crashing' } })
+  const disk = async () => (await crashing.members(newDeadline())).flatMap(({ volumes }) => volumes.map(({ state }) => state))
+  const state = async () => (await testNamespace.pod('crashing-0'))?.status?.containerStatuses?.[0]
+  // From the third crash on, the kubelet waits for 20 s and more.
+  await waitForValue('it is held back', async () => ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff')
+  expect(await disk()).toMatchObject([{ known: false }])
+  await crashing.inspect({ name: 'crashing-0', uid: null }, { replicas: false }, newDeadline())
+  expect(await disk()).toMatchObject([{ known: true, value: 'intact' }])
+  expect(await listReaderPods()).toEqual([])
+  await crashing.close()
+})

@@ -1,0 +1,170 @@
+// The quorum recovery on any platform: quorum lost, one node down, disks wiped.
+// A ledger keeps writing while there is no controller, and no broker may be touched.
+import { readdirSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import { describe, expect, it } from 'vitest'
+import { listIntentKeys, type NdjsonEvent } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+import {
+  expectNoRecordLost,
+  expectPreviewOnly,
+  expectRecovery,
+  expectRefusal,
+  getLabQuorumRole,
+  NODE_IDS,
+  runDiagnose,
+  stopQuorum,
+  type TestLab,
+  waitForFullIsr,
+  waitForHealthyLab,
+  waitForWrites,
+} from './test-lab.ts'
+
+interface QuorumOptions<Lab> {
+  /** Copies the data of the first ZooKeeper server, and returns the value of `--snapshot`. Without it, the restore is skipped. */
+  readonly copyZooKeeperData?: (lab: Lab) => Promise<string>
+  /** Formats the empty disk of a controller, where no image does that. */
+  readonly formatController?: (lab: Lab) => Promise<void>
+}
+
+const ZOOKEEPER_ONLY = 'needs ZooKeeper'
+const SHARED_DEPLOYMENT = 'later tests use the same Kubernetes deployment'
+
+const listStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] => ids.map((id) => `start-member[${lab.nodeName(getLabQuorumRole(lab), id)}]`)
+
+/** Expects a recovery during which every broker keeps running and acknowledges records. */
+const expectQuorumRecovery = async (lab: TestLab): Promise<readonly NdjsonEvent[]> => {
+  const snapshotBrokers = async () => {
+    const snapshot = await lab.snapshot()
+    return NODE_IDS.map((id) => snapshot[lab.nodeName('broker', id)])
+  }
+  const before = await snapshotBrokers()
+  expect(before).toEqual(NODE_IDS.map(() => expect.stringContaining('running')))
+  const acknowledged = lab.ledger.acknowledged()
+  const events = await expectRecovery(lab, 'zookeeper')
+  expect(await snapshotBrokers()).toEqual(before)
+  expect(lab.ledger.acknowledged()).toBeGreaterThan(acknowledged)
+  await waitForFullIsr(lab)
+  return events
+}
+
+const testStoppedNodes = (getLab: () => TestLab): void => {
+  it('diagnoses a lost quorum in time, while producers keep writing to their leaders', async () => {
+    const lab = getLab()
+    expect(await stopQuorum(lab)).toEqual(NODE_IDS.map((id) => lab.nodeName(getLabQuorumRole(lab), id)))
+    await waitForWrites(lab, 50)
+    const diagnosis = await runDiagnose(lab)
+    expect(diagnosis).toMatchObject({ verdict: 'zookeeper', next: expect.arrayContaining(['recover', 'zookeeper']) })
+    expect(diagnosis.seconds).toBeLessThan(15)
+  })
+
+  it('changes nothing in a dry run, or without grants', () => expectPreviewOnly(getLab(), 'zookeeper', { mayExec: true }))
+
+  it('starts one node after the other', async () => {
+    const lab = getLab()
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, NODE_IDS), 'canary'])
+  })
+
+  it('does not take "imok" from a server without a leader for a quorum', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+    await stopQuorum(lab)
+    await lab.startNode('zookeeper', 1)
+    const { zookeeper, ports } = lab.clients
+    await waitUntil('the server answers imok', async () => {
+      const answers = await ports.coordination?.fourLetterWord('ruok', zookeeper.slice(0, 1), newDeadline(5000))
+      return [...(answers?.values() ?? [])].some((answer) => answer.known && answer.value.includes('imok'))
+    })
+    expect(await runDiagnose(lab)).toMatchObject({ verdict: 'zookeeper' })
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [2, 3]), 'canary'])
+  })
+
+  it('starts only the node that is down, if the others have quorum', async () => {
+    const lab = getLab()
+    await lab.stopLastNode(getLabQuorumRole(lab))
+    expect(await runDiagnose(lab)).toMatchObject({ verdict: 'at-risk' })
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [3]), 'canary'])
+  })
+}
+
+const testEmptyDisks = <Lab extends TestLab>(getLab: () => Lab, { copyZooKeeperData, formatController }: QuorumOptions<Lab>): void => {
+  it('copies and starts the surviving ZooKeeper server before those with empty disks', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+    await lab.injectFault('wipe-zookeeper-majority')
+    await waitForWrites(lab, 20)
+    const events = await expectQuorumRecovery(lab)
+    const order = events.filter(({ type }) => type === 'step.intent' || type === 'evidence.kept').map(({ key, file }) => String(key ?? file))
+    const copy = order.findIndex((entry) => entry.endsWith('.tar.gz'))
+    expect(copy).toBeGreaterThanOrEqual(0)
+    const isStart = (entry: string) => entry.startsWith('start-member')
+    expect(order.filter(isStart)).toEqual(listStartKeys(lab, NODE_IDS))
+    // On Kubernetes, kdr copies the data from the survivor's running pod.
+    expect(order.slice(0, copy).filter(isStart)).toEqual(listStartKeys(lab, lab.platform === 'kubernetes' ? [1] : []))
+    const runs = path.join(lab.sandbox.home, 'kdr', 'runs')
+    const archive = readdirSync(runs, { recursive: true, encoding: 'utf8' }).find((file) => file.endsWith('.tar.gz')) ?? ''
+    expect(readFileSync(path.join(runs, archive)).subarray(0, 2).toString('hex')).toBe('1f8b')
+  })
+
+  it('starts only the controller with an empty disk, once that is formatted', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'kraft', 'needs KRaft')
+    expect(await lab.injectFault('wipe-controller')).toEqual([lab.nodeName('controller', 3)])
+    await formatController?.(lab)
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [3]), 'canary'])
+  })
+
+  it.skipIf(copyZooKeeperData === undefined)('restores ZooKeeper from a copy while the brokers are stopped', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+    const flags = ['--snapshot', (await copyZooKeeperData?.(lab)) ?? '']
+    await lab.injectFault('lose-zookeeper')
+    await waitForWrites(lab, 20)
+    await expectPreviewOnly(lab, 'zookeeper', { flags })
+    const events = await expectRecovery(lab, 'zookeeper', ...flags)
+    expect(events.filter(({ type }) => type === 'evidence.kept').map(({ file }) => file)).toContain('evidence/log-ends.tsv')
+    expect(listIntentKeys(events)).toEqual([
+      ...NODE_IDS.map((id) => `stop-broker[${id}]`),
+      'place-snapshot',
+      ...listStartKeys(lab, NODE_IDS),
+      ...NODE_IDS.map(() => expect.stringMatching(/^start-stopped-broker\[\d\]$/)),
+      'canary',
+    ])
+    await waitForFullIsr(lab)
+    await waitForWrites(lab, 20, 60_000)
+  })
+}
+
+const testLostMetadata = (getLab: () => TestLab): void => {
+  it('refuses when the metadata is lost, and starts nothing: exit 5', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.platform === 'kubernetes', SHARED_DEPLOYMENT)
+    const isZooKeeper = lab.mode === 'zookeeper'
+    await lab.injectFault(isZooKeeper ? 'lose-zookeeper' : 'wipe-controller-majority')
+    expect(await expectRefusal(lab, 'zookeeper')).toContain(isZooKeeper ? 'complete loss' : 'kdr formats nothing')
+  })
+
+  it('refuses an ensemble that was started on empty disks: exit 5', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+    skip(lab.platform === 'kubernetes', SHARED_DEPLOYMENT)
+    for (const id of NODE_IDS) await lab.startNode('zookeeper', id)
+    await waitUntil('the empty ensemble serves', () => lab.clients.ports.coordination?.get('/zookeeper', newDeadline(5000)))
+    await waitUntil('kdr sees the empty ensemble', async () => JSON.stringify(await runDiagnose(lab)).includes('no cluster.id'))
+    expect(await expectRefusal(lab, 'zookeeper')).toContain('no cluster.id')
+    expect(await runDiagnose(lab)).toMatchObject({ verdict: 'zookeeper', next: [] })
+  })
+}
+
+/** Except on Kubernetes, it ends with a cluster that cannot be recovered. */
+export const testQuorumRecovery = <Lab extends TestLab>(getLab: () => Lab, options: QuorumOptions<Lab> = {}): void => {
+  describe('quorum', { timeout: 900_000 }, () => {
+    testStoppedNodes(getLab)
+    testEmptyDisks(getLab, options)
+    it('has lost no acknowledged record', async () => {
+      await waitForHealthyLab(getLab())
+      await expectNoRecordLost(getLab().ledger, 300)
+    })
+    testLostMetadata(getLab)
+  })
+}

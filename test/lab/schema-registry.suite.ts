@@ -1,0 +1,242 @@
+// The Schema Registry recovery on any platform, with two instances: they are down, their topic is lost, or Kafka below them fails.
+// Every diagnosis must take less than 10 s.
+import { readFileSync, statSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { describe, expect, it } from 'vitest'
+import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
+import { systemClock } from '../../src/adapters/system/clock.ts'
+import type { SchemaManifest } from '../../src/model/schema-registry.ts'
+import { poll } from '../../src/ports/retry.ts'
+import { readSchemaVersions } from '../../src/survey/schema-registry.ts'
+import { formatSchemaVersions } from '../helpers/sample-schemas.ts'
+import { expectExit, listIntentKeys } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+import { expectNoRecordLost, expectPreviewOnly, expectRecovery, expectRefusal, runDiagnose, type TestLab, waitForHealthyLab } from './test-lab.ts'
+
+export interface RegistryTestLab extends TestLab {
+  /** What the registry holds, as `formatSchemaVersions` prints it. */
+  readonly versions: readonly string[]
+  /** The subject whose compatibility level is FULL. */
+  readonly fullSubject: string
+  /** What kdr starts and stops: each instance, or the Deployment of both. */
+  readonly workloads: readonly string[]
+  /** One for each instance. */
+  listUrls(): readonly string[]
+  /** Brings back the instances that kdr does not: it scales a Deployment to 1 only. */
+  redeploy?(): void
+  loseQuorum(): Promise<unknown>
+}
+
+/** `essentials` leaves out the slow tests in which Kafka fails too. */
+export type RegistryScope = 'essentials' | 'everything'
+
+export const IMPORT_STEPS = ['enter-import', 'import-schemas', 'leave-import']
+const CANARY_SUBJECT = '__kdr_canary_test'
+
+export const openRegistryClient = ({ clients }: TestLab) => openSchemaRegistry({ dial: clients.platform.dial, ca: null, auth: null, timeout: 20_000 })
+
+/** The suite exports both manifests in its first test. Only the full one has the records of the topic. */
+export const getSchemasFile = ({ sandbox }: TestLab, kind: 'full' | 'plain' | 'other'): string => path.join(sandbox.home, `schemas-${kind}.json`)
+
+const readSchemasFile = (file: string) => JSON.parse(readFileSync(file, 'utf8')) as SchemaManifest
+
+export const readInstanceVersions = (lab: RegistryTestLab): Promise<readonly (readonly string[])[]> =>
+  Promise.all(lab.listUrls().map(async (url) => formatSchemaVersions(await readSchemaVersions(openRegistryClient(lab), url, newDeadline()))))
+
+export const waitForVersions = (lab: RegistryTestLab, expected: readonly string[]): Promise<true> =>
+  waitUntil('every instance serves the versions', async () => {
+    expect(await readInstanceVersions(lab)).toEqual([expected, expected])
+    return true as const
+  })
+
+/** Both instances serve all versions under their old ids, with their settings, and accept new ones. */
+export const expectAllVersions = async (lab: RegistryTestLab): Promise<void> => {
+  lab.redeploy?.()
+  await waitForVersions(lab, lab.versions)
+  const registry = openRegistryClient(lab)
+  for (const url of lab.listUrls()) {
+    expect(await registry.mode(url, null, newDeadline())).toBe('READWRITE')
+    expect(await registry.config(url, lab.fullSubject, newDeadline())).toBe('FULL')
+  }
+}
+
+export const waitForWritableRegistry = (lab: RegistryTestLab): Promise<true> =>
+  waitUntil(
+    'every instance accepts a write',
+    async () => {
+      const registry = openRegistryClient(lab)
+      const urls = lab.listUrls()
+      for (const url of urls) await registry.configure(url, CANARY_SUBJECT, 'NONE', newDeadline())
+      await registry.remove(urls[0] ?? '', CANARY_SUBJECT, newDeadline())
+      return true as const
+    },
+    120_000,
+  )
+
+/** Deletes the topic, and waits until the instances run on an empty one. */
+export const loseSchemas = async (lab: RegistryTestLab): Promise<void> => {
+  await lab.injectFault('lose-schemas')
+  lab.redeploy?.()
+  await waitForWritableRegistry(lab)
+  expect(await readInstanceVersions(lab)).toEqual([[], []])
+}
+
+/** Waits until kdr names these scenarios in this order, then times one more diagnosis and returns it. */
+export const waitForScenarios = async (lab: TestLab, ...scenarios: readonly string[]): Promise<unknown> => {
+  await waitUntil(`kdr diagnoses ${scenarios.join()}`, async () => (await runDiagnose(lab)).compound.join() === scenarios.join(), 120_000)
+  const diagnosis = await runDiagnose(lab)
+  expect(diagnosis.seconds).toBeLessThan(10)
+  return diagnosis
+}
+
+/** Expects these scenarios, and the advice to recover the first one. */
+export const expectDiagnosis = async (lab: TestLab, first: string, ...later: readonly string[]): Promise<void> =>
+  expect(await waitForScenarios(lab, first, ...later)).toMatchObject({ verdict: first, next: expect.arrayContaining(['recover', first]) })
+
+/** Returns the keys of the run's actions. */
+export const expectRegistryRecovery = async (lab: RegistryTestLab, ...flags: readonly string[]): Promise<readonly string[]> => {
+  const events = await expectRecovery(lab, 'schema-registry', ...flags)
+  await expectAllVersions(lab)
+  return listIntentKeys(events)
+}
+
+/** Reads a schema from one instance in a loop. The returned function stops it, and counts the answered and the failed reads. */
+const startReadLoop = (lab: RegistryTestLab, url: string) => {
+  const registry = openRegistryClient(lab)
+  const id = Number(lab.versions[0]?.split(' ')[2])
+  const count = { answered: 0, failed: 0 }
+  let stopped = false
+  const read = async () => {
+    const schema = await registry.byId(url, id, newDeadline()).catch(() => null)
+    count[schema === null ? 'failed' : 'answered'] += 1
+  }
+  const ended = poll(systemClock, read, { until: () => stopped, every: 50 })
+  return async () => {
+    stopped = true
+    await ended
+    return count
+  }
+}
+
+const exportSchemas = (lab: TestLab, file: string) => lab.sandbox.kdr(['schemas', 'export', file, ...lab.flags, '--output', 'json'])
+
+const testExport = (getLab: () => RegistryTestLab): void => {
+  it('has nothing to recover while it is healthy, and is exported to a private file', async () => {
+    const lab = getLab()
+    await waitForHealthyLab(lab)
+    await expectAllVersions(lab)
+    expect(await expectRefusal(lab, 'schema-registry')).toContain('nothing to recover')
+    const file = getSchemasFile(lab, 'full')
+    const { out } = expectExit(await exportSchemas(lab, file), 0)
+    expect(JSON.parse(out)).toMatchObject({ schema: 'kdr/schemas-export/1', file, versions: lab.versions.length, complete: true, missing: [] })
+    expect(statSync(file).mode & 0o777).toBe(0o600)
+    const manifest = readSchemasFile(file)
+    expect(formatSchemaVersions(manifest.versions)).toEqual(lab.versions)
+    expect(manifest.raw?.records.length).toBeGreaterThan(lab.versions.length)
+    writeFileSync(getSchemasFile(lab, 'plain'), JSON.stringify({ ...manifest, checksum: undefined, raw: null }))
+    expectExit(await exportSchemas(lab, file), 2)
+    expect(readSchemasFile(file)).toEqual(manifest)
+  })
+}
+
+const testStoppedInstances = (getLab: () => RegistryTestLab): void => {
+  it('restarts a killed instance, while the other one answers every read', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.platform === 'kubernetes', 'Kubernetes restarts a killed pod by itself')
+    const killed = lab.workloads[1] ?? ''
+    expect(await lab.injectFault('kill-registry')).toEqual([killed])
+    const before = await lab.snapshot()
+    const stopReading = startReadLoop(lab, lab.listUrls()[0] ?? '')
+    try {
+      await expectDiagnosis(lab, 'schema-registry')
+      await expectPreviewOnly(lab, 'schema-registry')
+      expect((await expectRegistryRecovery(lab))[0]).toBe(`restart-registry[${killed}]`)
+    } finally {
+      const reads = await stopReading()
+      expect.soft(reads.failed).toBe(0)
+      expect.soft(reads.answered).toBeGreaterThan(50)
+    }
+    expect({ ...(await lab.snapshot()), [killed]: '' }).toEqual({ ...before, [killed]: '' })
+  })
+
+  it('exports an incomplete manifest while all instances are stopped, and starts them in order', async () => {
+    const lab = getLab()
+    await lab.injectFault('stop-registry')
+    await expectDiagnosis(lab, 'schema-registry')
+    await expectPreviewOnly(lab, 'schema-registry')
+    const file = path.join(lab.sandbox.home, 'schemas-incomplete.json')
+    expectExit(await exportSchemas(lab, file), 20)
+    expect(readSchemasFile(file).missing.length).toBeGreaterThan(0)
+    const restarts = listIntentKeys(await expectRecovery(lab, 'schema-registry')).filter((key) => key.startsWith('restart'))
+    expect(restarts).toEqual(lab.workloads.map((workload) => `restart-registry[${workload}]`))
+    expect(lab.listUrls()).toHaveLength(lab.workloads.length)
+    await expectAllVersions(lab)
+  })
+}
+
+const testLostTopic = (getLab: () => RegistryTestLab): void => {
+  it('imports nothing into a registry that is not empty: exit 5', async () => {
+    const lab = getLab()
+    const manifest = readSchemasFile(getSchemasFile(lab, 'plain'))
+    const extra = { ...manifest.versions[0], subject: 'unheard-of', id: 130, references: [] }
+    writeFileSync(getSchemasFile(lab, 'other'), JSON.stringify({ ...manifest, versions: [...manifest.versions, extra] }))
+    expect(await expectRefusal(lab, 'schema-registry', '--schemas', getSchemasFile(lab, 'other'))).toContain('42205')
+  })
+
+  it('restores a lost topic from a manifest with its records', async () => {
+    const lab = getLab()
+    await loseSchemas(lab)
+    const [first, second] = lab.workloads
+    // kdr cannot keep pods stopped while it replays the records, so on Kubernetes it imports the versions.
+    const steps = lab.platform === 'kubernetes' ? IMPORT_STEPS : [`stop-registry[${first}]`, 'replay-schemas', `start-registry[${second}]`]
+    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))).toEqual(expect.arrayContaining(steps))
+  })
+
+  it('imports the old ids and versions from a manifest without records', async () => {
+    const lab = getLab()
+    await loseSchemas(lab)
+    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'plain'))).toEqual(expect.arrayContaining(IMPORT_STEPS))
+  })
+}
+
+const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
+  it('refuses a restart while its topic has no leader, and names the Kafka recovery', async () => {
+    const lab = getLab()
+    const staysDown = lab.platform !== 'kubernetes'
+    await lab.injectFault('schemas-leaderless')
+    if (staysDown) await lab.injectFault('kill-registry')
+    await waitUntil('_schemas has no leader', async () => (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0))
+    await expectDiagnosis(lab, 'single-broker', 'schema-registry')
+    expect(await expectRefusal(lab, 'schema-registry')).toContain('kdr recover single-broker')
+    await expectRecovery(lab, 'single-broker')
+    if (staysDown) await expectRecovery(lab, 'schema-registry')
+    await waitForHealthyLab(lab)
+    await expectAllVersions(lab)
+  })
+
+  it('refuses a restart while the quorum is lost, and recovers after the quorum', async () => {
+    const lab = getLab()
+    await waitForHealthyLab(lab)
+    await lab.loseQuorum()
+    await lab.injectFault('stop-registry')
+    await expectDiagnosis(lab, 'zookeeper', 'schema-registry')
+    expect(await expectRefusal(lab, 'schema-registry')).toContain('kdr recover zookeeper')
+    await expectRecovery(lab, 'zookeeper')
+    await expectRegistryRecovery(lab)
+  })
+}
+
+/** `testPlatform` adds the tests of one platform, which run while the ledger still writes. */
+export const testRegistryRecovery = (getLab: () => RegistryTestLab, scope: RegistryScope, testPlatform?: () => void): void => {
+  describe('Schema Registry', { timeout: 900_000 }, () => {
+    testExport(getLab)
+    testStoppedInstances(getLab)
+    testLostTopic(getLab)
+    describe.skipIf(scope === 'essentials')('when Kafka fails too', () => testKafkaFailures(getLab))
+    testPlatform?.()
+    it('has lost no acknowledged record', async () => {
+      await waitForHealthyLab(getLab())
+      await expectNoRecordLost(getLab().ledger, 100)
+    })
+  })
+}

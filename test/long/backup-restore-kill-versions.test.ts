@@ -1,0 +1,6 @@
+// Backups and restores in which kdr is killed at random moments; more often with KDR_KILLS=all.
+import { describeBackupKills } from '../real/backup-kill.suite.ts'
+
+const KILLS = process.env['KDR_KILLS'] === 'all' ? 20 : 5
+
+for (const kafka of ['3.5', '4'] as const) describeBackupKills(kafka, { creates: KILLS, restores: KILLS, broker: true })

@@ -1,0 +1,24 @@
+// A drill on a lab that an earlier drill left up. In CI, drills in Docker and on Kubernetes share a lab.
+import { afterAll, expect, it } from 'vitest'
+import { createSandbox } from '../real/harness.ts'
+import { expectExit } from '../real/kdr-run.ts'
+
+const sandbox = createSandbox()
+afterAll(() => sandbox.clear())
+
+it('uses a lab that is up again, and leaves it up', async () => {
+  const first = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--keep', '--fault', 'stop-broker'])
+  expectExit(first, 0)
+  const again = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--fault', 'hang-broker', '--output', 'json'])
+  expectExit(again, 0)
+  expect(JSON.parse(again.out)).toMatchObject({
+    diagnosis: { expected: 'single-broker', got: 'single-broker' },
+    ledger: { lost: 0 },
+    outcome: 'recovered',
+    problems: [],
+    phases: expect.arrayContaining([{ name: 'lab (it was up)', seconds: expect.any(Number) }]),
+  })
+  expect(await sandbox.json(['lab', 'status', '--name', 'drill-process-4'])).toMatchObject({
+    members: expect.arrayContaining([expect.objectContaining({ name: 'kafka1', state: 'running' })]),
+  })
+})

@@ -1,0 +1,119 @@
+// Real controllers that come back empty with the old cluster id, and the repair that kdr advises. Brokers react in two ways: they serve on while
+// the new quorum is in an earlier epoch, and exit when it has reached theirs.
+import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { METADATA_LOG_DIR } from '../../src/model/disks.ts'
+import { createSandbox, type LabClients, openLabClients } from '../real/harness.ts'
+import { expectExit, grantRecovery } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+
+const NAME = 'forgot'
+const CLUSTER = ['--cluster', NAME, '--timeout', '30s']
+const GRANTS = grantRecovery(NAME)
+const CONTROLLERS = ['ctl1', 'ctl2', 'ctl3']
+const TIMEOUT_MS = 240_000
+
+const sandbox = createSandbox()
+let clients: LabClients
+let addresses: readonly string[]
+
+const getMetadataLogPath = (node: string): string => path.join(sandbox.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG_DIR)
+const diagnose = () => sandbox.json(['diagnose', '--cluster', NAME])
+const readEpoch = async (): Promise<number> => (await clients.kafka.quorum(addresses, newDeadline()))?.leaderEpoch ?? -1
+const readBrokerUids = async () => Object.entries(await clients.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))
+const stopControllers = async () => expectExit(await sandbox.kdr(['lab', 'break', 'stop-controllers', '--name', NAME]), 0)
+
+const startControllers = async (): Promise<void> => {
+  await Promise.all(CONTROLLERS.map((name) => clients.platform.start({ name, uid: null }, newDeadline())))
+  await waitUntil('the controllers have a leader', async () => (await readEpoch()) > 0, TIMEOUT_MS)
+}
+
+/** Writes an epoch into the state of the stopped controllers: that is what so many elections would leave. */
+const setEpoch = (leaderEpoch: number): void => {
+  for (const name of CONTROLLERS) {
+    mkdirSync(getMetadataLogPath(name), { recursive: true })
+    const state = {
+      clusterId: '',
+      leaderId: -1,
+      leaderEpoch,
+      votedId: -1,
+      appliedOffset: 0,
+      currentVoters: [101, 102, 103].map((voterId) => ({ voterId })),
+      data_version: 0,
+    }
+    writeFileSync(path.join(getMetadataLogPath(name), 'quorum-state'), JSON.stringify(state))
+  }
+}
+
+beforeAll(async () => {
+  const up = await sandbox.kdr(['lab', 'up', '--name', NAME, '--kafka', '4'])
+  expectExit(up, 0)
+  clients = openLabClients(sandbox, NAME)
+  addresses = (await clients.platform.members(newDeadline())).flatMap(({ name, addresses: own }) => (CONTROLLERS.includes(name) ? own.slice(0, 1) : []))
+})
+afterAll(async () => {
+  await clients?.close()
+  await sandbox.clear()
+})
+
+it('raises no alarm right after an election', async () => {
+  const alarms: string[] = []
+  await stopControllers()
+  setEpoch(100)
+  await startControllers()
+  await waitUntil(
+    'the cluster is healthy',
+    async () => {
+      const { verdict, because } = (await diagnose()) as { verdict: string; because: string }
+      alarms.push(...(verdict === 'zookeeper' ? [because] : []))
+      return verdict === 'healthy'
+    },
+    TIMEOUT_MS,
+  )
+  expect(alarms).toEqual([])
+})
+
+it('reports that the controllers lost their metadata while the brokers still serve, and restarts no broker', async () => {
+  await stopControllers()
+  for (const name of CONTROLLERS) rmSync(getMetadataLogPath(name), { recursive: true })
+  await startControllers()
+  expect(await diagnose()).toMatchObject({
+    verdict: 'zookeeper',
+    because: expect.stringMatching(/^the controllers have lost the metadata of this cluster: broker \d is at offset/),
+    next: [],
+    instead: expect.stringMatching(/^restart no broker/),
+  })
+  const before = await readBrokerUids()
+  const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '1', ...CLUSTER, ...GRANTS])
+  expectExit(result, 5)
+  expect(await readBrokerUids()).toEqual(before)
+})
+
+it('reports the same after the new epoch has stopped every broker, and starts none', async () => {
+  await stopControllers()
+  setEpoch(200)
+  await startControllers()
+  await waitUntil('every broker has exited', async () => (await readBrokerUids()).every((uid) => uid === null), TIMEOUT_MS)
+  expect(await diagnose()).toMatchObject({
+    verdict: 'zookeeper',
+    because: expect.stringContaining('there is no topic, but the disk of kafka1 has sample-orders'),
+    next: [],
+  })
+  const result = await sandbox.kdr(['recover', 'multi-broker', ...CLUSTER, ...GRANTS])
+  expectExit(result, 5)
+  expect(await readBrokerUids()).toEqual([null, null, null])
+})
+
+it('recovers every record after the repair that it advises', async () => {
+  await stopControllers()
+  for (const name of CONTROLLERS) {
+    rmSync(getMetadataLogPath(name), { recursive: true })
+    cpSync(getMetadataLogPath('kafka1'), getMetadataLogPath(name), { recursive: true })
+  }
+  const result = await sandbox.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
+  expect(result.out + result.err).toContain('RECOVERED and verified')
+  const ends = await clients.kafka.offsets({ ask: 'high-watermark' }, await clients.rows(), newDeadline())
+  expect(ends.reduce((sum, { topic, offset }) => sum + (topic === 'sample-orders' && offset.known ? Number(offset.value) : 0), 0)).toBe(300)
+  expect(await diagnose()).toMatchObject({ verdict: 'healthy' })
+})

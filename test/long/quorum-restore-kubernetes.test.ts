@@ -1,0 +1,106 @@
+// A ZooKeeper ensemble that has lost every claim, restored from a copy in Kubernetes: sets that start again whatever is
+// stopped, disks that nobody mounts, under a ledger, with the truth read past the tool.
+import path from 'node:path'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
+import { filterMutations, getKubernetesSettings, type KafkaDeployment, openKafkaDeployment, recordApiRequests } from '../kubernetes/harness.ts'
+import { expectNoRecordLost } from '../lab/test-lab.ts'
+import type { KdrResult } from '../real/harness.ts'
+import { expectExit, expectFullPreview, expectRecovered, grantRecovery } from '../real/kdr-run.ts'
+import { waitUntil } from '../real/waiting.ts'
+
+const KILL_PRELOAD = path.join(import.meta.dirname, '..', 'real', 'kill-at.mjs')
+
+describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
+  let deployment: KafkaDeployment
+  let copy = ''
+
+  vi.setConfig({ testTimeout: 1_500_000 })
+
+  beforeAll(async () => {
+    deployment = await openKafkaDeployment('zookeeper')
+    await deployment.healthy()
+  })
+  afterAll(() => deployment?.close())
+
+  const recover = (...flags: readonly string[]) => deployment.sandbox.kdr(['recover', 'zookeeper', ...deployment.cluster, '--snapshot', copy, ...flags])
+
+  /** One tar of each of its folders, as an operator would take them. */
+  const takeCopy = (): string =>
+    ['data', 'log']
+      .map((folder) => {
+        const file = path.join(deployment.sandbox.home, `zookeeper-0-${folder}.tar.gz`)
+        deployment.kubectl('exec', 'zookeeper-0', '--', 'tar', '-czf', `/tmp/${folder}.tar.gz`, '-C', `/var/lib/zookeeper/${folder}`, '.')
+        deployment.kubectl('cp', `zookeeper-0:/tmp/${folder}.tar.gz`, file)
+        return file
+      })
+      .join()
+
+  const lose = async (): Promise<void> => {
+    copy = takeCopy()
+    const { namespace } = deployment
+    const faults = openKubernetesFaults(getKubernetesSettings(namespace))
+    await faults.inject('lose-zookeeper', {}, AbortSignal.timeout(200_000))
+  }
+
+  /** Returns the actions and the evidence files of the run, in their order. */
+  const expectRestored = (result: KdrResult): readonly string[] =>
+    expectRecovered(result)
+      .filter(({ type }) => type === 'step.intent' || type === 'evidence.kept')
+      .map(({ key, file }) => String(key ?? file))
+
+  const STARTS = [
+    ...[0, 1, 2].map((ordinal) => `start-member[zookeeper-${ordinal}]`),
+    ...[1, 2, 3].map((broker) => `start-stopped-broker[${broker}]`),
+    'canary',
+  ]
+
+  const setOf = (name: string): string =>
+    deployment.kubectl('get', 'statefulset', name, '-o', 'jsonpath={.spec.replicas} {.spec.ordinals.start} {.spec.podManagementPolicy}')
+
+  it('is diagnosed, and the recovery is previewed to its last step without a change asked of the API server', async () => {
+    await lose()
+    expect(await deployment.diagnosis()).toMatchObject({ verdict: 'zookeeper' })
+    const { result: dry, requests } = await recordApiRequests(deployment.namespace, () => recover('--dry-run', '--output', 'ndjson'))
+    expectFullPreview(dry)
+    expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.subresource !== 'exec')).toEqual([])
+  })
+
+  it('is left as it is without a grant: exit 4', async () => {
+    const before = deployment.uids()
+    const refused = await recover('--non-interactive')
+    expectExit(refused, 4)
+    expect(deployment.uids()).toEqual(before)
+  })
+
+  it('is recovered: StatefulSets scaled to 0, disks compared, one node restored from the copy, brokers started one by one', async () => {
+    const done = expectRestored(await recover(...grantRecovery(deployment.namespace), '--output', 'ndjson'))
+    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual(['stop-sets', 'look-at-stopped', 'place-snapshot', ...STARTS])
+    expect(done).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
+  })
+
+  it('is recovered too if kdr was killed right before it placed the copy, and left a pod behind', async () => {
+    await deployment.healthy()
+    await lose()
+    const env = { KDR_KILL_TYPE: 'step.intent', KDR_KILL_STEP: 'place-snapshot' }
+    const flags = ['recover', 'zookeeper', ...deployment.cluster, '--snapshot', copy, ...grantRecovery(deployment.namespace), '--output', 'ndjson']
+    const killed = await deployment.sandbox.kdr(flags, { env, preload: KILL_PRELOAD })
+    expectExit(killed, 'SIGKILL')
+    const image = deployment.kubectl('get', 'statefulset', 'zookeeper', '-o', 'jsonpath={.spec.template.spec.containers[0].image}')
+    const labels = '--labels=app.kubernetes.io/managed-by=kdr,kdr.dev/purpose=place-copy'
+    deployment.kubectl('run', 'kdr-place-zookeeper-0', `--image=${image}`, '--restart=Never', labels, '--command', '--', 'sleep', '600')
+    const done = expectRestored(
+      await deployment.sandbox.kdr(['runs', 'resume', ...deployment.cluster, ...grantRecovery(deployment.namespace), '--output', 'ndjson']),
+    )
+    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual(['look-at-stopped', 'place-snapshot', ...STARTS])
+  })
+
+  it('has its StatefulSets unchanged, no pod of kdr left, and no acknowledged record lost', async () => {
+    for (const name of ['kafka', 'zookeeper']) expect(setOf(name)).toBe('3  OrderedReady')
+    expect(deployment.kubectl('get', 'pods', '-l', 'app.kubernetes.io/managed-by=kdr', '-o', 'name')).toBe('')
+    const acknowledged = deployment.ledger.acknowledged()
+    await waitUntil('producers go on', async () => deployment.ledger.acknowledged() >= acknowledged + 20, 60_000)
+    await deployment.healthy()
+    await expectNoRecordLost(deployment.ledger, 100)
+  })
+})

@@ -1,4 +1,4 @@
-// What keeps the pods of kdr from starting is named within 30 s, and nothing of them is left. No Kafka is needed: they never come so far.
+// kdr names within 30 s why its pods cannot start, and removes them. No Kafka is needed, because they never run.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'

@@ -1,4 +1,4 @@
-// Pods back up the cluster that they run in, and kdr follows them. What keeps them from starting is named, and nothing is left behind.
+// Pods back up and restore the cluster that they run in, and kdr follows them. It names why they cannot start, and leaves nothing behind.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { openTestProducer } from '../real/test-producer.ts'

@@ -1,4 +1,4 @@
-// Disks of brokers that have no pod, or one that crashes, looked at side by side in pods of kdr's own, beside those that a killed kdr has left.
+// kdr reads the disks of brokers without a running pod from its own pods, in parallel, and removes the pods that a killed kdr has left.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'

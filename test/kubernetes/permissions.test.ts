@@ -1,5 +1,5 @@
-// With only the role that ships for looking, kdr looks; it begins nothing that it may not finish, and says
-// what it lacks in a form that whoever may grant it can apply.
+// With only the shipped read-only role, kdr diagnoses and previews. It begins no recovery that it may not finish,
+// and prints the missing permissions as a Role.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
 import { checkKubePermissions } from '../../src/adapters/kubernetes/permissions.ts'

@@ -1,4 +1,4 @@
-// Reach into pods: the right one, both directions, both ends, and never "down" for what is only unknown.
+// Port-forwards and exec: they reach the right pod, carry data both ways, and never report an unknown state as "down".
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'

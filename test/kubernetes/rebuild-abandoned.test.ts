@@ -1,5 +1,5 @@
-// A rebuild that was given up, on a real API server with small pods in the place of ZooKeeper and Kafka: it goes on with its own disks
-// whenever somebody runs it again, and an old disk that has come back meanwhile is refused.
+// An abandoned rebuild, on a real API server with small pods instead of ZooKeeper and Kafka.
+// The next run reuses its disks, and refuses an old disk that has come back meanwhile.
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

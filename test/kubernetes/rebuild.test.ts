@@ -1,5 +1,5 @@
-// What building a cluster again rests on, seen on a real API server with small pods in Kafka's place:
-// who uses the cluster, what is held back, which volumes are left, and what is never built over.
+// The operations of a rebuild, on a real API server with small pods instead of Kafka:
+// finding and stopping applications, and refusing to build over volumes that are left.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'

@@ -1,4 +1,4 @@
-// A broker that Strimzi minds: kdr says what to ask of Strimzi, and leaves the pod alone.
+// A broker that Strimzi manages: kdr prints how to ask Strimzi for a restart, and does not touch the pod.
 import { setHeaderOptions } from '@kubernetes/client-node'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'

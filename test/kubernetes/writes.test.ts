@@ -1,4 +1,4 @@
-// Writes name what they saw: refused when it is no longer true, and otherwise done to nothing else.
+// Every write names the version that kdr read. It is refused if the object has changed, and touches no other object.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { getSpecVersion } from '../../src/adapters/kubernetes/objects.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'

@@ -1,5 +1,4 @@
-// A backup and a restore by whoever has to log in, over TLS or not, again and again while they last; and read from
-// followers nearby: on brokers that want logins, and stand in racks.
+// Backups and restores with SASL, with and without TLS, across re-authentications; and fetching from a follower in the same rack.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'

@@ -1,4 +1,4 @@
-// Everything lost on Kubernetes with KRaft, and built again from the manifests that were deployed. In CI Docker builds one again.
+// A complete loss on Kubernetes with KRaft, rebuilt from the manifests that were deployed.
 import { afterAll, describe, expect, it } from 'vitest'
 import { KUBECONFIG, REBUILT_DRILL_REPORT } from '../kubernetes/harness.ts'
 import { createSandbox } from '../real/harness.ts'

@@ -1,4 +1,4 @@
-// Everything destroyed on Kafka 3.5 with ZooKeeper, as processes, on a lab of the drill's own. CI does the same on Kafka 4.
+// A complete loss of Kafka 3.5 with ZooKeeper, as processes, on the drill's own lab. test/real has Kafka 4.
 import { afterAll, expect, it } from 'vitest'
 import { expectLossAssessed, type LossDrillReport, RECOVERED_LOSS_REPORT } from '../real/complete-loss-report.ts'
 import { createSandbox } from '../real/harness.ts'

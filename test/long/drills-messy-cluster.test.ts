@@ -1,4 +1,4 @@
-// Every scenario on clusters as production has them after some years, whatever governs them.
+// The drill of every scenario on clusters that look like production after some years, on ZooKeeper and KRaft.
 import { afterAll, beforeAll, describe } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { testDrills } from '../lab/drills.suite.ts'

@@ -1,4 +1,4 @@
-// A drill on a lab that an earlier drill left up. In CI, drills in Docker and on Kubernetes share a lab.
+// A drill on a lab that an earlier drill left up.
 import { afterAll, expect, it } from 'vitest'
 import { createSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'

@@ -1,4 +1,4 @@
-// The archive of what Kafka's JVM loads: made once, used by every node of a lab, and missed by nobody.
+// The class archive of Kafka's JVM: it is created once, every node of a lab uses it, and a lab also works without it.
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
-// A majority lost from outside the cluster: every broker scaled away, the last of them with the only copy, in a set
-// that starts them in order, with a first pod that never starts.
+// A multi-broker recovery from outside Kubernetes. The StatefulSet is scaled to 0 and starts pods in order,
+// but its first pod never starts, and its last pod has the only copy of some records.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
 import { filterMutations, type KafkaDeployment, KUBECONFIG, openKafkaDeployment, recordApiRequests, runOnMachine } from '../kubernetes/harness.ts'

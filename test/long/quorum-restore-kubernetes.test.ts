@@ -1,5 +1,5 @@
-// A ZooKeeper ensemble that has lost every claim, restored from a copy in Kubernetes: sets that start again whatever is
-// stopped, disks that nobody mounts, under a ledger, with the truth read past the tool.
+// A ZooKeeper ensemble that has lost every volume claim is restored from a copy, while a ledger writes.
+// StatefulSets restart every stopped pod, and the disks to compare are mounted by no pod.
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'

@@ -1,5 +1,4 @@
-// The machine under pod kafka-2 loses its power: its successor fits nowhere else, and nothing that kdr could
-// delete would help. It says so, with the machine's name.
+// The Kubernetes node of pod kafka-2 loses power, and the pod fits on no other one. kdr names that node, and deletes nothing.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { cutPower, type KafkaDeployment, openKafkaDeployment, powerUp } from '../kubernetes/harness.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'

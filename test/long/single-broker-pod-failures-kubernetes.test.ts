@@ -1,5 +1,4 @@
-// Reasons for which a pod does not run that no restart removes: each is named, with what to do about it, and a
-// recovery that may do everything deletes nothing.
+// Pod failures that no restart repairs. kdr names each one with its remedy, and deletes nothing, even with all grants.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'

@@ -20,6 +20,11 @@ export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => st
   return items.length <= limit ? names : `${names} and ${items.length - limit} more`
 }
 
+export const listNames = (items: readonly { readonly name: string }[]): readonly string[] => items.map(({ name }) => name)
+export const joinNames = (items: readonly { readonly name: string }[]): string => joinTruncated(listNames(items))
+export const joinIds = (items: readonly { readonly id: number }[]): string => joinTruncatedBy(items, ({ id }) => String(id))
+export const sortIds = (ids: Iterable<number>): readonly number[] => [...ids].sort((a, b) => a - b)
+
 // Health checks. Their thresholds are a choice of kdr, not of Kafka, so they are configurable.
 
 /** UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails nothing. */
@@ -64,13 +69,14 @@ export const passOrFailCheck = (isWithin: boolean, evidence: Evidence | null, de
   isWithin ? passCheck(evidence, detail, otherwise) : failCheck(detail)
 
 export const withSource = (source: string, outcome: CheckOutcome): SourcedOutcome => ({ ...outcome, source })
+export const unreadableCheck = ({ why, by }: { readonly why: string; readonly by: string }): SourcedOutcome => withSource(by, unknownCheck(why))
 
 /** The check passes although these problems exist, because they existed before. */
 export const withPreexisting = (finding: SourcedOutcome, before: readonly string[], limit = 5): SourcedOutcome =>
   before.length === 0 ? finding : { ...finding, before: joinTruncated(before, limit) }
 
 /** A recovery is not verified while it has such a check. */
-export const isFailedOrUnknown = ({ result }: Pick<HealthCheck, 'result'>): boolean => result === 'FAIL' || result === 'UNKNOWN'
+export const isFailedOrUnknown = ({ result }: Pick<GradedCheck, 'result'>): boolean => result === 'FAIL' || result === 'UNKNOWN'
 
 // The result of a verification: like a check of a recovery, but it may also be too early, or need a baseline, to tell.
 
@@ -80,6 +86,10 @@ export type VerifyGrade = HealthResult | 'INCONCLUSIVE'
 export interface GradedCheck extends Pick<HealthCheck, 'id' | 'title' | 'detail' | 'source'> {
   readonly result: VerifyGrade
 }
+
+export type GradedOutcome = Pick<GradedCheck, 'result' | 'detail'>
+
+export const inconclusiveCheck = (detail: string): GradedOutcome => ({ result: 'INCONCLUSIVE', detail })
 
 /** The result of all checks: FAIL, then UNKNOWN, before PASS. Without any conclusive check it is not PASS. */
 export const computeOverallGrade = (checks: readonly GradedCheck[]): Exclude<VerifyGrade, 'NOT_CHECKED'> => {
@@ -91,11 +101,10 @@ export const computeOverallGrade = (checks: readonly GradedCheck[]): Exclude<Ver
 }
 
 /** The checks with this result, by their titles, with what kdr saw. */
-export const describeChecksWithGrade = (checks: readonly GradedCheck[], grade: PlainWord<VerifyGrade>): string =>
-  joinTruncated(
-    checks.filter(({ result }) => result === grade).map(({ title, detail }) => `${title}: ${detail}`),
-    3,
-  )
+export const describeChecksWithGrade = (checks: readonly GradedCheck[], grade: PlainWord<VerifyGrade>): string => {
+  const matching = checks.filter(({ result }) => result === grade)
+  return joinTruncatedBy(matching, ({ title, detail }) => `${title}: ${detail}`, 3)
+}
 
 // Refusals of guards.
 
@@ -104,17 +113,18 @@ export interface BrokerTarget {
   readonly broker: number
 }
 
-/** Cannot be forced, unless the guard itself allows it. */
-export const buildRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal => ({
-  guard,
-  because,
-  protects,
-  force: null,
-  ...omitUndefined({ instead }),
-})
+/** By default it cannot be forced, and rests on what kdr has seen. */
+export const buildRefusal = (
+  guard: GuardId,
+  because: string,
+  protects: readonly string[],
+  instead?: string,
+  { force = null, lacksData = false }: { readonly force?: GuardRefusal['force']; readonly lacksData?: boolean } = {},
+): GuardRefusal => ({ guard, because, protects, force, ...omitUndefined({ instead }), ...(lacksData && { lacksData }) })
 
 /** Missing information refuses too. Without `instead`, the engine says where to look for the cause. */
-export const buildUnknownRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal => ({
-  ...buildRefusal(guard, because, protects, instead),
-  lacksData: true,
-})
+export const buildUnknownRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal =>
+  buildRefusal(guard, because, protects, instead, { lacksData: true })
+
+/** `--force` overrules the refusal only if the operator accepts that these partitions lose records. */
+export const forceAsLoss = (partitions: readonly string[]): GuardRefusal['force'] => ({ as: 'lose-data', partitions })

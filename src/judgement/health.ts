@@ -1,11 +1,11 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. A check passes only on what
 // it has examined, and UNKNOWN never becomes PASS.
-import { compact } from '../collections.ts'
+import { compact, sumBy } from '../collections.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
-import type { Survey } from '../model/survey.ts'
+import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import { getBrokerStatus, listFailedLogDirs } from './brokers/status.ts'
 import {
@@ -13,20 +13,27 @@ import {
   DEFAULT_HEALTH_THRESHOLDS,
   failCheck,
   type GradedCheck,
+  type GradedOutcome,
   type HealthCheck,
   type HealthThresholds,
+  inconclusiveCheck,
+  joinIds,
+  joinNames,
   joinTruncated,
   joinTruncatedBy,
   passCheck,
   passOrFailCheck,
   type SourcedOutcome,
   skipCheck,
+  sortIds,
   unknownCheck,
+  unreadableCheck,
   withPreexisting,
   withSource,
 } from './findings.ts'
 import { computeLeaderImbalance } from './plans/reassignment.ts'
 import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
+import { isMisadvertised, listNodesWithoutBroker, listOutOfSync } from './survey-views.ts'
 
 /** What every check compares with. */
 interface HealthCriteria {
@@ -60,21 +67,19 @@ export interface PreexistingProblems {
 
 export const NO_PREEXISTING_PROBLEMS: PreexistingProblems = { brokers: [], directories: [], misadvertised: [], lacking: [] }
 
-const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] => replicas.filter((id) => !isr.includes(id))
-
 /** None of these brokers may lead the partition, and without a leader no replica can join the ISR: it waits for the last broker in the ISR. */
 export const waitsForOtherBrokers = (row: PartitionRow, brokers: readonly number[]): boolean =>
   row.leader < 0 && (!row.replicas.some((id) => brokers.includes(id)) || listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
 
 /** `waited`: brokers whose replicas the run brings back; `repaired`: brokers that can lead again because of the run. */
-const groupUnderReplicated = ({ partitions }: Survey, repaired: readonly number[], waited: readonly number[]): readonly UnderReplicatedGroup[] => {
+const groupUnderReplicated = (survey: Survey, repaired: readonly number[], waited: readonly number[]): readonly UnderReplicatedGroup[] => {
   const groups = new Map<string, { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }>()
-  for (const row of partitions.known ? partitions.value.rows() : []) {
+  for (const row of valueOr(survey.partitions, null)?.rows() ?? []) {
     const brokers = listOutOfSync(row).filter((id) => !waited.includes(id))
     // The partition has no leader because of a broker that this run brings back, so the recovery must repair it.
     const leaderless = row.leader < 0 && waitsForOtherBrokers(row, repaired)
     if (brokers.length === 0 && !leaderless) continue
-    const key = `${[...brokers].sort((a, b) => a - b).join(',')} ${leaderless}`
+    const key = `${sortIds(brokers).join(',')} ${leaderless}`
     const group = groups.get(key) ?? { brokers, leaderless, partitions: {} }
     groups.set(key, group)
     const named = group.partitions[row.topic]
@@ -89,18 +94,14 @@ const groupUnderReplicated = ({ partitions }: Survey, repaired: readonly number[
  * `restarted` ones can get a log directory or an address back. Values that could not be read do not count as problems.
  */
 export const findPreexistingProblems = (before: Survey, repaired: readonly number[], restarted: readonly number[] = repaired): PreexistingProblems => {
-  const all = valueOr(before.brokers, [])
-  const running = all.filter(({ id }) => !restarted.includes(id))
+  const running = valueOr(before.brokers, []).filter(({ id }) => !restarted.includes(id))
   const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
+  const waited = repaired.filter((id) => !broken.includes(id))
   return {
-    brokers: all.map(({ id }) => id).filter((id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status)),
+    brokers: listSurveyedBrokerIds(before).filter((id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status)),
     directories: running.flatMap(({ id }) => listFailedLogDirs(before, id).map(({ path }) => `${id} ${path}`)),
-    misadvertised: running.filter(({ advertised }) => advertised?.known === true && !advertised.value).map(({ id }) => id),
-    lacking: groupUnderReplicated(
-      before,
-      repaired,
-      repaired.filter((id) => !broken.includes(id)),
-    ),
+    misadvertised: running.filter(isMisadvertised).map(({ id }) => id),
+    lacking: groupUnderReplicated(before, repaired, waited),
   }
 }
 
@@ -122,7 +123,7 @@ export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProble
 
 /** A text for the start of a run; null: there was no other problem. */
 export const describePreexisting = ({ brokers, directories, misadvertised, lacking }: PreexistingProblems): string | null => {
-  const count = lacking.reduce((sum, { partitions }) => sum + Object.values(partitions).reduce((all, each) => all + each.length, 0), 0)
+  const count = sumBy(lacking, ({ partitions }) => Object.values(partitions).flat().length)
   const text = compact([
     brokers.length > 0 && `broker ${brokers.join(', ')} is not up`,
     directories.length > 0 && `log directory ${directories.join(', ')} has failed`,
@@ -133,32 +134,24 @@ export const describePreexisting = ({ brokers, directories, misadvertised, lacki
 }
 
 const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
-  if (!survey.brokers.known) return withSource(survey.brokers.by, unknownCheck(survey.brokers.why))
+  if (!survey.brokers.known) return unreadableCheck(survey.brokers)
   const ids = survey.brokers.value.map((broker) => broker.id)
   if (ids.length === 0) return withSource(survey.brokers.by, unknownCheck('kdr found no broker'))
   const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter((seen) => seen.status !== 'up')
   const newlyDown = out.filter(({ id }) => !before.brokers.includes(id))
-  if (newlyDown.length === 0)
-    return withPreexisting(
-      checkNodesMatched(survey, ids.length - out.length, ids.length),
-      out.map(({ because }) => because),
-      3,
-    )
+  const describe = (brokers: typeof out) => brokers.map(({ because }) => because)
+  if (newlyDown.length === 0) return withPreexisting(checkNodesMatched(survey, ids.length - out.length, ids.length), describe(out), 3)
   const unreadable = newlyDown.every((seen) => seen.status === 'unknown')
-  const detail = joinTruncated(
-    newlyDown.map((seen) => seen.because),
-    3,
-  )
+  const detail = joinTruncated(describe(newlyDown), 3)
   return withSource(survey.brokers.by, unreadable ? unknownCheck(detail) : failCheck(detail))
 }
 
 /** A node whose broker id is not known may run a broker that counts as missing. */
 const checkNodesMatched = (survey: Survey, up: number, total: number): SourcedOutcome => {
-  if (!survey.members.known) return withSource(survey.members.by, unknownCheck(survey.members.why))
-  const matched = new Set(survey.brokers.known ? survey.brokers.value.flatMap((broker) => (broker.member.known ? [broker.member.value] : [])) : [])
-  const unmatched = survey.members.value.filter((node) => node.roles.includes('broker') && !matched.has(node.name)).map((node) => node.name)
+  if (!survey.members.known) return unreadableCheck(survey.members)
+  const unmatched = listNodesWithoutBroker(survey)
   return unmatched.length > 0
-    ? withSource(survey.members.by, unknownCheck(`which broker ${joinTruncated(unmatched)} runs`))
+    ? withSource(survey.members.by, unknownCheck(`which broker ${joinNames(unmatched)} runs`))
     : withSource(survey.brokers.by, passCheck(toEvidence(up, 'broker'), `${up} of ${total} registered and answering`, failCheck('no broker is up')))
 }
 
@@ -170,7 +163,7 @@ interface LogDirHealth {
   readonly used: number | null
 }
 
-const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; readonly blind: readonly string[] } => {
+const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
   const seen: LogDirHealth[] = []
   const unreadable: string[] = []
   for (const broker of valueOr(survey.brokers, [])) {
@@ -183,13 +176,13 @@ const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; 
       seen.push({ name: `broker ${broker.id} ${path}`, key: `${broker.id} ${path}`, error, used })
     }
   }
-  return { seen, blind: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
+  return { seen, unreadable: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
 }
 
 const LOG_DIRS_SOURCE = 'DescribeLogDirs'
 
 const checkDiskUsage = (survey: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
-  const { seen, blind: unreadable } = listLogDirs(survey)
+  const { seen, unreadable } = listLogDirs(survey)
   const full = seen.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
   if (full.length > 0)
     return withSource(LOG_DIRS_SOURCE, failCheck(joinTruncated(full.map((dir) => `${dir.name} is ${Math.round((dir.used ?? 0) * 100)} % full`))))
@@ -207,7 +200,7 @@ const pickWorstOutcome = (problems: readonly string[], unknown: string | null, o
 }
 
 const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
-  const { seen, blind: all } = listLogDirs(survey)
+  const { seen, unreadable: all } = listLogDirs(survey)
   // A broker that was already down before the run cannot report its directories.
   const unreadable = all.filter((name) => !before.brokers.some((id) => name === `broker ${id}` || name.startsWith(`broker ${id} (`)))
   const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
@@ -216,28 +209,23 @@ const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): Source
   const now = offline.filter((dir) => !earlier.includes(dir))
   const online = seen.length - offline.length
   const unknown = unreadable.length > 0 ? `log directories of ${joinTruncated(unreadable)}` : null
-  return withPreexisting(
-    withSource(LOG_DIRS_SOURCE, pickWorstOutcome(describe(now), unknown, passCheck(toEvidence(online, 'log directory'), `${online} online`))),
-    describe(earlier),
-  )
+  const outcome = pickWorstOutcome(describe(now), unknown, passCheck(toEvidence(online, 'log directory'), `${online} online`))
+  return withPreexisting(withSource(LOG_DIRS_SOURCE, outcome), describe(earlier))
 }
 
 /** A broker that does not answer at its advertised address serves no client. */
 const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
-  if (!survey.brokers.known) return withSource(survey.brokers.by, unknownCheck(survey.brokers.why))
+  if (!survey.brokers.known) return unreadableCheck(survey.brokers)
   const reported = survey.brokers.value.flatMap(({ id, endpoint, advertised: answer }) => (answer === undefined ? [] : [{ id, endpoint, answer }]))
   const describe = (brokers: typeof reported) => brokers.map(({ id, endpoint }) => `broker ${id} does not answer at its advertised address ${endpoint}`)
   const lost = reported.filter(({ answer }) => answer.known && !answer.value)
   const earlier = lost.filter(({ id }) => before.misadvertised.includes(id))
   const now = lost.filter((each) => !earlier.includes(each))
   const unreadable = reported.filter(({ answer }) => !answer.known)
-  const unknown = unreadable.length > 0 ? `whether broker ${joinTruncated(unreadable.map(({ id }) => id))} answers at its advertised address` : null
+  const unknown = unreadable.length > 0 ? `whether broker ${joinIds(unreadable)} answers at its advertised address` : null
   const answering = reported.length - lost.length
-  const passing = passCheck(
-    toEvidence(answering, 'broker'),
-    `${answering} answer at their advertised address`,
-    unknownCheck('kdr reached no advertised address'),
-  )
+  const none = unknownCheck('kdr reached no advertised address')
+  const passing = passCheck(toEvidence(answering, 'broker'), `${answering} answer at their advertised address`, none)
   return withPreexisting(withSource('ApiVersions', pickWorstOutcome(describe(now), unknown, passing)), describe(earlier))
 }
 
@@ -245,9 +233,6 @@ const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOut
 
 /** Applications may end on purpose, and have checks of their own. */
 const INFRASTRUCTURE_ROLES: ReadonlySet<NodeRole> = new Set(['broker', 'controller', 'zookeeper', 'schema-registry', 'connect'])
-
-const listInfrastructureNodes = (all: readonly ClusterNode[]): readonly ClusterNode[] =>
-  all.filter((node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node))
 
 const checkNodesRun = (nodes: readonly ClusterNode[]): CheckOutcome => {
   const down = nodes.flatMap(({ name, state }) => (state.known && state.value !== 'running' ? [`${name} is ${state.value}`] : []))
@@ -258,13 +243,13 @@ const checkNodesRun = (nodes: readonly ClusterNode[]): CheckOutcome => {
 }
 
 /** A node that has just started may fail again. Only time can tell, so this is no failure. */
-const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Millis): Pick<GradedCheck, 'result' | 'detail'> => {
+const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Millis): GradedOutcome => {
   const ages = nodes.flatMap(({ name, startedAt }) => (startedAt.known && startedAt.value !== null ? [{ name, age: now.takenAt - startedAt.value }] : []))
   const young = ages.filter(({ age }) => age < minUptime).sort((a, b) => a.age - b.age)
   const [youngest] = young
   if (youngest !== undefined) {
     const names = joinTruncatedBy(young, ({ name, age }) => `${name} started ${formatDuration(Math.max(0, age))} ago`, 3)
-    return { result: 'INCONCLUSIVE', detail: `${names}; check again in ${formatDuration(minUptime - Math.max(0, youngest.age))}` }
+    return inconclusiveCheck(`${names}; check again in ${formatDuration(minUptime - Math.max(0, youngest.age))}`)
   }
   const unreadable = nodes.filter(({ startedAt }) => !startedAt.known).map(({ name }) => name)
   if (unreadable.length > 0) return unknownCheck(`when ${joinTruncated(unreadable)} started`)
@@ -274,15 +259,11 @@ const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Mill
 /** `uptime`: how long a node must have run without a restart. */
 export const checkNodeHealth = (now: Survey, uptime: Millis): readonly GradedCheck[] => {
   const { members } = now
-  const rows = [
-    { id: 'nodes', title: 'Every node runs', source: members.by },
-    { id: 'uptime', title: 'No node has started recently', source: members.by },
-  ] as const
-  if (!members.known) return rows.map((row) => ({ ...row, ...unknownCheck(members.why) }))
-  const nodes = listInfrastructureNodes(members.value)
+  const nodes = valueOr(members, []).filter((node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node))
+  const unreadable = members.known ? null : unknownCheck(members.why)
   return [
-    { ...rows[0], ...checkNodesRun(nodes) },
-    { ...rows[1], ...checkUptime(now, nodes, uptime) },
+    { id: 'nodes', title: 'Every node runs', source: members.by, ...(unreadable ?? checkNodesRun(nodes)) },
+    { id: 'uptime', title: 'No node has started recently', source: members.by, ...(unreadable ?? checkUptime(now, nodes, uptime)) },
   ]
 }
 
@@ -292,9 +273,9 @@ const checkOneClusterId = ({ clusterId }: Survey): SourcedOutcome =>
 
 const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   const { coordination } = survey
-  if (!coordination.known) return withSource(coordination.by, unknownCheck(coordination.why))
+  if (!coordination.known) return unreadableCheck(coordination)
   const view = coordination.value
-  if (!view.quorum.known) return withSource(view.quorum.by, unknownCheck(view.quorum.why))
+  if (!view.quorum.known) return unreadableCheck(view.quorum)
   if (!view.quorum.value) return withSource(view.quorum.by, failCheck('the quorum is lost'))
   const controller = view.kind === 'zookeeper' ? view.controller : view.leaderId
   if (!controller.known) return withSource(controller.by, unknownCheck(`the controller: ${controller.why}`))
@@ -316,7 +297,7 @@ const NO_PARTITIONS_OUTCOME = skipCheck('the cluster has no partitions')
 const buildPartitionCheck =
   (what: string, bad: PartitionPredicate<boolean | null>, among: PartitionPredicate<boolean> = () => true, none = NO_PARTITIONS_OUTCOME) =>
   ({ partitions }: Survey, criteria: HealthCriteria): SourcedOutcome => {
-    if (!partitions.known) return withSource(partitions.by, unknownCheck(partitions.why))
+    if (!partitions.known) return unreadableCheck(partitions)
     const table = partitions.value
     const wrong: PartitionRow[] = []
     const before: PartitionRow[] = []
@@ -346,37 +327,29 @@ const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null
 const INTERNAL_TOPICS = new Set(['__consumer_offsets', '__transaction_state', '_schemas'])
 const isInternal = (row: PartitionRow, table: PartitionTable): boolean => INTERNAL_TOPICS.has(row.topic) || table.topic(row.topic)?.internal === true
 
-const checkInternalTopics = buildPartitionCheck(
-  'internal and under-replicated',
-  isUnderReplicated,
-  isInternal,
-  skipCheck('the cluster has no internal topics yet'),
-)
+const NO_INTERNAL_TOPICS_OUTCOME = skipCheck('the cluster has no internal topics yet')
+const checkInternalTopics = buildPartitionCheck('internal and under-replicated', isUnderReplicated, isInternal, NO_INTERNAL_TOPICS_OUTCOME)
 
 const checkLeaderBalance = ({ partitions }: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
-  if (!partitions.known) return withSource(partitions.by, unknownCheck(partitions.why))
+  if (!partitions.known) return unreadableCheck(partitions)
   const skew = computeLeaderImbalance(partitions.value.rows())
   const text = `${Math.round(skew * 100)} % of the partitions are not led by their preferred leader`
-  return withSource(
-    partitions.by,
-    passOrFailCheck(skew <= thresholds.leaderImbalance, toEvidence(partitions.value.size, 'partition'), text, NO_PARTITIONS_OUTCOME),
-  )
+  const evidence = toEvidence(partitions.value.size, 'partition')
+  return withSource(partitions.by, passOrFailCheck(skew <= thresholds.leaderImbalance, evidence, text, NO_PARTITIONS_OUTCOME))
 }
 
 const checkCanary = ({ canary: result }: Survey): SourcedOutcome => {
-  if (!result.known) return withSource(result.by, unknownCheck(result.why))
+  if (!result.known) return unreadableCheck(result)
   const { sent, received, lost, problem, ledBy } = result.value
   if (problem !== null) return withSource(result.by, failCheck(problem))
   const whole = sent > 0 && received >= sent && lost === 0 && ledBy.length > 0
-  return withSource(
-    result.by,
-    passOrFailCheck(whole, toEvidence(received, 'record'), `${received} of ${sent} records came back through broker ${joinTruncated(ledBy)}`),
-  )
+  const text = `${received} of ${sent} records came back through broker ${joinTruncated(ledBy)}`
+  return withSource(result.by, passOrFailCheck(whole, toEvidence(received, 'record'), text))
 }
 
 /** Busy brokers are slow and lose nothing, so this is a check of its own. */
 const checkCanaryLatency = ({ canary: result }: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
-  if (!result.known) return withSource(result.by, unknownCheck(result.why))
+  if (!result.known) return unreadableCheck(result)
   const { p99, received } = result.value
   if (received === 0) return withSource(result.by, unknownCheck('no record came back'))
   const text = `p99 ${formatDuration(p99)}, limit ${formatDuration(thresholds.roundTripP99)}`

@@ -1,8 +1,8 @@
 // Advice for Kubernetes: the Role that grants missing permissions, and warnings about operators that manage topics.
-import { compact } from '../collections.ts'
+import { compact, groupBy, unique } from '../collections.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isKnownTrue } from '../model/known.ts'
-import type { ManagingTool } from '../model/node.ts'
+import { filterNodesByRole, type ManagingTool } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PlatformPermission } from '../ports/platform.ts'
 
@@ -21,39 +21,28 @@ const parseResource = (text: string): { readonly group: string; readonly resourc
 
 const formatYamlList = (values: Iterable<string>): string => `[${[...values].map((value) => JSON.stringify(value)).join(', ')}]`
 
-const renderRules = (permissions: readonly PlatformPermission[]): readonly string[] => {
-  const verbs = new Map<string, Set<string>>()
-  for (const { resource, verb } of permissions) verbs.set(resource, (verbs.get(resource) ?? new Set()).add(verb))
-  return [...verbs].flatMap(([text, needed]) => {
+const renderRules = (permissions: readonly PlatformPermission[]): readonly string[] =>
+  [...groupBy(permissions, ({ resource }) => resource)].flatMap(([text, needed]) => {
     const { group, resource } = parseResource(text)
-    return [`  - apiGroups: [${JSON.stringify(group)}]`, `    resources: [${JSON.stringify(resource)}]`, `    verbs: ${formatYamlList(needed)}`]
+    const verbs = unique(needed.map(({ verb }) => verb))
+    return [`  - apiGroups: ${formatYamlList([group])}`, `    resources: ${formatYamlList([resource])}`, `    verbs: ${formatYamlList(verbs)}`]
   })
-}
 
-const ROLE_NAME = 'kdr-missing'
-
-const renderRole = (kind: 'Role' | 'ClusterRole', namespace: string | null, permissions: readonly PlatformPermission[]): readonly string[] =>
+const renderRole = (namespace: string | null, permissions: readonly PlatformPermission[]): string =>
   compact([
     'apiVersion: rbac.authorization.k8s.io/v1',
-    `kind: ${kind}`,
+    `kind: ${namespace === null ? 'ClusterRole' : 'Role'}`,
     'metadata:',
-    `  name: ${ROLE_NAME}`,
+    '  name: kdr-missing',
     namespace !== null && `  namespace: ${namespace}`,
     'rules:',
     ...renderRules(permissions),
-  ])
+  ]).join('\n')
 
 /** YAML with a Role for each namespace and a ClusterRole for cluster-wide permissions, with only the missing ones; empty: none is missing. */
 export const renderMissingRoles = (permissions: readonly PlatformPermission[]): string => {
-  const missing = listMissingPermissions(permissions)
-  const namespaces = [...new Set(missing.map(({ namespace }) => namespace))].sort((a, b) => (b ?? '').localeCompare(a ?? ''))
-  const documents = namespaces.map((namespace) =>
-    renderRole(
-      namespace === null ? 'ClusterRole' : 'Role',
-      namespace,
-      missing.filter((permission) => permission.namespace === namespace),
-    ).join('\n'),
-  )
+  const byNamespace = [...groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(([a], [b]) => (b ?? '').localeCompare(a ?? ''))
+  const documents = byNamespace.map(([namespace, missing]) => renderRole(namespace, missing))
   return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`
 }
 
@@ -70,7 +59,7 @@ const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[
   const prefix = 'kdr cannot tell whether an operator manages the topics'
   const advice = 'if one does (kubectl get kafkatopics), pause it first'
   if (!nodes.known) return [`${prefix}: ${nodes.why}; ${advice}`]
-  const brokers = nodes.value.filter(({ roles }) => roles.includes('broker'))
+  const brokers = filterNodesByRole(nodes, 'broker')
   const owners = new Map<string, ManagingTool>()
   for (const { owner } of brokers) if (owner.known && owner.value?.freeTopics !== undefined) owners.set(owner.value.freeTopics, owner.value)
   const unreadable = brokers.find(({ owner }) => !owner.known)

@@ -1,10 +1,23 @@
 // Checks of speed: consumer lag, a load test against its baseline, and the metrics of Prometheus against last week.
+import { sumBy, unique } from '../collections.ts'
 import type { GroupProgress } from '../model/contents.ts'
 import { toEvidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
 import { formatPartition } from '../model/partitions.ts'
 import { formatBytes, formatDuration, type Instant, type Millis, plural } from '../units.ts'
-import { type CheckOutcome, failCheck, type GradedCheck, joinTruncated, passCheck, passOrFailCheck, skipCheck, unknownCheck } from './findings.ts'
+import {
+  type CheckOutcome,
+  failCheck,
+  type GradedCheck,
+  type GradedOutcome,
+  inconclusiveCheck,
+  joinTruncated,
+  joinTruncatedBy,
+  passCheck,
+  passOrFailCheck,
+  skipCheck,
+  unknownCheck,
+} from './findings.ts'
 
 // Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a busy group always has
 // some records ahead of it.
@@ -29,14 +42,8 @@ const LAG_SOURCE = 'OffsetFetch, ListOffsets'
 /** States of the classic and of the newer protocol (KIP-848) in which no consumer reads. */
 const REBALANCING_STATES: ReadonlySet<string> = new Set(['PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'])
 
-const countLag = ({ partitions }: GroupProgress): number | null => {
-  let behind = 0
-  for (const { committed, end } of partitions) {
-    if (end === null) return null
-    behind += Math.max(0, Number(end - committed))
-  }
-  return behind
-}
+const countLag = ({ partitions }: GroupProgress): number | null =>
+  partitions.some(({ end }) => end === null) ? null : sumBy(partitions, ({ committed, end }) => Math.max(0, Number((end ?? 0n) - committed)))
 
 /** Whether the group has read every record that existed at the first sample. */
 const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean => {
@@ -81,7 +88,7 @@ const hasCommitted = (samples: readonly LagSample[], group: string): boolean => 
   return first !== last
 }
 
-const checkLagTrend = (samples: readonly LagSample[]): Pick<GradedCheck, 'result' | 'detail'> => {
+const checkLagTrend = (samples: readonly LagSample[]): GradedOutcome => {
   const lags = computeGroupLags(samples)
   const growing = lags.filter(({ trend }) => trend === 'grows')
   if (growing.length > 0) return failCheck(joinTruncated(growing.map(describeLag), 3))
@@ -90,8 +97,7 @@ const checkLagTrend = (samples: readonly LagSample[]): Pick<GradedCheck, 'result
   const late = lags.filter(({ trend, behind }) => trend !== 'current' && behind !== 0).sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
   // Such a group may be stuck, or no longer in use.
   const still = late.filter(({ group }) => !hasCommitted(samples, group))
-  if (still.length > 0)
-    return { result: 'INCONCLUSIVE', detail: joinTruncated([...still, ...late.filter((each) => !still.includes(each))].map(describeLag), 3) }
+  if (still.length > 0) return inconclusiveCheck(joinTruncatedBy(unique([...still, ...late]), describeLag, 3))
   const text = late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(late.map(describeLag), 3)
   return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)
 }
@@ -103,20 +109,16 @@ const checkOffsetsInRange = ({ groups }: LagSample): CheckOutcome => {
   const text = beyond.map((row) => `${row.group} is at ${row.committed} of ${formatPartition(row)}, which ends at ${row.end}`)
   if (beyond.length > 0) return failCheck(joinTruncated(text, 3))
   const unreadable = rows.filter(({ end }) => end === null).map(formatPartition)
-  if (unreadable.length > 0) return unknownCheck(`the end of ${joinTruncated([...new Set(unreadable)])}`)
+  if (unreadable.length > 0) return unknownCheck(`the end of ${joinTruncated(unique(unreadable))}`)
   return passCheck(toEvidence(rows.length, 'offset'), `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}`, NO_OFFSETS_OUTCOME)
 }
 
 const checkRebalances = (samples: readonly LagSample[]): CheckOutcome => {
   const all = samples.at(-1)?.groups ?? []
   const stuck = all.filter(({ group }) => samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCING_STATES.has(each.state))))
-  return stuck.length > 0
-    ? failCheck(`${joinTruncated(stuck.map(({ group, state }) => `${group} (${state})`))} in each of ${samples.length} samples`)
-    : passCheck(
-        toEvidence(all.length, 'consumer group'),
-        `${plural(all.length, 'group')}, and none rebalances all the time`,
-        skipCheck('the cluster has no consumer groups'),
-      )
+  if (stuck.length > 0) return failCheck(`${joinTruncatedBy(stuck, ({ group, state }) => `${group} (${state})`)} in each of ${samples.length} samples`)
+  const text = `${plural(all.length, 'group')}, and none rebalances all the time`
+  return passCheck(toEvidence(all.length, 'consumer group'), text, skipCheck('the cluster has no consumer groups'))
 }
 
 /** `samples`: oldest first, or the reason why there are none. */
@@ -150,8 +152,6 @@ export interface SpeedThresholds {
   readonly slowdown: number
 }
 
-type GradedOutcome = Pick<GradedCheck, 'result' | 'detail'>
-
 const formatRatio = (now: number, then: number): string => `${Math.round((now / then) * 100)} %`
 const formatRate = (bytes: number): string => `${formatBytes(bytes)}/s`
 
@@ -159,35 +159,25 @@ const NO_BASELINE = 'no baseline to compare with'
 const SAVE_BASELINE_HINT = `${NO_BASELINE}: on a healthy day, kdr verify --save-baseline keeps one`
 
 /** `now` is a reason if no load was sent; undefined: none was wanted. */
-export const checkLoadTest = (
-  now: Known<LoadTestResult> | undefined,
-  baseline: LoadTestResult | null,
-  { throughput, slowdown }: SpeedThresholds,
-): readonly GradedCheck[] => {
-  const [speed, latency] = [
-    { id: 'throughput', title: 'Throughput of test records', source: 'load test' },
-    { id: 'latency', title: 'Latency of test records', source: 'load test' },
-  ] as const
-  const both = (finding: GradedOutcome): readonly GradedCheck[] => [
-    { ...speed, ...finding },
-    { ...latency, ...finding },
+export const checkLoadTest = (now: Known<LoadTestResult> | undefined, baseline: LoadTestResult | null, limits: SpeedThresholds): readonly GradedCheck[] => {
+  const toChecks = (speed: GradedOutcome, latency = speed): readonly GradedCheck[] => [
+    { id: 'throughput', title: 'Throughput of test records', source: 'load test', ...speed },
+    { id: 'latency', title: 'Latency of test records', source: 'load test', ...latency },
   ]
-  if (now === undefined) return both({ result: 'INCONCLUSIVE', detail: baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does' })
-  if (!now.known) return both({ result: 'UNKNOWN', detail: `not known: ${now.why}` })
+  if (now === undefined) return toChecks(inconclusiveCheck(baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does'))
+  if (!now.known) return toChecks(unknownCheck(now.why))
   const { bytesPerSecond, p99 } = now.value
   if (baseline === null)
-    return [
-      { ...speed, result: 'INCONCLUSIVE', detail: `${formatRate(bytesPerSecond)}; ${NO_BASELINE}` },
-      { ...latency, result: 'INCONCLUSIVE', detail: `p99 ${formatDuration(p99)}; ${NO_BASELINE}` },
-    ]
+    return toChecks(inconclusiveCheck(`${formatRate(bytesPerSecond)}; ${NO_BASELINE}`), inconclusiveCheck(`p99 ${formatDuration(p99)}; ${NO_BASELINE}`))
+  const { throughput, slowdown } = limits
   // A load without throughput has stored nothing, and a baseline without one makes every speed look good.
   const loads = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
   const fast = `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; at least ${formatRatio(throughput, 1)} is needed`
   const quick = `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`
-  return [
-    { ...speed, ...passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast) },
-    { ...latency, ...passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, quick) },
-  ]
+  return toChecks(
+    passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast),
+    passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, quick),
+  )
 }
 
 /** A value now, and in the same hour of last week; null: Prometheus has no such value. */
@@ -200,30 +190,25 @@ export interface MetricTrend {
 /** Below this many records, a lag means nothing. */
 const NEGLIGIBLE_LAG_RECORDS = 1000
 
-const METRIC_LABELS: Readonly<Record<MetricTrend['metric'], { readonly title: string; readonly words: (value: number) => string }>> = {
-  'bytes-in': { title: 'Incoming data, against last week', words: formatRate },
-  'produce-time': { title: 'Time of produce requests, against last week', words: formatDuration },
-  'group-lag': { title: 'Lag of all consumer groups, against last week', words: (value) => `${Math.round(value)} records` },
+const METRIC_LABELS: Readonly<Record<MetricTrend['metric'], { readonly title: string; readonly format: (value: number) => string }>> = {
+  'bytes-in': { title: 'Incoming data, against last week', format: formatRate },
+  'produce-time': { title: 'Time of produce requests, against last week', format: formatDuration },
+  'group-lag': { title: 'Lag of all consumer groups, against last week', format: (value) => `${Math.round(value)} records` },
 }
 
 const checkTrend = ({ metric, now, lastWeek }: MetricTrend, { throughput, slowdown }: SpeedThresholds): GradedOutcome => {
-  const { words: format } = METRIC_LABELS[metric]
-  if (now === null) return { result: 'INCONCLUSIVE', detail: 'Prometheus has no such metric of this cluster' }
-  if (lastWeek === null) return { result: 'INCONCLUSIVE', detail: `${format(now)}; Prometheus has no value of last week` }
-  if (metric === 'bytes-in' && lastWeek === 0) return { result: 'INCONCLUSIVE', detail: `${format(now)}; no data came in the same hour of last week` }
-  const isNormal =
-    metric === 'bytes-in'
-      ? now >= lastWeek * throughput
-      : now <= (metric === 'group-lag' ? Math.max(NEGLIGIBLE_LAG_RECORDS, lastWeek * slowdown) : lastWeek * slowdown)
-  return passOrFailCheck(
-    isNormal,
-    toEvidence([now, lastWeek].filter(Number.isFinite).length, 'value'),
-    `${format(now)}, in the same hour of last week ${format(lastWeek)}`,
-  )
+  const { format } = METRIC_LABELS[metric]
+  if (now === null) return inconclusiveCheck('Prometheus has no such metric of this cluster')
+  if (lastWeek === null) return inconclusiveCheck(`${format(now)}; Prometheus has no value of last week`)
+  if (metric === 'bytes-in' && lastWeek === 0) return inconclusiveCheck(`${format(now)}; no data came in the same hour of last week`)
+  const limit = metric === 'group-lag' ? Math.max(NEGLIGIBLE_LAG_RECORDS, lastWeek * slowdown) : lastWeek * slowdown
+  const isNormal = metric === 'bytes-in' ? now >= lastWeek * throughput : now <= limit
+  const evidence = toEvidence([now, lastWeek].filter(Number.isFinite).length, 'value')
+  return passOrFailCheck(isNormal, evidence, `${format(now)}, in the same hour of last week ${format(lastWeek)}`)
 }
 
 export const checkMetricTrends = (trends: Known<readonly MetricTrend[]>, thresholds: SpeedThresholds): readonly GradedCheck[] => {
   const { by: source } = trends
-  if (!trends.known) return [{ id: 'last-week', title: 'Metrics, against last week', source, result: 'UNKNOWN', detail: `not known: ${trends.why}` }]
+  if (!trends.known) return [{ id: 'last-week', title: 'Metrics, against last week', source, ...unknownCheck(trends.why) }]
   return trends.value.map((each) => ({ id: each.metric, title: METRIC_LABELS[each.metric].title, source, ...checkTrend(each, thresholds) }))
 }

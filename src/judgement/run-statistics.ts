@@ -1,4 +1,5 @@
 // The times and losses of past runs and drills, next to the objectives of the runbook: the last, the median and the worst.
+import { compact } from '../collections.ts'
 
 export interface RunMeasurements {
   readonly scenario: string
@@ -29,7 +30,7 @@ export interface AchievedObjectives {
 
 /** Values newest first. For an even number the median is the worse of the middle two, so that it is a value that a run has reached. */
 const computeStatistic = (values: readonly (number | null)[]): RunStatistic | null => {
-  const measured = values.flatMap((value) => (value === null ? [] : [value]))
+  const measured = compact(values)
   const sorted = [...measured].sort((a, b) => a - b)
   const [last, median, worst] = [measured[0], sorted[Math.floor(sorted.length / 2)], sorted.at(-1)]
   return last === undefined || median === undefined || worst === undefined ? null : { last, median, worst }

@@ -1,10 +1,11 @@
 // Judges a Schema Registry from a survey: its dependencies, the instances that need a restart, and where each schema
 // is. Reads come from memory, so an answer proves neither a leader nor the topic.
+import { compact, unique } from '../collections.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { toEvidence } from '../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, valueOr } from '../model/known.ts'
-import type { ClusterNode, NodeSettings } from '../model/node.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole, type NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
 import { describeSchemaVersion, type RegistryInstance, type RegistryView, type SchemaKey, toSchemaIdentity } from '../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
@@ -17,17 +18,17 @@ const REGISTRY_STARTUP_MS = minutes(2)
 
 export const getRegistryView = ({ registry }: Survey): RegistryView | null => valueOr(registry, null)
 
-/** A missing dependency, which makes every restart fail. `blind`: it could not be read. */
+/** A missing dependency, which makes every restart fail. `lacksData`: it could not be read. */
 interface RegistryDependencyProblem {
   readonly because: string
   readonly protects: readonly string[]
-  readonly blind: boolean
+  readonly lacksData: boolean
   /** What to do, if a repair of Kafka is not the answer. */
   readonly instead?: string
 }
 
-const knownProblem = (because: string, ...protects: readonly string[]): RegistryDependencyProblem => ({ because, protects, blind: false })
-const unreadableProblem = (because: string, ...protects: readonly string[]): RegistryDependencyProblem => ({ because, protects, blind: true })
+const knownProblem = (because: string, ...protects: readonly string[]): RegistryDependencyProblem => ({ because, protects, lacksData: false })
+const unreadableProblem = (because: string, ...protects: readonly string[]): RegistryDependencyProblem => ({ because, protects, lacksData: true })
 
 const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProblem | null => {
   if (!now.partitions.known) return unreadableProblem(`the partitions could not be read: ${now.partitions.why}`, topic)
@@ -62,9 +63,8 @@ const checkGroupCoordinator = (now: Survey, group: string): RegistryDependencyPr
   if (rows.length === 0) return null
   const row = rows.find(({ partition }) => partition === computeCoordinatorPartition(group, rows.length))
   if (row === undefined) return unreadableProblem(`the partition of ${OFFSETS_TOPIC} for group ${group} could not be read`, OFFSETS_TOPIC)
-  return row.leader < 0
-    ? knownProblem(`${formatPartition(row)}, which stores group ${group}, has no leader: no instance could join the group`, formatPartition(row))
-    : null
+  const name = formatPartition(row)
+  return row.leader < 0 ? knownProblem(`${name}, which stores group ${group}, has no leader: no instance could join the group`, name) : null
 }
 
 /** The first missing dependency; null: none is missing. Source: io.confluent.kafka.schemaregistry KafkaStore and KafkaGroupLeaderElector, 7.5. */
@@ -79,8 +79,8 @@ export const findDependencyProblem = (now: Survey): RegistryDependencyProblem | 
 export const listDuplicateUrls = (now: Survey): readonly string[] => {
   const view = getRegistryView(now)
   const joined = view?.identities.known === true ? view.identities.value.map(({ url }) => url) : []
-  const nodes = now.members.known ? now.members.value.filter(({ roles }) => roles.includes('schema-registry')) : []
-  return [...new Set([joined, nodes.flatMap((node) => getConfiguredUrl(node) ?? [])].flatMap(listDuplicates))]
+  const configured = compact(filterNodesByRole(now.members, 'schema-registry').map(getConfiguredUrl))
+  return unique([joined, configured].flatMap(listDuplicates))
 }
 
 const listDuplicates = (urls: readonly string[]): readonly string[] => urls.filter((url, at) => urls.indexOf(url) !== at)
@@ -115,9 +115,8 @@ export interface RegistryRestartNeed {
 const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInstance): RegistryRestartNeed | null => {
   const node = instance.member === null ? undefined : findNodeByName(now, instance.member)
   if (node === undefined || !node.state.known || node.state.value === 'pending') return null
-  if (node.state.value !== 'running') {
-    return node.revives === 'always' && node.state.value === 'stopped' ? null : { instance, member: node, because: `the instance is ${node.state.value}` }
-  }
+  if (node.state.value === 'stopped' && node.revives === 'always') return null
+  if (node.state.value !== 'running') return { instance, member: node, because: `the instance is ${node.state.value}` }
   if (isKnownFalse(instance.reads)) return isStillStarting(now, node) ? null : { instance, member: node, because: 'the instance runs but does not answer' }
   const problem = findRegistryLeaderProblem(view)
   return typeof problem === 'string' && isKnownTrue(instance.reads) ? { instance, member: node, because: problem } : null
@@ -128,8 +127,7 @@ export const listRegistryRestarts = (now: Survey): readonly RegistryRestartNeed[
   const view = getRegistryView(now)
   if (view === null) return []
   const needs = view.instances.flatMap((instance) => findRestartNeed(now, view, instance) ?? [])
-  const rank = ({ instance }: RegistryRestartNeed) => (isKnownTrue(instance.reads) ? 1 : 0)
-  const down = needs.filter((need) => rank(need) === 0)
+  const down = needs.filter(({ instance }) => !isKnownTrue(instance.reads))
   // Once one of them is back, restarted by kdr or by the platform, there may be a leader again.
   return down.length > 0 || view.instances.some(({ reads }) => !isKnownTrue(reads)) ? down : needs
 }
@@ -179,11 +177,11 @@ export const diagnoseRegistry = (survey: Survey): RuleResult => {
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} answers`)
   if (problem === undefined)
     return ruleUnknown(`whether the schema registry has a leader: ${view.leader.known ? 'kdr cannot tell whether the leader answers' : view.leader.why}`)
-  const importing = view.instances.filter(({ mode }) => mode.known && mode.value === 'IMPORT').map(({ url }) => url)
+  const importing = view.instances.filter(({ mode }) => isKnownAs(mode, 'IMPORT')).map(({ url }) => url)
   if (importing.length > 0)
     return ruleMatches(verdict, `${joinTruncated(importing)} is in mode IMPORT, which an interrupted import leaves: clients cannot register schemas`, by)
   const dependency = findDependencyProblem(survey)
-  if (dependency !== null && !dependency.blind)
+  if (dependency !== null && !dependency.lacksData)
     return { ...ruleMatches(verdict, dependency.because, by), advice: dependency.instead ?? 'repair Kafka first, and leave the registry running' }
   const none = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
   const open = { open: 'whether schemas were lost: the schema registry has none. An export from before shows it: kdr recover schema-registry --schemas <file>' }
@@ -201,21 +199,17 @@ const checkInstancesAnswer = (now: Survey): CheckOutcome => {
   if (unreadable.length > 0 || view.instances.length === 0) return unknownCheck(joinTruncated(unreadable) || 'no instance')
   const problem = findRegistryLeaderProblem(view)
   if (problem === undefined) return unknownCheck('the leader of the registry')
-  return problem === null
-    ? passCheck(toEvidence(view.instances.length, 'instance'), `${view.instances.length} instances answer, one of them leads`)
-    : failCheck(problem)
+  if (problem !== null) return failCheck(problem)
+  return passCheck(toEvidence(view.instances.length, 'instance'), `${view.instances.length} instances answer, one of them leads`)
 }
 
 const checkRegistryDependencies = (now: Survey): CheckOutcome => {
   const problem = findDependencyProblem(now)
-  if (problem !== null) return problem.blind ? unknownCheck(problem.because) : failCheck(problem.because)
+  if (problem !== null) return problem.lacksData ? unknownCheck(problem.because) : failCheck(problem.because)
   const topic = getRegistryView(now)?.topic
   const rows = now.partitions.known && topic !== undefined ? [...now.partitions.value.rowsOf(topic)] : []
-  return passCheck(
-    toEvidence(rows.length, 'partition'),
-    'the topic and the group of the registry are healthy',
-    skipCheck('this registry has no topic that kdr knows'),
-  )
+  const none = skipCheck('this registry has no topic that kdr knows')
+  return passCheck(toEvidence(rows.length, 'partition'), 'the topic and the group of the registry are healthy', none)
 }
 
 /** Every instance and the topic have the same schemas, and all expected ones. Schemas registered since are no error. */

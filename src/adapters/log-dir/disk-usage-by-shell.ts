@@ -1,9 +1,11 @@
 // Measures log directories and deletes their leftovers by shell scripts, in the broker's container or on its host.
 // Leftovers are the files that Kafka deletes itself when it starts: a broker that starts meanwhile deletes the same.
+import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import type { BrokerDiskUsage, DeletableFiles, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
-import { isKafkaLogDirEntry } from './disk-usage.ts'
+import { KIB, MIB } from '../../units.ts'
+import { isKafkaLogDirEntry, pickLargestFiles } from './disk-usage.ts'
 import { parsePartitionDirName } from './replicas.ts'
 import { type DiskShell, parseDfLine } from './shell.ts'
 
@@ -43,7 +45,7 @@ export const deleteLeftoversByShell = async (run: DiskShell, paths: readonly str
   const { code, stdout, stderr } = await run(['sh', '-c', DELETE_SCRIPT, 'kdr', ...paths])
   const lines = stdout.toString('utf8').trimEnd().split('\n')
   if (lines.at(-1) !== 'end') throw new KdrError(`not everything was deleted: ${stderr.trim() || `exit ${code}`}`, { code: 'data-unreachable' })
-  const kib = lines.reduce((sum, line) => sum + Number(/^(\d+)\s/.exec(line)?.[1] ?? 0), 0)
+  const kib = sumBy(lines, (line) => Number(/^(\d+)\s/.exec(line)?.[1] ?? 0))
   const spaces = lines.flatMap((line) => (line.startsWith('#') ? [parseDfLine(line)] : []))
   const measured = spaces.length > 0 && spaces.every(({ usableBytes }) => usableBytes !== null)
   return { bytes: kib * 1024, enough: measured ? !spaces.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes)) : null }
@@ -71,8 +73,6 @@ done 2>/dev/null
 echo end
 `
 
-const buildUsageCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', USAGE_SCRIPT, 'kdr', ...paths]
-
 interface DuEntry extends PathSize {
   readonly name: string
   /** The entry is in a log directory itself, not deeper. */
@@ -91,8 +91,7 @@ const parseDuEntries = (lines: readonly string[]): readonly DuEntry[] => {
 }
 
 /** Smaller entries do not explain why a disk is full. */
-const MIN_FOREIGN_FILE_BYTES = 1 << 28
-const MAX_FOREIGN_FILES = 5
+const MIN_FOREIGN_FILE_BYTES = 256 * MIB
 
 /** null: the script was cut short. */
 export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
@@ -110,19 +109,18 @@ export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
   )
   const leftovers = parts.flatMap(([path = '', ...lines]): DeletableFiles[] => {
     const sizes = lines.flatMap((line) => /^-(\d+)\s/.exec(line)?.[1] ?? [])
-    return sizes.length === 0 ? [] : [{ path, count: sizes.length, bytes: sizes.reduce((sum, kib) => sum + Number(kib) * 1024, 0) }]
+    return sizes.length === 0 ? [] : [{ path, count: sizes.length, bytes: sumBy(sizes, Number) * KIB }]
   })
   const others = parts.flatMap(([, ...lines]) =>
     parseDuEntries(lines).filter(({ name, top, bytes }) => bytes >= MIN_FOREIGN_FILE_BYTES && !(top && isKafkaLogDirEntry(name))),
   )
   const byPath = new Map(others.map(({ path, bytes }) => [path, { path, bytes }]))
-  const largest = [...byPath.values()].sort((one, other) => other.bytes - one.bytes).slice(0, MAX_FOREIGN_FILES)
-  return { partitions, leftovers, others: largest, reserved: [] }
+  return { partitions, leftovers, others: pickLargestFiles(byPath.values()), reserved: [] }
 }
 
 /** Throws `data-unreachable`, and the shell's errors. */
 export const measureDiskUsageByShell = async (run: DiskShell, paths: readonly string[]): Promise<BrokerDiskUsage> => {
-  const { stdout, stderr } = await run(buildUsageCommand(paths))
+  const { stdout, stderr } = await run(['sh', '-c', USAGE_SCRIPT, 'kdr', ...paths])
   const diskUsage = parseDiskUsage(stdout.toString('utf8'))
   if (diskUsage !== null) return diskUsage
   throw new KdrError(`cannot read what fills ${paths.join(', ')}: ${stderr.trim()}`, { code: 'data-unreachable' })

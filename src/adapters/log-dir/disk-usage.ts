@@ -4,7 +4,8 @@
 // because a folder may hold millions of files.
 import { lstat, readdir, realpath, rm, stat, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { inChunks, sumBy, unique } from '../../collections.ts'
+import { errorMessage, KdrError, onCode } from '../../errors.ts'
 import type { BrokerDiskUsage, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
 import { KIB, MIB } from '../../units.ts'
 import { runProgram } from '../system/programs.ts'
@@ -19,16 +20,17 @@ export const isKafkaLogDirEntry = (name: string): boolean => parsePartitionDirNa
 /** A folder may have more entries than a command line takes. */
 const PATHS_PER_DU = 500
 const DU_TIMEOUT_MS = 30_000
-/** Fractions of a disk's size. */
-interface DiskUsageRatios {
-  /** A disk with less used is not full, and du would read it for nothing. */
-  readonly minUsed: number
-  /** A smaller entry does not explain why a disk is full. */
-  readonly minReported: number
-}
 
-const DEFAULT_RATIOS: DiskUsageRatios = { minUsed: 0.7, minReported: 0.01 }
+/** Fractions of a disk's size. */
+const DEFAULT_RATIOS = {
+  /** A disk with less used is not full, and du would read it for nothing. */
+  minUsed: 0.7,
+  /** A smaller entry does not explain why a disk is full. */
+  minReported: 0.01,
+}
 const MAX_FOREIGN_FILES = 5
+
+export const pickLargestFiles = (files: Iterable<PathSize>): readonly PathSize[] => [...files].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOREIGN_FILES)
 
 /** Output that du printed before the timeout still counts. */
 const runDu = async (paths: readonly string[], signal: AbortSignal): Promise<readonly PathSize[]> => {
@@ -47,14 +49,12 @@ const listAncestors = async (folder: string): Promise<readonly string[]> => {
 }
 
 const listForeignPaths = async (folders: readonly string[]): Promise<readonly string[]> => {
-  const inside = (
-    await Promise.all(folders.map(async (folder) => (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))))
-  ).flat()
-  const parents = new Set((await Promise.all(folders.map(listAncestors))).flat())
-  const siblings = (await Promise.all([...parents].map(listEntries)))
-    .flat()
-    .filter((path) => !folders.some((folder) => folder === path || folder.startsWith(`${path}/`)))
-  return [...new Set([...inside, ...siblings])]
+  const listInside = async (folder: string) => (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))
+  const inside = (await Promise.all(folders.map(listInside))).flat()
+  const parents = unique((await Promise.all(folders.map(listAncestors))).flat())
+  const siblings = (await Promise.all(parents.map(listEntries))).flat()
+  const holdsLogDir = (path: string) => folders.some((folder) => folder === path || folder.startsWith(`${path}/`))
+  return unique([...inside, ...siblings.filter((path) => !holdsLogDir(path))])
 }
 
 /** Empty if Kafka's own files explain how full the disks are: du does not run then. */
@@ -67,19 +67,14 @@ export const findLargeForeignFiles = async (
   const folders = await Promise.all(logDirs.map((path) => realpath(path)))
   const disks = new Map(await Promise.all(folders.map(async (path) => [(await stat(path)).dev, await statfs(path)] as const)))
   const full = [...disks.values()].filter(({ blocks, bavail }) => blocks - bavail >= blocks * ratios.minUsed)
-  const used = full.reduce((sum, { blocks, bfree, bsize }) => sum + (blocks - bfree) * bsize, 0)
+  const used = sumBy(full, ({ blocks, bfree, bsize }) => (blocks - bfree) * bsize)
   const minBytes = Math.min(...full.map(({ blocks, bsize }) => blocks * bsize)) * ratios.minReported
   if (full.length === 0 || used - kafkaBytes < minBytes) return []
   const timeout = AbortSignal.any([signal, AbortSignal.timeout(DU_TIMEOUT_MS)])
-  const paths = await listForeignPaths(folders)
-  const parts = Array.from({ length: Math.ceil(paths.length / PATHS_PER_DU) }, (_, at) => paths.slice(at * PATHS_PER_DU, (at + 1) * PATHS_PER_DU))
   const found: PathSize[] = []
-  for (const part of parts) found.push(...(await runDu(part, timeout)))
+  for (const paths of inChunks(await listForeignPaths(folders), PATHS_PER_DU)) found.push(...(await runDu(paths, timeout)))
   signal.throwIfAborted()
-  return found
-    .filter(({ bytes }) => bytes >= minBytes)
-    .sort((one, other) => other.bytes - one.bytes)
-    .slice(0, MAX_FOREIGN_FILES)
+  return pickLargestFiles(found.filter(({ bytes }) => bytes >= minBytes))
 }
 
 const EXT_FS_MAGIC = 0xef53
@@ -101,35 +96,21 @@ const DELETED_FOLDER_PATTERN = /^\S+-\S+\.\S+-delete$/
 /** LogLoader deletes these files, except snapshots of the metadata log, which KafkaMetadataLog deletes. */
 const isDeletedFile = (name: string): boolean => name.endsWith('.deleted') && !name.endsWith('.checkpoint.deleted')
 
-interface SizedFile {
-  readonly path: string
-  readonly bytes: number
-}
-
 interface LogDirUsage {
   readonly partitions: readonly PartitionSize[]
-  readonly leftovers: readonly SizedFile[]
+  readonly leftovers: readonly PathSize[]
 }
 
-const isFileNotFound = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'ENOENT'
-
 /** Files directly in a folder, without links and folders. Counts blocks, because an index is longer than its space on disk. */
-const listFileSizes = async (folder: string): Promise<readonly SizedFile[]> => {
+const listFileSizes = async (folder: string): Promise<readonly PathSize[]> => {
   const entries = await readdir(folder, { withFileTypes: true })
   const files = entries.filter((entry) => entry.isFile()).map(({ name }) => join(folder, name))
-  const sizes = await Promise.all(
-    files.map((path) =>
-      lstat(path).catch((error: unknown) => {
-        // A running broker may delete files meanwhile.
-        if (isFileNotFound(error)) return null
-        throw error
-      }),
-    ),
-  )
+  // A running broker may delete files meanwhile.
+  const sizes = await Promise.all(files.map((path) => lstat(path).catch(onCode(null, 'ENOENT'))))
   return files.flatMap((path, at) => (sizes[at]?.isFile() === true ? [{ path, bytes: sizes[at].blocks * 512 }] : []))
 }
 
-const sumBytes = (files: readonly { readonly bytes: number }[]): number => files.reduce((total, { bytes }) => total + bytes, 0)
+const sumBytes = (files: readonly PathSize[]): number => sumBy(files, ({ bytes }) => bytes)
 
 const measureSubfolder = async (folder: string, name: string): Promise<LogDirUsage> => {
   const path = join(folder, name)
@@ -143,14 +124,11 @@ const measureSubfolder = async (folder: string, name: string): Promise<LogDirUsa
 
 const measureLogDir = async (folder: string, signal: AbortSignal): Promise<LogDirUsage> => {
   const partitions: PartitionSize[] = []
-  const leftovers: SizedFile[] = []
+  const leftovers: PathSize[] = []
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     signal.throwIfAborted()
     if (!entry.isDirectory()) continue
-    const found = await measureSubfolder(folder, entry.name).catch((error: unknown) => {
-      if (isFileNotFound(error)) return null
-      throw error
-    })
+    const found = await measureSubfolder(folder, entry.name).catch(onCode(null, 'ENOENT'))
     partitions.push(...(found?.partitions ?? []))
     leftovers.push(...(found?.leftovers ?? []))
   }
@@ -167,11 +145,7 @@ const measureLogDirs = async (folders: readonly string[], signal: AbortSignal): 
 }
 
 /** Foreign files explain a full disk, but no decision depends on them, so errors are ignored. */
-const measureNonKafkaUsage = async (
-  folders: readonly string[],
-  kafkaBytes: number,
-  signal: AbortSignal,
-): Promise<Pick<BrokerDiskUsage, 'others' | 'reserved'>> => {
+const measureNonKafkaUsage = async (folders: readonly string[], kafkaBytes: number, signal: AbortSignal) => {
   try {
     return { others: await findLargeForeignFiles(folders, kafkaBytes, signal), reserved: await readRootReservedSpace(folders) }
   } catch {
@@ -183,7 +157,7 @@ const measureNonKafkaUsage = async (
 /** For the log directories of one broker. `includeForeign`: also files that are not Kafka's. Throws `data-unreachable`. */
 export const measureDiskUsage = async (folders: readonly string[], includeForeign: boolean, signal: AbortSignal): Promise<BrokerDiskUsage> => {
   const found = await measureLogDirs(folders, signal)
-  const kafkaBytes = found.reduce((total, { partitions, leftovers }) => total + sumBytes(partitions) + sumBytes(leftovers), 0)
+  const kafkaBytes = sumBy(found, ({ partitions, leftovers }) => sumBytes(partitions) + sumBytes(leftovers))
   return {
     partitions: found.flatMap(({ partitions }) => partitions),
     ...(includeForeign ? await measureNonKafkaUsage(folders, kafkaBytes, signal) : { others: [], reserved: [] }),

@@ -2,18 +2,20 @@
 // First lists all partitions, then reads the ends of their last segments, a few at a time.
 import { promisify } from 'node:util'
 import { gunzip } from 'node:zlib'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { omitUndefined, sumBy } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { type Instant, MIB } from '../../units.ts'
 import { addMissingReplicas, EMPTY_SEGMENT_END, findLastIndexedPosition, parsePartitionDirName, scanSegmentEnd } from './replicas.ts'
 import type { DiskShell } from './shell.ts'
 
 const inflate = promisify(gunzip)
 
 /** Shorter segments are read whole. Longer ones are read from the batch that their offset index names last. */
-const FULL_SCAN_MAX_BYTES = 1 << 20
+const FULL_SCAN_MAX_BYTES = MIB
 /** An exec returns 64 MiB at most, and kdr holds what it reads in memory. */
-const MAX_RANGE_BYTES = 32 << 20
-const EXEC_LIMITS = { bytes: 16 << 20, files: 50 }
+const MAX_RANGE_BYTES = 32 * MIB
+const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
 
 /**
  * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
@@ -65,6 +67,8 @@ const dataUnreachableError = (text: string): KdrError => new KdrError(text, { co
 
 const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null => (field === undefined || field === '-' ? null : convert(field))
 
+const parseSeconds = (field: string | undefined): Instant | null => parseOptional(field, (text) => Number(text) * 1000)
+
 interface LogDirListing {
   readonly found: readonly ListedSegment[]
   readonly watermarks: ReadonlyMap<string, number>
@@ -77,24 +81,14 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
-      const [name = '', segment = '', bytes, epoch, topicId, index, start, modified] = line.slice(1).split(' ')
+      const [name = '', segment = '', bytes, epoch, topicId, index, start, changed] = line.slice(1).split(' ')
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: parseOptional(epoch, Number), epochStart: parseOptional(start, Number) }
       const about = { highWatermark: watermarks.get(name) ?? null, ...epochs, topicId: parseOptional(topicId, (field) => field), machineSince }
       const path = `${folder}/${name}/${segment}`
-      const modifiedAt = parseOptional(modified, (field) => Number(field) * 1000)
-      return [
-        {
-          ...parsed,
-          ...about,
-          ...(modifiedAt === null ? {} : { modifiedAt }),
-          path,
-          base: Number(segment.slice(0, 20)),
-          bytes: Number(bytes),
-          indexBytes: Number(index),
-        },
-      ]
+      const modified = omitUndefined({ modifiedAt: parseSeconds(changed) ?? undefined })
+      return [{ ...parsed, ...about, ...modified, path, base: Number(segment.slice(0, 20)), bytes: Number(bytes), indexBytes: Number(index) }]
     })
   return { found, watermarks }
 }
@@ -124,7 +118,7 @@ const batchRanges = (ranges: readonly FileByteRange[]): readonly (readonly FileB
 /** The answer must be exactly as long as listed: a running broker continues to write, and begins new segments. */
 const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): Promise<readonly Buffer[]> => {
   const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', ...part.flatMap(({ path, from, bytes }) => [path, String(from + 1), String(bytes)])])
-  const total = part.reduce((sum, { bytes }) => sum + bytes, 0)
+  const total = sumBy(part, ({ bytes }) => bytes)
   const content = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
     throw dataUnreachableError(`${part.length} files were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
   })
@@ -140,7 +134,7 @@ const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): P
 const readRanges = async <T>(run: DiskShell, ranges: readonly FileByteRange[], convert: (content: Buffer, path: string) => T): Promise<readonly T[]> => {
   const long = ranges.find(({ bytes }) => bytes > MAX_RANGE_BYTES)
   if (long !== undefined)
-    throw dataUnreachableError(`${long.path} has no usable index, and its end is too long to read: more than ${MAX_RANGE_BYTES >> 20} MiB`)
+    throw dataUnreachableError(`${long.path} has no usable index, and its end is too long to read: more than ${MAX_RANGE_BYTES / MIB} MiB`)
   const results: T[] = []
   for (const part of batchRanges(ranges)) {
     const contents = await readRangeBatch(run, part)
@@ -174,10 +168,8 @@ const readLastIndexedPositions = async (run: DiskShell, segments: readonly Liste
 }
 
 const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]): Promise<readonly ReplicaOnDisk[]> => {
-  const positions = await readLastIndexedPositions(
-    run,
-    found.filter(({ indexBytes }) => indexBytes > 0),
-  )
+  const indexed = found.filter(({ indexBytes }) => indexBytes > 0)
+  const positions = await readLastIndexedPositions(run, indexed)
   const ranges = found.map(({ path, bytes }): FileByteRange => ({ path, from: positions.get(path) ?? 0, bytes: bytes - (positions.get(path) ?? 0) }))
   const ends = await readRanges(run, ranges, scanSegmentEnd)
   return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
@@ -193,12 +185,7 @@ const listLogDirs = async (run: DiskShell, paths: readonly string[], ownDisks: b
   const [head = '', ...folders] = text.split(/^@/m)
   if (folders.length === 0 || !text.endsWith('\nend')) throw dataUnreachableError(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
   const boot = ownDisks ? /^b(\d+)$/m.exec(head)?.[1] : undefined
-  return folders.map((part) =>
-    parseLogDirListing(
-      part,
-      parseOptional(boot, (field) => Number(field) * 1000),
-    ),
-  )
+  return folders.map((part) => parseLogDirListing(part, parseSeconds(boot)))
 }
 
 const MAX_ATTEMPTS = 3
@@ -215,7 +202,7 @@ export const readReplicasByShell = async (run: DiskShell, paths: readonly string
         replicas.push(addMissingReplicas(await readSegmentEnds(run, found), watermarks))
       return replicas.flat()
     } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !(error instanceof KdrError && error.code === 'data-unreachable')) throw error
+      if (attempt === MAX_ATTEMPTS || !hasCode(error, 'data-unreachable')) throw error
     }
   }
 }

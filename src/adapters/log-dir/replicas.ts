@@ -5,9 +5,11 @@
 import { open, readdir, readFile } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
-import { KdrError } from '../../errors.ts'
+import { inChunks } from '../../collections.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { KIB, MIB } from '../../units.ts'
 import { type ChunkCollector, createChunkCollector, readTarEntries } from '../system/tar.ts'
 
 /** `topic-3`; directories that are being deleted or moved have another ending (LocalLog). */
@@ -108,16 +110,7 @@ const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'
 const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
 
-const isFileNotFound = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'ENOENT'
-
-const readFileOrNull = async (path: string): Promise<Buffer | null> => {
-  try {
-    return await readFile(path)
-  } catch (error) {
-    if (isFileNotFound(error)) return null
-    throw error
-  }
-}
+const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).catch(onCode(null, 'ENOENT'))
 
 const readTextOrNull = async (path: string): Promise<string | null> => (await readFileOrNull(path))?.toString('utf8') ?? null
 
@@ -142,11 +135,8 @@ interface PartitionFiles {
   readonly segment: { readonly name: string; readonly end: SegmentEnd; readonly modifiedAt: number }
 }
 
-const toReplica = (
-  { name, epochs, metadata, segment }: PartitionFiles,
-  watermarks: ReadonlyMap<string, number>,
-  machineSince: number | null,
-): ReplicaOnDisk[] => {
+const toReplica = (files: PartitionFiles, watermarks: ReadonlyMap<string, number>, machineSince: number | null): ReplicaOnDisk[] => {
+  const { name, epochs, metadata, segment } = files
   const parsed = parsePartitionDirName(name)
   if (parsed === null) return []
   const [epoch, start] = parseCheckpointLines(epochs).at(-1)?.split(' ') ?? []
@@ -169,9 +159,9 @@ const toReplica = (
 }
 
 /** A segment may hold a million batches, and one read for each of them would take 1 min. */
-const READ_CHUNK_BYTES = 256 << 10
+const READ_CHUNK_BYTES = 256 * KIB
 /** Longer segments are read from the batch that their offset index names last. */
-const FULL_SCAN_MAX_BYTES = 64 << 20
+const FULL_SCAN_MAX_BYTES = 64 * MIB
 
 /** Goes through a segment, batch by batch. A batch that was cut short or is being written does not count. */
 const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment'], 'name'>> => {
@@ -208,10 +198,8 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
     readTextOrNull(join(partitionDir, EPOCH_CHECKPOINT_FILE)),
     readTextOrNull(join(partitionDir, PARTITION_METADATA_FILE)),
   ])
-  const last = names
-    .filter((each) => SEGMENT_FILE_PATTERN.test(each))
-    .sort()
-    .at(-1)
+  const segments = names.filter((each) => SEGMENT_FILE_PATTERN.test(each))
+  const last = segments.sort().at(-1)
   return last === undefined ? [] : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(partitionDir, last))) } }]
 }
 
@@ -225,8 +213,8 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   const names = (await readdir(folder, { withFileTypes: true })).filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
   const machineSince = Date.now() - uptime() * 1000
   const found: ReplicaOnDisk[] = []
-  for (let at = 0; at < names.length; at += PARALLEL_PARTITION_READS) {
-    const part = await Promise.all(names.slice(at, at + PARALLEL_PARTITION_READS).map(({ name }) => readPartitionFiles(folder, name)))
+  for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
+    const part = await Promise.all(some.map(({ name }) => readPartitionFiles(folder, name)))
     found.push(...part.flat().flatMap((files) => toReplica(files, watermarks, machineSince)))
   }
   return addMissingReplicas(found, watermarks)

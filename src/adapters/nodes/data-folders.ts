@@ -1,6 +1,6 @@
 // Reads a node's data folders: which node wrote them, and whether they are blank or gone. Each folder is read alone.
 // `classifyDataFolders` decides over all folders of a node together, because a controller's log is in only one of them.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import {
   classifyKafkaDirs,
@@ -78,7 +78,7 @@ const isPartitionData = (name: string): boolean => name !== META_PROPERTIES && n
 /** One entry with data is enough: on a disk with many partitions, kdr reads only the first entries. */
 const listKafkaEntries = async (reader: DirectoryReader, path: string, meta: string | null): Promise<readonly string[] | null> => {
   const [names, log] = await Promise.all([reader.names(path, isPartitionData), reader.names(`${path}/${METADATA_LOG_DIR}`, () => true)])
-  return names === null ? null : [...new Set(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))]
+  return names === null ? null : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
 }
 
 const readKafkaFolder = async (reader: DirectoryReader, { path, own }: DataFolderLocation, owner: string): Promise<DataFolder> => {

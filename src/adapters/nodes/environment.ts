@@ -1,7 +1,9 @@
 // A node's roles, id, data paths, addresses and heap, from its environment alone: never from its name or its image's.
 // The variables are those of the Confluent, Apache, Bitnami and ZooKeeper images.
+import { compact, unique } from '../../collections.ts'
 import { formatHostPort } from '../../model/connection.ts'
 import type { NodeRole } from '../../model/node.ts'
+import { GIB, KIB, MIB } from '../../units.ts'
 
 export type NodeEnvironment = ReadonlyMap<string, string>
 
@@ -24,9 +26,7 @@ const splitCommaList = (text: string | undefined): readonly string[] =>
     .filter((part) => part !== '')
 
 export const detectNodeRoles = (env: NodeEnvironment): readonly NodeRole[] => {
-  const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter(
-    (role): role is 'broker' | 'controller' => role === 'broker' || role === 'controller',
-  )
+  const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter((role) => role === 'broker' || role === 'controller')
   if (kraft.length > 0) return kraft
   if (isRealValue(getKafkaVariable(env, 'ZOOKEEPER_CONNECT')) || isRealValue(getKafkaVariable(env, 'BROKER_ID'))) return ['broker']
   // A single server needs no id, and its image always sets ZOO_DATA_DIR.
@@ -39,14 +39,13 @@ export const detectNodeRoles = (env: NodeEnvironment): readonly NodeRole[] => {
 
 export const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
 
+const KAFKA_ID_VARIABLES = ['KAFKA_NODE_ID', 'KAFKA_CFG_NODE_ID', 'KAFKA_BROKER_ID', 'KAFKA_CFG_BROKER_ID']
+const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
+
 /** The id, and the variable that sets it; null where no variable sets a number. */
 export const findConfiguredNodeId = (env: NodeEnvironment, roles: readonly NodeRole[]): { readonly id: number; readonly by: string } | null => {
-  const keys = hasKafkaRole(roles)
-    ? ['KAFKA_NODE_ID', 'KAFKA_CFG_NODE_ID', 'KAFKA_BROKER_ID', 'KAFKA_CFG_BROKER_ID']
-    : roles.includes('zookeeper')
-      ? ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
-      : []
-  const by = keys.find((key) => /^\d+$/.test(env.get(key) ?? ''))
+  if (!hasKafkaRole(roles) && !roles.includes('zookeeper')) return null
+  const by = (hasKafkaRole(roles) ? KAFKA_ID_VARIABLES : ZOOKEEPER_ID_VARIABLES).find((key) => /^\d+$/.test(env.get(key) ?? ''))
   return by === undefined ? null : { id: Number(env.get(by)), by }
 }
 
@@ -62,20 +61,14 @@ export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string
 }
 
 /** The configured paths, and the default paths of the known images. A path may hold no data. */
-export const listNodeDataPaths = (
-  env: NodeEnvironment,
-  roles: readonly NodeRole[],
-): { readonly configured: readonly string[]; readonly defaults: readonly string[] } => {
+export const listNodeDataPaths = (env: NodeEnvironment, roles: readonly NodeRole[]): Readonly<Record<'configured' | 'defaults', readonly string[]>> => {
   if (hasKafkaRole(roles)) {
     const usual = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
     const [own, metadata] = [splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')), getMetadataLogDir(env)]
-    return {
-      configured: own.length === 0 || metadata === null ? own : [...new Set([...own, metadata])],
-      defaults: metadata === null ? usual : [...usual, metadata],
-    }
+    return { configured: own.length === 0 || metadata === null ? own : unique([...own, metadata]), defaults: compact([...usual, metadata]) }
   }
   if (!roles.includes('zookeeper')) return { configured: [], defaults: [] }
-  const configured = [getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')].flatMap((path) => (path === undefined ? [] : [path]))
+  const configured = compact([getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')])
   return { configured, defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'] }
 }
 
@@ -97,8 +90,6 @@ export const WILDCARD_HOSTS = new Set(['', '0.0.0.0', '::'])
 
 export const isLoopbackHost = (host: string): boolean => LOOPBACK_PATTERN.test(host)
 
-const formatListenerAddress = ({ host, port }: ConfiguredListener): string => formatHostPort(host, port)
-
 /** The inter-broker listener first, then other listeners, then those on a loopback name. */
 const sortInternalFirst = (env: NodeEnvironment, listeners: readonly ConfiguredListener[]): readonly ConfiguredListener[] => {
   const interBroker = getKafkaVariable(env, 'INTER_BROKER_LISTENER_NAME')
@@ -106,21 +97,18 @@ const sortInternalFirst = (env: NodeEnvironment, listeners: readonly ConfiguredL
   return [...listeners].sort((a, b) => rank(a) - rank(b))
 }
 
-const listBrokerAddresses = (env: NodeEnvironment, service: string): readonly string[] => {
+const listClientListeners = (env: NodeEnvironment): readonly ConfiguredListener[] => {
   const controllers = splitCommaList(getKafkaVariable(env, 'CONTROLLER_LISTENER_NAMES'))
-  const forClients = (listeners: readonly ConfiguredListener[]) => listeners.filter((each) => !controllers.includes(each.name))
-  const advertised = forClients(parseListeners(getKafkaVariable(env, 'ADVERTISED_LISTENERS')))
-  const own = advertised.length > 0 ? advertised : forClients(parseListeners(getKafkaVariable(env, 'LISTENERS')))
-  return sortInternalFirst(env, own).map((each) => formatListenerAddress(WILDCARD_HOSTS.has(each.host) ? { ...each, host: service } : each))
+  const forClients = (key: string) => parseListeners(getKafkaVariable(env, key)).filter((each) => !controllers.includes(each.name))
+  const advertised = forClients('ADVERTISED_LISTENERS')
+  return sortInternalFirst(env, advertised.length > 0 ? advertised : forClients('LISTENERS'))
 }
-
-const listControllerAddresses = (env: NodeEnvironment, service: string): readonly string[] =>
-  parseListeners(getKafkaVariable(env, 'LISTENERS')).map((each) => formatListenerAddress(WILDCARD_HOSTS.has(each.host) ? { ...each, host: service } : each))
 
 /** Client listeners as clients on the containers' network dial them; `service` replaces a host that was left out. */
 export const listNodeAddresses = (env: NodeEnvironment, roles: readonly NodeRole[], service: string): readonly string[] => {
-  if (roles.includes('broker')) return listBrokerAddresses(env, service)
-  if (roles.includes('controller')) return listControllerAddresses(env, service)
+  const toAddress = ({ host, port }: ConfiguredListener) => formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
+  if (roles.includes('broker')) return listClientListeners(env).map(toAddress)
+  if (roles.includes('controller')) return parseListeners(getKafkaVariable(env, 'LISTENERS')).map(toAddress)
   if (roles.includes('zookeeper')) return [`${service}:${getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOO_PORT_NUMBER') ?? '2181'}`]
   if (roles.includes('schema-registry'))
     return parseListeners(env.get('SCHEMA_REGISTRY_LISTENERS') ?? 'http://0.0.0.0:8081').map(({ port }) => `${service}:${port}`)
@@ -128,7 +116,7 @@ export const listNodeAddresses = (env: NodeEnvironment, roles: readonly NodeRole
   return []
 }
 
-const HEAP_UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, k: 1024, m: 1024 ** 2, g: 1024 ** 3, t: 1024 ** 4 }
+const HEAP_UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, k: KIB, m: MIB, g: GIB, t: 1024 * GIB }
 
 /** null: the Java options set none. The last -Xmx counts, as for Java. */
 export const parseMaxHeapBytes = (options: string): number | null => {
@@ -139,5 +127,5 @@ export const parseMaxHeapBytes = (options: string): number | null => {
 /** Without options, Kafka's start scripts set 1 GB for a broker and 512 MB for ZooKeeper. */
 export const resolveMaxHeapBytes = (options: string | undefined, roles: readonly NodeRole[]): number | null => {
   if (options !== undefined && options !== '') return parseMaxHeapBytes(options)
-  return roles.includes('zookeeper') ? 512 * 1024 ** 2 : 1024 ** 3
+  return roles.includes('zookeeper') ? 512 * MIB : GIB
 }

@@ -1,6 +1,7 @@
 // Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
 // Source of the classes: kafka-operations.md §1 scenario 1; the log lines behind them are the survey's `LogSignal`s.
-import { valueOr } from '../../model/known.ts'
+import { compact } from '../../collections.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import {
@@ -18,7 +19,7 @@ import {
   findLogSignal,
   getLogSource,
 } from './failure-rules.ts'
-import { getBrokerStatus, hasQuorum, listFailedLogDirs } from './status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerUp, listFailedLogDirs } from './status.ts'
 
 // Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the platform waits for.
 
@@ -36,60 +37,49 @@ const START_OBSTACLES: Readonly<Record<string, { readonly kind: BrokerFailureKin
   NoPermission: { kind: 'volume', instead: 'run kdr as the user that runs the broker, or repair the owner of the directory' },
 }
 
+const POD_REFUSED_ADVICE = 'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself'
+const UNSCHEDULABLE_ADVICE =
+  'bring the Kubernetes node back or make room on it; deleting the pod does not help while its volume affinity names a lost Kubernetes node'
+
+const describeKubernetesNode = ({ node, nodeTrouble }: ClusterNode): string => {
+  const [name, trouble] = [valueOr(node, null), valueOr(nodeTrouble, null)]
+  return name === null ? '' : ` (node ${compact([name, trouble]).join(': ')})`
+}
+
 /** What the platform says that it waits for. */
-const classifyByPlatform: FailureRule = ({ member: node }) => {
-  const waiting = valueOr(node.waiting, null)
-  const trouble = node.nodeTrouble.known && node.nodeTrouble.value !== null ? `: ${node.nodeTrouble.value}` : ''
-  const kubernetesNode = node.node.known && node.node.value !== null ? ` (node ${node.node.value}${trouble})` : ''
-  const text = waiting === null ? '' : `${waiting.reason}: ${waiting.message}`
-  const by = node.waiting.by
-  if (waiting?.reason === 'NoNetwork') return buildFailure('network', 'yes', waiting.message, null, by)
-  if (waiting?.reason === 'ScaledDown') return buildFailure('scaled-down', 'yes', waiting.message, 'find out why it was scaled down: it may happen again', by)
-  if (waiting?.reason === 'NotCreated')
-    return POD_REFUSED_PATTERN.test(waiting.message)
-      ? buildFailure(
-          'scheduling',
-          'no',
-          waiting.message,
-          'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself',
-          by,
-        )
-      : buildFailure('scheduling', 'wait', waiting.message, null, by)
-  const obstacle = START_OBSTACLES[waiting?.reason ?? '']
-  if (waiting !== null && obstacle !== undefined) return buildFailure(obstacle.kind, 'no', waiting.message, obstacle.instead, by)
-  if (waiting?.reason === 'CrashLoopBackOff' && node.state.known && node.state.value === 'pending')
+const classifyByWaitingReason: FailureRule = ({ node }) => {
+  if (!node.waiting.known || node.waiting.value === null) return null
+  const { reason, message } = node.waiting.value
+  const { by } = node.waiting
+  const text = `${reason}: ${message}`
+  if (reason === 'NoNetwork') return buildFailure('network', 'yes', message, null, by)
+  if (reason === 'ScaledDown') return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
+  if (reason === 'NotCreated' && POD_REFUSED_PATTERN.test(message)) return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
+  if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
+  const obstacle = START_OBSTACLES[reason]
+  if (obstacle !== undefined) return buildFailure(obstacle.kind, 'no', message, obstacle.instead, by)
+  if (reason === 'CrashLoopBackOff' && isKnownAs(node.state, 'pending'))
     return buildFailure('fatal-start-up', 'no', text, 'read the log of the container in the message: it exits before the broker starts', by)
-  if (waiting?.reason === 'Attaching') return buildFailure('volume', 'wait', text, null, by)
-  if (waiting !== null && CONTAINER_CONFIG_PATTERN.test(waiting.reason))
+  if (reason === 'Attaching') return buildFailure('volume', 'wait', text, null, by)
+  if (CONTAINER_CONFIG_PATTERN.test(reason))
     return buildFailure('fatal-start-up', 'no', text, 'repair the cause in the message: a restart would fail in the same way', by)
-  if (waiting !== null && IMAGE_ERROR_PATTERN.test(text))
-    return buildFailure('image', 'no', text, 'repair the image name, tag or pull secret; a restart pulls the same image', by)
-  if (waiting !== null && VOLUME_ERROR_PATTERN.test(text))
-    return buildFailure('volume', 'no', text, 'repair the volume or its claim; do not delete the claim, it is the data', by)
-  if (waiting !== null && UNSCHEDULABLE_PATTERN.test(text))
-    return buildFailure(
-      'scheduling',
-      'no',
-      `${text}${kubernetesNode}`,
-      'bring the Kubernetes node back or make room on it; deleting the pod does not help while its volume affinity names a lost Kubernetes node',
-      by,
-    )
+  if (IMAGE_ERROR_PATTERN.test(text)) return buildFailure('image', 'no', text, 'repair the image name, tag or pull secret; a restart pulls the same image', by)
+  if (VOLUME_ERROR_PATTERN.test(text)) return buildFailure('volume', 'no', text, 'repair the volume or its claim; do not delete the claim, it is the data', by)
+  return UNSCHEDULABLE_PATTERN.test(text) ? buildFailure('scheduling', 'no', `${text}${describeKubernetesNode(node)}`, UNSCHEDULABLE_ADVICE, by) : null
+}
+
+const classifyPending: FailureRule = ({ node }) => {
+  const waiting = valueOr(node.waiting, null)
   // Between two restarts by the platform, the cause of the last exit still counts.
-  if (node.state.known && node.state.value === 'pending' && waiting?.reason !== 'Restarting')
-    return buildFailure(
-      'scheduling',
-      'wait',
-      `${node.name} should run but is not scheduled yet${kubernetesNode}${text === '' ? '' : `: ${text}`}`,
-      null,
-      node.state.by,
-    )
-  return null
+  if (!isKnownAs(node.state, 'pending') || waiting?.reason === 'Restarting') return null
+  const reason = waiting === null ? '' : `: ${waiting.reason}: ${waiting.message}`
+  return buildFailure('scheduling', 'wait', `${node.name} should run but is not scheduled yet${describeKubernetesNode(node)}${reason}`, null, node.state.by)
 }
 
 /** The Kubernetes node does not report. Its pods may still run there and must not start a second time. */
 const classifyByKubernetesNode = ({ name, node: kubernetesNode, nodeTrouble, state }: ClusterNode): BrokerFailure | null => {
   if (!nodeTrouble.known || nodeTrouble.value === null) return null
-  const where = kubernetesNode.known && kubernetesNode.value !== null ? kubernetesNode.value : 'its Kubernetes node'
+  const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'
   const instead = `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: its pods are then scheduled elsewhere`
   return buildFailure('node', 'no', `${name} is on ${where}: ${nodeTrouble.value}`, instead, state.by)
 }
@@ -104,30 +94,22 @@ const classifyByOldRegistration: FailureRule = (facts) => {
 }
 
 const classifyByMemory: FailureRule = (facts) => {
-  const { lastExit } = facts.member
+  const { lastExit } = facts.node
   const instead = 'raise the memory of the broker (heap or limit), otherwise it happens again'
   const line = findLogSignal(facts, 'out-of-memory')
   if (line !== undefined) return buildFailure('oom', 'yes', line.line, instead, getLogSource(facts))
   // The broker restarted a moment ago and will probably end the same way.
   const isJustStarted = facts.running && facts.status.status === 'starting'
-  if ((!facts.running || isJustStarted) && lastExit.known && lastExit.value?.oomKilled === true)
-    return buildFailure(
-      'oom',
-      isJustStarted ? 'wait' : 'yes',
-      `${isJustStarted ? 'started again after it was ' : ''}killed by the kernel because memory ran out`,
-      instead,
-      lastExit.by,
-    )
-  return null
+  if ((facts.running && !isJustStarted) || valueOr(lastExit, null)?.oomKilled !== true) return null
+  const because = `${isJustStarted ? 'started again after it was ' : ''}killed by the kernel because memory ran out`
+  return buildFailure('oom', isJustStarted ? 'wait' : 'yes', because, instead, lastExit.by)
 }
 
-const classifyByPause: FailureRule = ({ member: node, status }) => {
-  if (node.state.known && node.state.value === 'paused') return buildFailure('hung', 'yes', status.because, null, node.state.by)
-  return null
-}
+const classifyByPause: FailureRule = ({ node, status }) =>
+  isKnownAs(node.state, 'paused') ? buildFailure('hung', 'yes', status.because, null, node.state.by) : null
 
 const classifyRunning: FailureRule = (facts) => {
-  const { member: node, status } = facts
+  const { node, status } = facts
   if (!facts.running) return null
   const recovery = findLogSignal(facts, 'log-recovery')
   if (recovery !== undefined)
@@ -137,14 +119,9 @@ const classifyRunning: FailureRule = (facts) => {
     return buildFailure('unknown', 'no', status.because, 'try again when its registration has expired, or from another machine', node.state.by)
   // It serves requests, so it is past the recovery of its logs.
   if (facts.broker.uninformed === true) return buildFailure('hung', 'yes', status.because, null, node.state.by)
-  if (!facts.signalsKnown || !node.startedAt.known)
-    return buildFailure(
-      'running-unregistered',
-      'wait',
-      `${status.because}; it may be recovering its logs`,
-      'read its log: it may be recovering its logs',
-      node.signals.by,
-    )
+  const doubt = 'it may be recovering its logs'
+  if (!node.signals.known || !node.startedAt.known)
+    return buildFailure('running-unregistered', 'wait', `${status.because}; ${doubt}`, `read its log: ${doubt}`, node.signals.by)
   if (status.status === 'hung') return buildFailure('hung', 'yes', status.because, null, node.state.by)
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
@@ -153,29 +130,21 @@ const classifyRunning: FailureRule = (facts) => {
 const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
 
 const classifyByExit: FailureRule = (facts) => {
-  const { member: node } = facts
+  const { node } = facts
   const exit = valueOr(node.lastExit, null)
   const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(signal.line))
-  if (quorum !== undefined) {
-    const isQuorumUp = hasQuorum(facts.survey)
-    return buildFailure(
-      'fatal-start-up',
-      isQuorumUp ? 'yes' : 'no',
-      quorum.line,
-      isQuorumUp ? 'there is a quorum again' : 'bring the metadata quorum back first',
-      getLogSource(facts),
-    )
-  }
+  if (quorum !== undefined)
+    return hasQuorum(facts.survey)
+      ? buildFailure('fatal-start-up', 'yes', quorum.line, 'there is a quorum again', getLogSource(facts))
+      : buildFailure('fatal-start-up', 'no', quorum.line, 'bring the metadata quorum back first', getLogSource(facts))
   const fatal = findLogSignal(facts, 'fatal')
-  if (fatal !== undefined) {
-    if (facts.everStarted) return buildFailure('exited', 'yes', fatal.line, 'read the log lines before it: it may happen again', getLogSource(facts))
-    return classifyByFatalLine(facts, fatal)
-  }
+  if (fatal !== undefined && !facts.everStarted) return classifyByFatalLine(facts, fatal)
+  if (fatal !== undefined) return buildFailure('exited', 'yes', fatal.line, 'read the log lines before it: it may happen again', getLogSource(facts))
   if (exit?.signal === 'SIGKILL' || exit?.code === 137) return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
   if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
     return buildFailure('exited', 'yes', `${node.name} was asked to stop and did so`, null, getLogSource(facts))
   if (exit !== null) return buildFailure('exited', 'yes', `${node.name} exited with ${exit.signal ?? `code ${exit.code ?? 'unknown'}`}`, null, node.lastExit.by)
-  if (facts.signalsKnown) return buildFailure('killed', 'yes', `${node.name} ended without a final log line, as after SIGKILL`, null, getLogSource(facts))
+  if (node.signals.known) return buildFailure('killed', 'yes', `${node.name} ended without a final log line, as after SIGKILL`, null, getLogSource(facts))
   return buildFailure('unknown', 'no', `${node.name} does not run, and neither its exit status nor its log could be read`, 'read its log', node.signals.by)
 }
 
@@ -191,7 +160,8 @@ const skipWhileStarting =
 
 /** Current measurements count more than what a dead process wrote. */
 const FAILURE_RULES: readonly FailureRule[] = [
-  classifyByPlatform,
+  classifyByWaitingReason,
+  classifyPending,
   classifyByPause,
   classifyByDiskSpace,
   classifyByVolume,
@@ -217,16 +187,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   if (!node.state.known) return classifyByKubernetesNode(node) ?? buildUnknownFailure(status.because, broker.member.by)
   const all = valueOr(node.signals, [])
   const started = all.findLastIndex((signal) => signal.kind === 'started')
-  const facts: FailureFacts = {
-    survey,
-    broker,
-    member: node,
-    status,
-    running: node.state.value === 'running',
-    signals: all.slice(started + 1),
-    signalsKnown: node.signals.known,
-    everStarted: started >= 0,
-  }
+  const running = node.state.value === 'running'
+  const facts: FailureFacts = { survey, broker, node, status, running, signals: all.slice(started + 1), everStarted: started >= 0 }
   if (status.status === 'up') {
     const serving = classifyServingBroker(facts) ?? buildFailure('healthy', 'yes', status.because, null, node.state.by)
     return { ...serving, evidence: [...serving.evidence, ...status.evidence] }
@@ -244,9 +206,7 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
 export const describeFullDisk = (now: Survey, id: number): string | null => {
   const [broker, node] = [findBrokerById(now, id), findBrokerNode(now, id)]
   if (broker === undefined || node === undefined) return null
-  const running = node.state.known && node.state.value === 'running'
-  const status = getBrokerStatus(now, id)
-  const found = classifyByDiskSpace({ survey: now, broker, member: node, status, running, signals: [], signalsKnown: false, everStarted: false })
+  const found = classifyByDiskSpace({ broker, node, running: isKnownAs(node.state, 'running') })
   return found?.kind === 'disk-full' ? found.because : null
 }
 
@@ -270,4 +230,4 @@ export const getDiskSpaceStatus = (now: Survey, id: number): DiskSpaceStatus => 
 
 /** The broker serves without a log directory that was full: it uses that again only after a restart (KIP-112). */
 export const isServingWithoutLogDir = (now: Survey, id: number): boolean =>
-  getBrokerStatus(now, id).status === 'up' && listFailedLogDirs(now, id).some(({ full, repaired }) => full || repaired)
+  isBrokerUp(now, id) && listFailedLogDirs(now, id).some(({ full, repaired }) => full || repaired)

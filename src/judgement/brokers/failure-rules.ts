@@ -1,10 +1,11 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
-import { isKnownFalse, mapKnown, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
+import { getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
 export type BrokerFailureKind =
@@ -41,12 +42,11 @@ export interface BrokerFailure {
 export interface FailureFacts {
   readonly survey: Survey
   readonly broker: SurveyedBroker
-  readonly member: ClusterNode
+  readonly node: ClusterNode
   readonly status: BrokerStatus
   readonly running: boolean
   /** Signals of the latest incarnation since it last started: a fatal line before `started` did not end it. */
   readonly signals: readonly LogSignal[]
-  readonly signalsKnown: boolean
   readonly everStarted: boolean
 }
 
@@ -57,14 +57,8 @@ export const buildFailure = (
   restart: BrokerFailure['restart'],
   because: string,
   instead: string | null,
-  source: string,
-): BrokerFailure => ({
-  kind,
-  restart,
-  because,
-  instead,
-  evidence: [evidenceFor(kind, because, source)],
-})
+  by: string,
+): BrokerFailure => ({ kind, restart, because, instead, evidence: [evidenceFor(kind, because, by)] })
 
 // Judges a broker's disks by their current state, whatever its log says: full, lost, not mounted, or new and empty.
 
@@ -72,33 +66,23 @@ const FREE_SPACE_ADVICE = 'free or add disk space first (never delete segments b
 
 const REMOUNT_ADVICE = 'check its disk for errors and mount it for writing, then run this again'
 
-export const classifyByDiskSpace: FailureRule = ({ member: node, broker, running }) => {
+export const classifyByDiskSpace = ({ node, broker, running }: Pick<FailureFacts, 'node' | 'broker' | 'running'>): BrokerFailure | null => {
   const readOnlyVolume = node.volumes.find(({ readOnly }) => readOnly === true)
   if (readOnlyVolume !== undefined)
     return buildFailure('volume', 'no', `${readOnlyVolume.path} is mounted read-only`, REMOUNT_ADVICE, readOnlyVolume.usableBytes.by)
   // What a dead broker reported about its disks is outdated.
-  const dirs =
-    running && broker.logDirs.known
-      ? broker.logDirs.value.map((dir) => ({ name: dir.path, usable: dir.usableBytes, total: dir.totalBytes, by: broker.logDirs.by }))
-      : []
-  const volumes = node.volumes.map((volume) => ({
-    name: volume.path,
-    usable: valueOr(volume.usableBytes, null),
-    total: valueOr(volume.totalBytes, null),
-    by: volume.usableBytes.by,
-  }))
-  const full = [...volumes, ...dirs].find(({ usable, total }) => isDiskFull(usable, total))
+  const full = [...listVolumeSizes(node), ...(running ? listLogDirSizes(broker) : [])].find(({ usable, total }) => isDiskFull(usable, total))
   if (full === undefined) return null
-  return buildFailure('disk-full', 'no', `${full.name} has ${formatBytes(full.usable ?? 0)} left (${full.by})`, FREE_SPACE_ADVICE, full.by)
+  return buildFailure('disk-full', 'no', `${full.path} has ${formatBytes(full.usable ?? 0)} left (${full.by})`, FREE_SPACE_ADVICE, full.by)
 }
 
 const REBIND_ADVICE = 'the data still exists: give the volume back to its volume claim (clear claimRef, set volumeName) before the broker starts on a new one'
 
 const isPossiblyUnmounted = ({ state }: NodeVolume): boolean => mayBeUnmounted(state)
-const isVolumeGone = ({ state }: NodeVolume): boolean => state.known && state.value === 'gone'
+const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone')
 
 /** Disks that would be missing at the next start, or that the platform is about to delete. */
-export const classifyByVolume: FailureRule = ({ member: node }) => {
+export const classifyByVolume: FailureRule = ({ node }) => {
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
   if (terminating !== undefined && terminating !== null && node.revives === 'always') {
     const because = `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} (${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`
@@ -121,7 +105,7 @@ const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'
 
 /** The disk is proven empty: G2 decides whether the broker may start. */
 export const classifyByEmptyDisk: FailureRule = (facts) => {
-  const empty = facts.member.volumes.find((volume) => isVolumeGone(volume) || (volume.state.known && volume.state.value === 'blank'))
+  const empty = facts.node.volumes.find((volume) => isVolumeGone(volume) || isKnownAs(volume.state, 'blank'))
   if (empty === undefined) return null
   const { backing, name, path, state } = empty
   const lost = isVolumeGone(empty) ? 'gone' : 'blank'
@@ -130,7 +114,7 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
       ? `volume claim ${backing.claim} was deleted: the broker starts on a new, empty volume`
       : `volume ${name} (${path}) is ${lost}: the broker starts without its data`
   const id = findGeneratedBrokerId(facts)
-  if (id !== null && facts.member.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
+  if (id !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
     const instead = `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again`
     return buildFailure('blank-disk', 'no', `${because}, and without its generated id ${id}, which is only on that disk`, instead, state.by)
   }
@@ -140,27 +124,20 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
 /** ZooKeeper generates ids above reserved.broker.max.id, whose default this is (broker.id.generation.enable). */
 const RESERVED_BROKER_MAX_ID = 1000
 
-const findGeneratedBrokerId = ({ broker, member: { configured }, survey }: FailureFacts): number | null => {
-  const zooKeeper = survey.coordination.known && survey.coordination.value.kind === 'zookeeper'
-  if (!zooKeeper || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true) return null
+const findGeneratedBrokerId = ({ broker, node: { configured }, survey }: FailureFacts): number | null => {
+  if (getZooKeeperView(survey) === null || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true) return null
   return /^\d+$/.test(configured.value['broker.id'] ?? configured.value['node.id'] ?? '') ? null : broker.id
 }
 
-const findMissingVolume = (node: ClusterNode): NodeVolume | undefined => node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
-
 /** For a serving broker; null: a restart brings back exactly what it has now. */
 export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null => {
-  const { survey, broker, member: node } = facts
+  const { survey, broker, node } = facts
   const failed = listFailedLogDirs(survey, broker.id)
   const fullDir = failed.find((dir) => dir.full)
-  if (fullDir !== undefined)
-    return buildFailure(
-      'disk-full',
-      'no',
-      `the broker serves without its log directory ${fullDir.path}, whose disk is full`,
-      FREE_SPACE_ADVICE,
-      broker.logDirs.by,
-    )
+  if (fullDir !== undefined) {
+    const because = `the broker serves without its log directory ${fullDir.path}, whose disk is full`
+    return buildFailure('disk-full', 'no', because, FREE_SPACE_ADVICE, broker.logDirs.by)
+  }
   const broken = failed.find(({ repaired }) => !repaired)
   if (broken !== undefined) {
     const because = `the broker serves without its log directory ${broken.path} (${broken.error}), and a restart cannot bring that back yet`
@@ -173,7 +150,7 @@ export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null
     const because = `the broker serves without its log directory ${first.path} (${first.error}). The directory is back, but the broker needs a restart to use it (KIP-112)`
     return buildFailure('volume', 'yes', because, null, broker.logDirs.by)
   }
-  const missing = findMissingVolume(node)
+  const missing = node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
   if (missing === undefined) return null
   const why = missing.state.known ? `${missing.path} is ${missing.state.value}` : missing.state.why
   return buildFailure('volume', 'no', `the broker serves but could not start again: ${why}`, 'bring its disk back before the broker stops', missing.state.by)
@@ -185,13 +162,13 @@ export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null
 /** `repaired` null: kdr cannot measure it. */
 interface RepairStatus {
   readonly repaired: boolean | null
-  readonly words?: string
+  readonly detail?: string
 }
 
 const REPAIR_UNKNOWN: RepairStatus = { repaired: null }
 
 export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined => facts.signals.findLast((signal) => signal.kind === kind)
-export const getLogSource = (facts: FailureFacts): string => (facts.member.signals.known ? facts.member.signals.by : 'log')
+export const getLogSource = (facts: FailureFacts): string => (facts.node.signals.known ? facts.node.signals.by : 'log')
 
 /** kdr sees this machine as the broker does, and the start formats empty disks. */
 const isLocalPlatform = ({ survey }: FailureFacts): boolean => ['process', 'simulated'].includes(survey.target.platform)
@@ -199,51 +176,44 @@ const isLocalPlatform = ({ survey }: FailureFacts): boolean => ['process', 'simu
 const MIN_FREE_SHARE = 0.05
 
 /** The size of a file system does not show quotas. */
-const checkFreeSpace = ({ member: node }: FailureFacts, line: string): RepairStatus => {
-  const sizes = node.volumes.flatMap(({ path, usableBytes, totalBytes }) =>
-    usableBytes.known && totalBytes.known ? [{ path, usable: usableBytes.value, total: totalBytes.value }] : [],
-  )
+const checkFreeSpace = ({ node }: FailureFacts, line: string): RepairStatus => {
+  const sizes = listVolumeSizes(node).filter(isMeasured)
   const [least] = [...sizes].sort((a, b) => a.usable - b.usable)
   if (least === undefined || sizes.length < node.volumes.length) return REPAIR_UNKNOWN
   const text = `${least.path} has ${formatBytes(least.usable)} free now`
   const enough = sizes.every(({ usable, total }) => usable >= ENOUGH_FREE_BYTES || usable >= total * MIN_FREE_SHARE)
-  return { repaired: enough && !/quota/i.test(line) ? true : null, words: text }
+  return { repaired: enough && !/quota/i.test(line) ? true : null, detail: text }
 }
 
 /** Every directory has an identity, and it is that of this cluster, if the cluster's id is known. */
-const checkClusterId = ({ member: node, survey }: FailureFacts): RepairStatus => {
+const checkClusterId = ({ node, survey }: FailureFacts): RepairStatus => {
   const ids = node.volumes.map(({ clusterId }) => clusterId)
   const foreignId = ids.find((id) => id.known && id.value !== null && survey.clusterId.known && id.value !== survey.clusterId.value)
-  if (foreignId?.known) return { repaired: false, words: `the disk of the broker belongs to cluster ${foreignId.value}` }
+  if (foreignId?.known) return { repaired: false, detail: `the disk of the broker belongs to cluster ${foreignId.value}` }
   if (ids.length === 0 || ids.some((id) => !id.known) || !survey.clusterId.known) return REPAIR_UNKNOWN
-  return { repaired: true, words: 'the disk of the broker belongs to this cluster now' }
+  return { repaired: true, detail: 'the disk of the broker belongs to this cluster now' }
 }
 
 const checkFormatted = (facts: FailureFacts): RepairStatus => {
-  const unformatted = facts.member.volumes.find(({ clusterId }) => clusterId.known && clusterId.value === null)
+  const unformatted = facts.node.volumes.find(({ clusterId }) => clusterId.known && clusterId.value === null)
   if (unformatted === undefined) return checkClusterId(facts)
   return isLocalPlatform(facts)
-    ? { repaired: true, words: 'the start formats empty disks' }
-    : { repaired: false, words: `${unformatted.path} is not formatted` }
+    ? { repaired: true, detail: 'the start formats empty disks' }
+    : { repaired: false, detail: `${unformatted.path} is not formatted` }
 }
 
-const checkBrokerId = ({ member: node, broker }: FailureFacts): RepairStatus => {
+const checkBrokerId = ({ node, broker }: FailureFacts): RepairStatus => {
   const reported = node.configured === undefined ? undefined : mapKnown(node.configured, (own) => own['node.id'] ?? own['broker.id'])
   if (reported?.known !== true || reported.value === undefined || !/^\d+$/.test(reported.value)) return REPAIR_UNKNOWN
   if (!node.id.known) return REPAIR_UNKNOWN
-  const same = Number(reported.value) === node.id.value && node.id.value === broker.id
-  return {
-    repaired: same,
-    words: same
-      ? `the disk is that of broker ${broker.id} now`
-      : `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}`,
-  }
+  if (Number(reported.value) === node.id.value && node.id.value === broker.id) return { repaired: true, detail: `the disk is that of broker ${broker.id} now` }
+  return { repaired: false, detail: `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}` }
 }
 
 /** The platform would have reported a busy port of this machine. Other ports (JMX) are not checked. */
 const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
   const listener = /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
-  return listener ? { repaired: true, words: 'the port is free now' } : REPAIR_UNKNOWN
+  return listener ? { repaired: true, detail: 'the port is free now' } : REPAIR_UNKNOWN
 }
 
 const OPEN_FILES_PATTERN = /Too many open files/
@@ -252,18 +222,18 @@ const OPEN_FILES_PATTERN = /Too many open files/
 const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
   // Open files were closed when the process ended.
   if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(signal.line)))
-    return { repaired: true, words: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again' }
-  const { volumes } = facts.member
+    return { repaired: true, detail: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again' }
+  const { volumes } = facts.node
   const named = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
   const exist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
-  return named && exist && isLocalPlatform(facts) ? { repaired: true, words: 'the log directories exist and are writable' } : REPAIR_UNKNOWN
+  return named && exist && isLocalPlatform(facts) ? { repaired: true, detail: 'the log directories exist and are writable' } : REPAIR_UNKNOWN
 }
 
 interface LoggedCause {
   readonly signal: LogSignal['kind']
   readonly kind: BrokerFailureKind
   /** Counts only if the broker also died of it, because clients can provoke such lines. */
-  readonly onlyIfFatal: boolean
+  readonly onlyIfFatal?: true
   /** How to repair the cause. */
   readonly instead: string
   /** Omitted: kdr cannot measure it. */
@@ -271,21 +241,14 @@ interface LoggedCause {
 }
 
 const LOGGED_CAUSES: readonly LoggedCause[] = [
-  {
-    signal: 'disk-full',
-    kind: 'disk-full',
-    onlyIfFatal: false,
-    instead: 'free or add disk space first (never delete segments by hand)',
-    measure: checkFreeSpace,
-  },
+  { signal: 'disk-full', kind: 'disk-full', instead: 'free or add disk space first (never delete segments by hand)', measure: checkFreeSpace },
   {
     signal: 'inconsistent-cluster-id',
     kind: 'fatal-start-up',
-    onlyIfFatal: false,
     instead: 'do not edit meta.properties: find out whether the disk or the quorum belongs to another cluster',
     measure: checkClusterId,
   },
-  { signal: 'log-dir-failure', kind: 'volume', onlyIfFatal: false, instead: 'check the disk, its mount and its permissions', measure: checkLogDirs },
+  { signal: 'log-dir-failure', kind: 'volume', instead: 'check the disk, its mount and its permissions', measure: checkLogDirs },
   {
     signal: 'inconsistent-broker-id',
     kind: 'fatal-start-up',
@@ -319,7 +282,7 @@ const LOGGED_CAUSES: readonly LoggedCause[] = [
 
 /** `confirm`: kdr cannot measure the cause, so the operator says whether it was repaired. */
 const classifyCause = (facts: FailureFacts, { kind, instead, measure }: Omit<LoggedCause, 'signal' | 'onlyIfFatal'>, { line }: LogSignal): BrokerFailure => {
-  const { repaired, words: text } = measure?.(facts, line) ?? REPAIR_UNKNOWN
+  const { repaired, detail: text } = measure?.(facts, line) ?? REPAIR_UNKNOWN
   if (repaired === true) return buildFailure(kind, 'yes', line, text ?? null, getLogSource(facts))
   if (repaired === false)
     return buildFailure(kind, 'no', text === undefined ? line : `${line} (${text})`, `${instead}, then run this again`, getLogSource(facts))
@@ -337,10 +300,8 @@ export const classifyByLog: FailureRule = (facts) => {
   return null
 }
 
+const FATAL_LINE_ADVICE = 'read the log lines before it and repair their cause: otherwise the broker dies at every start'
+
 /** Any other log line that ended the broker before it was up. */
 export const classifyByFatalLine = (facts: FailureFacts, signal: LogSignal): BrokerFailure =>
-  classifyCause(
-    facts,
-    { kind: 'fatal-start-up', instead: 'read the log lines before it and repair their cause: otherwise the broker dies at every start' },
-    signal,
-  )
+  classifyCause(facts, { kind: 'fatal-start-up', instead: FATAL_LINE_ADVICE }, signal)

@@ -2,12 +2,13 @@
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Everything else is unknown.
 import { isFullVolume } from '../../model/disks.ts'
-import { isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
-import { type DiagnosisClue, findBrokerById, findBrokerNode, findNodeByName, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import { type DiagnosisClue, findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
 import { formatDuration, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
+import { listNodesWithoutBroker } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -28,9 +29,6 @@ const isUnregistered = (survey: Survey, broker: SurveyedBroker): boolean => hasQ
 
 const NOT_RUNNING_STATES = new Set(['stopped', 'paused', 'pending'])
 
-const findOwnNode = (survey: Survey, broker: SurveyedBroker): ClusterNode | undefined =>
-  broker.member.known ? findNodeByName(survey, broker.member.value) : undefined
-
 /**
  * The broker certainly does not serve: the platform says that it does not run, or a quorum has it unregistered. Only then it counts in
  * no ISR, and a restart takes nothing away.
@@ -38,7 +36,7 @@ const findOwnNode = (survey: Survey, broker: SurveyedBroker): ClusterNode | unde
 export const isOutOfService = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
   if (broker === undefined) return false
-  const node = findOwnNode(survey, broker)
+  const node = findBrokerNode(survey, id)
   return isUnregistered(survey, broker) || (node?.state.known === true && NOT_RUNNING_STATES.has(node.state.value))
 }
 
@@ -49,48 +47,28 @@ export const isOutOfService = (survey: Survey, id: number): boolean => {
 export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
   if (broker === undefined || broker.member.known || !survey.members.known) return false
-  const matched = new Set(valueOr(survey.brokers, []).flatMap(({ member: node }) => (node.known ? [node.value] : [])))
-  const hasUnmatchedNode = survey.members.value.some(({ name, roles }) => roles.includes('broker') && !matched.has(name))
-  return !hasUnmatchedNode && isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)
+  return listNodesWithoutBroker(survey).length === 0 && isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)
 }
-
-const describeKnownFlag = (value: Known<boolean>, yes: string, no: string, what: string): string =>
-  value.known ? (value.value ? yes : no) : `may or may not ${what} (${value.why})`
 
 /** The platform, the registration and the connection, each for or against `up`. */
 const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undefined): readonly DiagnosisClue[] => {
-  const toEvidence = (up: boolean, what: string, source: string) => (up ? evidenceFor('up', what, source) : evidenceAgainst('up', what, source))
+  const toClue = (up: boolean, what: string, source: string) => (up ? evidenceFor : evidenceAgainst)('up', what, source)
   const name = `broker ${broker.id}`
-  const state = node?.state
+  const ofNode = ({ name: nodeName, state }: ClusterNode) =>
+    toClue(isKnownAs(state, 'running'), `${nodeName}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`, state.by)
+  const ofFlag = (flag: Known<boolean>, yes: string, no: string, verb: string) =>
+    flag.known ? toClue(flag.value, `${name} ${flag.value ? yes : no}`, flag.by) : toClue(false, `${name} may or may not ${verb} (${flag.why})`, flag.by)
   return [
-    node === undefined || state === undefined
-      ? toEvidence(false, `${name} belongs to no known node`, broker.member.by)
-      : toEvidence(
-          state.known && state.value === 'running',
-          `${node.name}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`,
-          state.by,
-        ),
-    toEvidence(
-      isKnownTrue(broker.registered),
-      `${name} ${describeKnownFlag(broker.registered, 'is registered', 'is not registered', 'be registered')}`,
-      broker.registered.by,
-    ),
-    toEvidence(
-      isKnownTrue(broker.reachable),
-      `${name} ${describeKnownFlag(broker.reachable, 'answers', 'refuses connections', 'answer')}`,
-      broker.reachable.by,
-    ),
+    node === undefined ? toClue(false, `${name} belongs to no known node`, broker.member.by) : ofNode(node),
+    ofFlag(broker.registered, 'is registered', 'is not registered', 'be registered'),
+    ofFlag(broker.reachable, 'answers', 'refuses connections', 'answer'),
   ]
 }
 
-interface BrokerStateReason {
-  readonly status: BrokerState
-  readonly because: string
-}
+type BrokerStateReason = Omit<BrokerStatus, 'evidence'>
 
 const isRecoveringLogs = (node: ClusterNode): boolean => {
-  if (!node.signals.known) return false
-  const kinds = node.signals.value.map((signal) => signal.kind)
+  const kinds = valueOr(node.signals, []).map((signal) => signal.kind)
   return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
 }
 
@@ -104,10 +82,8 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
     if (broker.uninformed !== true || uptime === null) return { status: 'up', because: `${name} runs, is registered and answers` }
     if (isJustStarted) return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
-    return {
-      status: 'hung',
-      because: `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: it needs a restart`,
-    }
+    const because = `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: it needs a restart`
+    return { status: 'hung', because }
   }
   if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork') return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
   if (isUnregistered(survey, broker)) {
@@ -156,10 +132,11 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
   if (!survey.brokers.known) return { status: 'unknown', because: `brokers could not be read: ${survey.brokers.why}`, evidence: [] }
   const broker = findBrokerById(survey, id)
   if (broker === undefined) return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
-  const node = findOwnNode(survey, broker)
-  const judged = classifyBroker(survey, broker, node)
-  return { ...judged, evidence: collectStatusEvidence(broker, node) }
+  const node = findBrokerNode(survey, id)
+  return { ...classifyBroker(survey, broker, node), evidence: collectStatusEvidence(broker, node) }
 }
+
+export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'
 
 // Failed log directories of a live broker. It works without them, and uses them again only after a repair and a restart (KIP-112).
 

@@ -1,23 +1,27 @@
 // Diagnoses a cluster from one survey: the runbook that fits, what to do next, and the impact on clients.
+import { compact, unique } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
-import { type Known, valueOr } from '../../model/known.ts'
+import { valueOr } from '../../model/known.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { DEPENDENCY_LAYERS, type Diagnosis, type DiagnosisClue, type Incident, type Survey } from '../../model/survey.ts'
+import {
+  DEPENDENCY_LAYERS,
+  type Diagnosis,
+  type DiagnosisAdvice,
+  type DiagnosisClue,
+  type Incident,
+  listSurveyedBrokerIds,
+  type Survey,
+} from '../../model/survey.ts'
+import { plural } from '../../units.ts'
 import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
-import { evidenceAgainst, evidenceFor, joinTruncated } from '../findings.ts'
+import { evidenceAgainst, evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { REBUILD_ON_NEW_DISKS_ADVICE, usesKraft } from '../quorum/identity.ts'
+import { getZooKeeperView, isMisadvertised } from '../survey-views.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule, type RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
 // What to run, what to do by hand if there is no command, and what not to do.
-
-interface RuleAdvice {
-  /** Arguments after `kdr`; empty: there is no command. */
-  readonly next: readonly string[]
-  /** What to do by hand if kdr has no command; null: it has one. */
-  readonly instead: string | null
-}
 
 const METADATA_LOST_WARNING = 'do not edit meta.properties or start brokers: restore the metadata first'
 
@@ -30,7 +34,7 @@ const ZOOKEEPER_LOST_ADVICE = `restore the metadata before you change any broker
 const KRAFT_LOST_ADVICE = `attach and mount the disks of the controllers before you change any broker. If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 /** The advice for one rule that holds. */
-const buildAdvice = (rule: DiagnosisTableRule, answer: RuleResult, survey: Survey, { takeBroker }: DiagnosisTable): RuleAdvice => {
+const buildAdvice = (rule: DiagnosisTableRule, answer: RuleResult, survey: Survey, { takeBroker }: DiagnosisTable): DiagnosisAdvice => {
   if (answer.final === true) return { next: [], instead: usesKraft(survey) ? KRAFT_LOST_ADVICE : ZOOKEEPER_LOST_ADVICE }
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)
@@ -95,11 +99,6 @@ const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: DiagnosisTable
   return survey.members.known ? null : `the platform could not be read: ${survey.members.why}`
 }
 
-const getMigrationState = (survey: Survey): Known<boolean> | null =>
-  survey.coordination.known && survey.coordination.value.kind === 'zookeeper' ? survey.coordination.value.migrating : null
-
-const sortIds = (brokers: readonly number[]): readonly number[] => [...brokers].sort((a, b) => a - b)
-
 const toIncident = ({ row, answer }: EvaluatedRule, survey: Survey, table: DiagnosisTable): Incident => ({
   layer: row.layer,
   verdict: row.verdict,
@@ -110,10 +109,7 @@ const toIncident = ({ row, answer }: EvaluatedRule, survey: Survey, table: Diagn
 
 /** In order of dependency. In each layer the first rule that holds counts. */
 const pickRulePerLayer = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly EvaluatedRule[] =>
-  DEPENDENCY_LAYERS.flatMap((layer) => {
-    const deciding = match.row.layer === layer ? match : evaluated.find((each) => each.row.layer === layer && each.answer.holds === true)
-    return deciding === undefined ? [] : [deciding]
-  })
+  compact(DEPENDENCY_LAYERS.map((layer) => [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)))
 
 /** The evidence: first that of the match, then what speaks for and against each other candidate. */
 const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly DiagnosisClue[] => {
@@ -136,9 +132,8 @@ const deferToQuorumRecovery = (incidents: readonly Incident[]): readonly Inciden
   return incidents.map((each) => (waits(each) ? { ...each, next: [], instead } : each))
 }
 
-const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] => [
-  ...new Set(evaluated.flatMap(({ answer: { holds, because, open } }) => (holds === null ? [because] : open === undefined ? [] : [open]))),
-]
+const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] =>
+  unique(compact(evaluated.map(({ answer: { holds, because, open } }) => (holds === null ? because : open))))
 
 const buildProblemDiagnosis = (match: EvaluatedRule, evaluated: readonly EvaluatedRule[], survey: Survey, table: DiagnosisTable): Diagnosis => {
   const together = pickRulePerLayer(evaluated, match)
@@ -152,7 +147,7 @@ const buildProblemDiagnosis = (match: EvaluatedRule, evaluated: readonly Evaluat
     compound: together.map(({ row }) => row.verdict),
     incidents,
     notSeen: listOpenQuestions(evaluated),
-    doNot: [...new Set([match, ...together].flatMap(({ row, answer }) => listWarnings(row, answer)))],
+    doNot: unique([match, ...together].flatMap(({ row, answer }) => listWarnings(row, answer))),
     next: own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own)) ? [] : (first?.next ?? []),
     instead: own.instead,
   }
@@ -193,7 +188,7 @@ export const createDiagnoser =
     const facts = buildDiagnosisFacts(survey, context)
     const unreadable = findUndiagnosableReason(facts, table)
     if (unreadable !== null) return buildUnknownDiagnosis(unreadable, facts, [])
-    const migrating = getMigrationState(survey)
+    const migrating = getZooKeeperView(survey)?.migrating ?? null
     if (migrating?.known === true && migrating.value) {
       const why = 'a ZooKeeper-to-KRaft migration is running (KIP-866): kdr does not change such clusters'
       return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], MIGRATION_ADVICE)
@@ -204,11 +199,8 @@ export const createDiagnoser =
     for (const each of evaluated) {
       const { row, answer } = each
       if (answer.holds === true) return buildProblemDiagnosis(each, evaluated, survey, table)
-      if (answer.holds === null)
-        return buildUnknownDiagnosis(`not known: ${answer.because}`, facts, [
-          ...counterEvidence,
-          evidenceAgainst('healthy', `not known: ${answer.because}`, row.verdict),
-        ])
+      const doubt = `not known: ${answer.because}`
+      if (answer.holds === null) return buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)])
       counterEvidence.push(...answer.evidence)
       if (row === lastQuorumRule && migrating !== null && !migrating.known)
         return buildUnknownDiagnosis(`not known: whether a migration to KRaft is running (${migrating.why})`, facts, counterEvidence)
@@ -244,28 +236,19 @@ const buildUncountedImpact = (level: 'affected' | 'unknown', text: string): Clie
 type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
 const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
 
-/**
- * `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to serve. Returns null if nothing is
- * wrong, undefined if too little is known.
- */
-const classifyPartition = (
-  row: PartitionRow,
-  table: PartitionTable,
-  out: ReadonlySet<number>,
-  hidden: ReadonlySet<number>,
-): PartitionProblem | null | undefined => {
+/** `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to serve. */
+const classifyPartition = (row: PartitionRow, table: PartitionTable, out: Set<number>, hidden: Set<number>): PartitionProblem | 'fine' | 'unknown' => {
   // Metadata names no leader if that broker lacks the listener through which kdr asked.
-  if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return undefined
+  if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return 'unknown'
   if (row.leader < 0 || out.has(row.leader)) return 'leaderless'
   const isr = row.isr.filter((id) => !out.has(id)).length
   const minIsr = getEffectiveMinIsr(table, row)
   if (minIsr.known && isr < minIsr.value) return 'refusingWrites'
-  if (!minIsr.known && isr < row.replicas.length) return undefined
-  if (isr < row.replicas.length) return 'underReplicated'
-  return hidden.has(row.leader) ? undefined : null
+  if (isr < row.replicas.length) return minIsr.known ? 'underReplicated' : 'unknown'
+  return hidden.has(row.leader) ? 'unknown' : 'fine'
 }
 
-const formatCount = (number: number, one: string, many: string): readonly string[] => (number === 0 ? [] : [`${number} ${number === 1 ? one : many}`])
+const formatCount = (count: number, one: string, many: string): readonly string[] => (count === 0 ? [] : [plural(count, one, many)])
 
 const describeImpact = (counts: ReadonlyMap<PartitionProblem, number>, topics: readonly string[], total: number, unreadable: number): string => {
   const text = [
@@ -297,22 +280,22 @@ const describeNoImpact = (partitions: number, diagnosis: DiagnosisSummary): Pick
 
 /** Pure; errors: none. A partition counts once, by its worst problem. */
 export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary): ClientImpact => {
-  const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
+  const ids = listSurveyedBrokerIds(survey)
   const status = new Map(ids.map((id) => [id, getBrokerStatus(survey, id).status]))
   if (ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung'))
     return buildUncountedImpact('affected', 'no broker is up: clients cannot reach any partition')
   if (!survey.partitions.known) return buildUncountedImpact('unknown', `not known: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
-  const unreached = new Set(valueOr(survey.brokers, []).flatMap(({ id, advertised }) => (advertised?.known === true && !advertised.value ? [id] : [])))
+  const unreached = new Set(valueOr(survey.brokers, []).flatMap((broker) => (isMisadvertised(broker) ? [broker.id] : [])))
   const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
   const counts = new Map<PartitionProblem, number>()
   const topics = new Map<string, PartitionProblem>()
   let unreadable = 0
   for (const row of table.rows()) {
     const problem = unreached.has(row.leader) ? 'leaderless' : classifyPartition(row, table, out, hidden)
-    if (problem === undefined) unreadable += 1
-    if (problem === undefined || problem === null) continue
+    if (problem === 'unknown') unreadable += 1
+    if (problem === 'unknown' || problem === 'fine') continue
     counts.set(problem, (counts.get(problem) ?? 0) + 1)
     const worst = topics.get(row.topic)
     if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst)) topics.set(row.topic, problem)

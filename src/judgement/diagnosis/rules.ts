@@ -1,49 +1,39 @@
 // A diagnosis rule is a pure question to a survey, answered with yes, no, or not known. Each scenario has its own
 // rules, and `table.ts` puts them in order. This file also has what the rules about dead brokers share.
+import { groupBy } from '../../collections.ts'
 import type { Evidence } from '../../model/evidence.ts'
-import { type ValueSource, valueOr } from '../../model/known.ts'
-import { type ClusterNode, hasUninspectedDisks, type NodeRole } from '../../model/node.ts'
+import type { ValueSource } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import {
   type DependencyLayer,
   type DiagnosisClue,
   findBrokerById,
+  listSurveyedBrokerIds,
   listUnmatchedBrokerNodes,
   type ProblemVerdict,
   type Survey,
   type Verdict,
 } from '../../model/survey.ts'
 import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
-import { type CheckOutcome, evidenceAgainst, evidenceFor, failCheck, joinTruncated, passCheck, skipCheck } from '../findings.ts'
+import { type CheckOutcome, evidenceAgainst, evidenceFor, failCheck, joinTruncated, listNames, passCheck, skipCheck } from '../findings.ts'
 
 // Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not known.
-
-/** Nodes that do not run and whose disks kdr has not looked at, so their broker ids are not known. */
-const listUninspectedBrokers = (brokers: readonly ClusterNode[]): readonly string[] =>
-  brokers.filter((node) => !node.id.known && hasUninspectedDisks(node)).map(({ name }) => name)
 
 /** No broker runs, and kdr has looked at none of their disks. */
 export const areAllDisksUninspected = (brokers: readonly ClusterNode[]): boolean =>
   brokers.some(hasUninspectedDisks) && brokers.flatMap(({ volumes }) => volumes).every(({ clusterId }) => !clusterId.known)
 
-interface BrokerCensus {
-  readonly survey: Survey
-  readonly status: ReadonlyMap<number, BrokerStatus>
-  readonly ids: readonly number[]
-  readonly unmatched: readonly string[]
-  readonly absent: readonly string[]
-}
-
 /** Replica lists name every broker. They come from a broker that answers, or from the metadata of the quorum. */
-const areAllBrokerIdsKnown = ({ survey, status, ids }: BrokerCensus): boolean =>
+const areAllBrokerIdsKnown = ({ survey, status, ids }: DiagnosisFacts): boolean =>
   ids.length > 0 && (survey.partitions.known || [...status.values()].some((seen) => seen.status === 'up'))
 
 /**
  * Nodes that do not run and are not among the known dead brokers. Volume claims of a scaled-down StatefulSet count as unused only if the
  * replica lists name no further broker: otherwise a whole cluster may have been scaled down.
  */
-export const listUnidentifiedDeadNodes = (census: BrokerCensus, down: readonly number[]): readonly string[] => {
-  const { absent, unmatched, survey } = census
-  const candidates = areAllBrokerIdsKnown(census) ? absent.filter((name) => unmatched.includes(name)) : absent
+export const listUnidentifiedDeadNodes = (facts: DiagnosisFacts, down: readonly number[]): readonly string[] => {
+  const { absent, unmatched, survey } = facts
+  const candidates = areAllBrokerIdsKnown(facts) ? absent.filter((name) => unmatched.includes(name)) : absent
   const unmatchedDown = down.filter((id) => findBrokerById(survey, id)?.member.known !== true).length
   return candidates.slice(unmatchedDown)
 }
@@ -111,20 +101,17 @@ export interface DiagnosisFacts {
 }
 
 export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): DiagnosisFacts => {
-  const brokers = valueOr(survey.brokers, [])
+  const ids = listSurveyedBrokerIds(survey)
   return {
     survey,
     context,
-    ids: brokers.map((broker) => broker.id),
-    status: new Map(brokers.map((broker) => [broker.id, getBrokerStatus(survey, broker.id)])),
-    nodeless: brokers.map(({ id }) => id).filter((id) => isBrokerWithoutNode(survey, id)),
+    ids,
+    status: new Map(ids.map((id) => [id, getBrokerStatus(survey, id)])),
+    nodeless: ids.filter((id) => isBrokerWithoutNode(survey, id)),
     unmatched: listUnmatchedBrokerNodes(survey),
-    absent: listUninspectedBrokers(listNodesWithRole(survey, 'broker') ?? []),
+    absent: listNames(filterNodesByRole(survey.members, 'broker').filter((node) => !node.id.known && hasUninspectedDisks(node))),
   }
 }
-
-export const listNodesWithRole = (survey: Survey, role: NodeRole): readonly ClusterNode[] | null =>
-  survey.members.known ? survey.members.value.filter((node) => node.roles.includes(role)) : null
 
 export const ruleMatches = (verdict: Verdict, because: string, source: ValueSource, brokers: readonly number[] = []): RuleResult => ({
   holds: true,
@@ -159,17 +146,11 @@ export const groupBrokersNotUp = ({ status, unmatched, nodeless }: DiagnosisFact
 
 export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
   const { unknown, unmatched } = groupBrokersNotUp(facts)
-  const reasons = new Map<string, number[]>()
-  for (const id of unknown) {
-    const because = facts.status.get(id)?.because ?? ''
-    const reason = because.slice(because.lastIndexOf(': ') + 2)
-    reasons.set(reason, [...(reasons.get(reason) ?? []), id])
-  }
+  const getBecause = (id: number): string => facts.status.get(id)?.because ?? ''
+  const byReason = groupBy(unknown, (id) => getBecause(id).slice(getBecause(id).lastIndexOf(': ') + 2))
   // A reason that several brokers share, for example a time-out, appears only once.
-  const text = Array.from(reasons, ([reason, ids]) =>
-    ids.length === 1
-      ? (facts.status.get(ids[0] ?? -1)?.because ?? `broker ${ids[0]}`)
-      : `kdr cannot tell whether brokers ${joinTruncated(ids)} serve: ${reason}`,
+  const text = [...byReason].flatMap(([reason, ids]) =>
+    ids.length === 1 ? ids.map(getBecause) : `kdr cannot tell whether brokers ${joinTruncated(ids)} serve: ${reason}`,
   )
   return joinTruncated([...text, ...unmatched.map((name) => `the broker id of ${name} is not known`)], 3)
 }
@@ -189,7 +170,7 @@ export const describeNodelessBrokers = (ids: readonly number[]): string =>
 
 /** An operator that creates the broker pods. If a pod is missing, the operator may be the cause. */
 const findPodOperator = (survey: Survey): string | null =>
-  (listNodesWithRole(survey, 'broker') ?? []).flatMap(({ owner }) => (owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : []))[0] ?? null
+  filterNodesByRole(survey.members, 'broker').flatMap(({ owner }) => (owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : []))[0] ?? null
 
 /** Nothing starts a broker without a node. If it is lost for good, kdr moves its replicas. */
 export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: DiagnosisFacts): RuleResult => {

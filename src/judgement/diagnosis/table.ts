@@ -1,31 +1,29 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
-import { compact } from '../../collections.ts'
-import type { GuardRefusal } from '../../engine/step.ts'
+import { compact, unique } from '../../collections.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import {
   type Connector,
   type ConnectWorker,
   DEPENDENCY_LAYERS,
+  listSurveyedBrokerIds,
   NOT_ASKED_REASON,
   type OpenTransaction,
   type Survey,
-  type SurveyedBroker,
 } from '../../model/survey.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
-import { joinTruncated } from '../findings.ts'
+import { joinTruncated, joinTruncatedBy, listNames, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
+import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
 import {
-  type DiagnosisFacts,
   type DiagnosisRule,
   type DiagnosisTableRule,
   KEEP_SEGMENTS_WARNING,
-  listNodesWithRole,
   NO_REDUNDANCY_WARNING,
   RULE_NOT_APPLICABLE,
   type RuleResult,
@@ -49,15 +47,11 @@ export const listHangingTransactions = ({ transactions }: Survey): readonly Open
 
 const AT_RISK = 'at-risk'
 
-const sortUnique = (ids: Iterable<number>): readonly number[] => [...new Set(ids)].sort((a, b) => a - b)
-
-const listBrokers = ({ survey }: DiagnosisFacts): readonly SurveyedBroker[] => valueOr(survey.brokers, [])
-
 /** The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the advice names the guard's reason instead. */
 const adviseRestart = (now: Survey, id: number, first: string | null): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
-  const refusal = brokerStopGuards<{ readonly broker: number }>().reduce<GuardRefusal | null>((found, guard) => found ?? guard.check(now, { broker: id }), null)
+  const [refusal] = compact(brokerStopGuards().map((guard) => guard.check(now, { broker: id })))
   const prefix = first === null ? '' : `${first}, then `
-  if (refusal !== null) {
+  if (refusal !== undefined) {
     const protects = refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''
     return { advice: `${prefix}restart broker ${id} by hand when clients can work without it (${refusal.guard}: ${refusal.because})${protects}` }
   }
@@ -69,9 +63,8 @@ const adviseRestart = (now: Survey, id: number, first: string | null): Pick<Rule
 const NO_OTHER_RESTART_WARNING = 'do not restart any other broker until then'
 
 /** Clients connect to the address that a broker advertises. Its replicas fetch from other brokers, so they stay in every ISR. */
-const checkAdvertisedAddresses = (facts: DiagnosisFacts): RuleResult => {
-  const { survey } = facts
-  const lost = listBrokers(facts).filter(({ advertised }) => advertised !== undefined && isKnownFalse(advertised))
+const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
+  const lost = valueOr(survey.brokers, []).filter(isMisadvertised)
   const ids = lost.map(({ id }) => id)
   if (lost.length > 0) {
     const led = survey.partitions.known ? Array.from(survey.partitions.value.rows()).filter(({ leader }) => ids.includes(leader)).length : null
@@ -86,40 +79,32 @@ const checkAdvertisedAddresses = (facts: DiagnosisFacts): RuleResult => {
       ],
     }
   }
-  const [unreadable] = listBrokers(facts).filter(({ advertised }) => advertised !== undefined && !advertised.known)
+  const unreadable = valueOr(survey.brokers, []).find(({ advertised }) => advertised?.known === false)
   if (unreadable?.advertised?.known === false) return ruleUnknown(`whether clients reach broker ${unreadable.id}: ${unreadable.advertised.why}`)
   return ruleExcluded(AT_RISK, 'every broker answers at its advertised address', survey.brokers.by)
 }
 
-const checkFailedLogDirs = (facts: DiagnosisFacts): RuleResult => {
-  const { survey } = facts
-  const failed = listBrokers(facts).flatMap(({ id }) => listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })))
-  if (failed.length > 0) {
-    const repaired = failed.filter((dir) => dir.repaired)
-    const text = failed.map(({ id, path, error }) => `broker ${id} has a failed log directory, ${path} (${error})`)
-    const again =
-      repaired.length > 0
-        ? `. ${repaired.length === failed.length ? 'It' : joinTruncated(repaired.map(({ path }) => path))} can be used again, but the broker needs a restart for that (KIP-112)`
-        : ''
-    const full = repaired.length > 0 ? [] : failed.filter((dir) => dir.full)
-    if (full.length > 0) {
-      const because = `${joinTruncated(text, 3)}. No room is left on ${joinTruncated(full.map(({ path }) => path))}`
-      const ids = sortUnique(full.map(({ id }) => id))
-      return { ...ruleMatches(AT_RISK, because, 'DescribeLogDirs', ids), scenario: 'disk-full', doNot: [NO_OTHER_RESTART_WARNING, KEEP_SEGMENTS_WARNING] }
-    }
-    const [first] = repaired.length > 0 ? repaired : failed
-    return {
-      ...ruleMatches(
-        AT_RISK,
-        `${joinTruncated(text, 3)}${again}`,
-        'DescribeLogDirs',
-        sortUnique((repaired.length > 0 ? repaired : failed).map(({ id }) => id)),
-      ),
-      ...adviseRestart(survey, first?.id ?? -1, repaired.length > 0 ? null : `repair or replace the disk of ${first?.path}`),
-      doNot: [NO_OTHER_RESTART_WARNING],
-    }
+type BrokerLogDir = ReturnType<typeof listFailedLogDirs>[number] & { readonly id: number }
+
+const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]): RuleResult => {
+  const text = joinTruncatedBy(failed, ({ id, path, error }) => `broker ${id} has a failed log directory, ${path} (${error})`, 3)
+  const joinPaths = (dirs: readonly BrokerLogDir[]) => joinTruncatedBy(dirs, ({ path }) => path)
+  const match = (dirs: readonly BrokerLogDir[], more: string) =>
+    ruleMatches(AT_RISK, `${text}${more}`, 'DescribeLogDirs', sortIds(unique(dirs.map(({ id }) => id))))
+  const [repaired, full] = [failed.filter((dir) => dir.repaired), failed.filter((dir) => dir.full)]
+  const doNot = [NO_OTHER_RESTART_WARNING]
+  if (repaired.length > 0) {
+    const again = `. ${repaired.length === failed.length ? 'It' : joinPaths(repaired)} can be used again, but the broker needs a restart for that (KIP-112)`
+    return { ...match(repaired, again), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
   }
-  const [unreadable] = listBrokers(facts).filter(({ logDirs }) => !logDirs.known)
+  if (full.length > 0) return { ...match(full, `. No room is left on ${joinPaths(full)}`), scenario: 'disk-full', doNot: [...doNot, KEEP_SEGMENTS_WARNING] }
+  return { ...match(failed, ''), ...adviseRestart(survey, failed[0]?.id ?? -1, `repair or replace the disk of ${failed[0]?.path}`), doNot }
+}
+
+const checkFailedLogDirs = (survey: Survey): RuleResult => {
+  const failed = listSurveyedBrokerIds(survey).flatMap((id) => listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })))
+  if (failed.length > 0) return diagnoseFailedLogDirs(survey, failed)
+  const unreadable = valueOr(survey.brokers, []).find(({ logDirs }) => !logDirs.known)
   if (unreadable?.logDirs.known === false) return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   return ruleExcluded(AT_RISK, 'no log directory has failed', 'DescribeLogDirs')
 }
@@ -132,12 +117,12 @@ const INTERNAL_TOPIC_EFFECTS: Readonly<Record<string, string>> = {
 }
 
 const describeConsequences = (rows: readonly PartitionRow[]): string =>
-  [...new Set(rows.map(({ topic }) => topic))]
+  listTopicNames(rows)
     .flatMap((topic) => (INTERNAL_TOPIC_EFFECTS[topic] === undefined ? [] : [`; ${INTERNAL_TOPIC_EFFECTS[topic]}`]))
     .join('')
 
 /** The partition has fewer replicas than min.insync.replicas: every broker is up, but it refuses every write with acks=all. */
-const checkTooFewReplicas = ({ survey }: DiagnosisFacts): RuleResult => {
+const checkTooFewReplicas = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const refusing: PartitionRow[] = []
@@ -149,16 +134,12 @@ const checkTooFewReplicas = ({ survey }: DiagnosisFacts): RuleResult => {
     if (!minIsr.known) unreadable.add(`${row.topic} (${minIsr.why})`)
     else if (row.replicas.length < minIsr.value) refusing.push(row)
   }
-  const topics = [...new Set(refusing.map(({ topic }) => topic))]
-  if (refusing.length > 0)
-    return {
-      ...ruleMatches(
-        AT_RISK,
-        `every broker is up, but ${refusing.length} partitions refuse every write with acks=all: ${joinTruncated(topics)} has fewer replicas than its min.insync.replicas${describeConsequences(refusing)}`,
-        survey.partitions.by,
-      ),
-      advice: `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`,
-    }
+  if (refusing.length > 0) {
+    const topics = listTopicNames(refusing)
+    const because = `every broker is up, but ${refusing.length} partitions refuse every write with acks=all: ${joinTruncated(topics)} has fewer replicas than its min.insync.replicas${describeConsequences(refusing)}`
+    const advice = `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
+    return { ...ruleMatches(AT_RISK, because, survey.partitions.by), advice }
+  }
   if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)
   return table.size === 0 ? RULE_NOT_APPLICABLE : ruleExcluded(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
 }
@@ -169,7 +150,7 @@ const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
 }
 
 /** Replicas lag or have no leader. A restart does not help. */
-const checkUnderReplicated = ({ survey }: DiagnosisFacts): RuleResult => {
+const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const behind = Array.from(table.rows()).filter(({ replicas, isr, leader }) => leader < 0 || replicas.some((id) => !isr.includes(id)))
@@ -177,10 +158,10 @@ const checkUnderReplicated = ({ survey }: DiagnosisFacts): RuleResult => {
   if (behind.length === 0) return ruleExcluded(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
   const leaderless = behind.filter(({ leader }) => leader < 0).length
   const because = `every broker is up, but ${behind.length} partitions are under-replicated${leaderless > 0 ? `, ${leaderless} of them leaderless` : ''} (${joinTruncated(behind.map(formatPartition))})${describeConsequences(behind.filter((row) => refusesWrites(table, row)))}`
-  return ruleMatches(AT_RISK, because, survey.partitions.by, sortUnique(behind.flatMap(({ replicas, isr }) => replicas.filter((id) => !isr.includes(id)))))
+  return ruleMatches(AT_RISK, because, survey.partitions.by, sortIds(unique(behind.flatMap(listOutOfSync))))
 }
 
-const checkHangingTransactions = ({ survey }: DiagnosisFacts): RuleResult => {
+const checkHangingTransactions = (survey: Survey): RuleResult => {
   const { transactions } = survey
   // Not every survey reads transactions. Then this check says nothing.
   if (!transactions.known) return transactions.why === NOT_ASKED_REASON ? RULE_NOT_APPLICABLE : ruleUnknown(`hanging transactions: ${transactions.why}`)
@@ -193,20 +174,12 @@ const checkHangingTransactions = ({ survey }: DiagnosisFacts): RuleResult => {
     return { ...ruleMatches(AT_RISK, text, transactions.by), advice: `end it: kafka-transactions abort ${abortArgs}` }
   }
   const [unclear] = all
-  if (unclear !== undefined)
-    return ruleUnknown(
-      `whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: no coordinator reports it, or kdr may not DESCRIBE its transactional id`,
-    )
-  return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
+  if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
+  const why = 'no coordinator reports it, or kdr may not DESCRIBE its transactional id'
+  return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
 }
 
-const RISK_CHECKS: readonly ((facts: DiagnosisFacts) => RuleResult)[] = [
-  checkAdvertisedAddresses,
-  checkFailedLogDirs,
-  checkTooFewReplicas,
-  checkUnderReplicated,
-  checkHangingTransactions,
-]
+const RISK_CHECKS = [checkAdvertisedAddresses, checkFailedLogDirs, checkTooFewReplicas, checkUnderReplicated, checkHangingTransactions]
 
 /** A known problem takes precedence over missing information. */
 const clientsAtRiskRule: DiagnosisTableRule = {
@@ -219,7 +192,7 @@ const clientsAtRiskRule: DiagnosisTableRule = {
   evaluate: (facts) => {
     // While a broker is down, its own rule reports the cause.
     if ([...facts.status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
-    const answers = RISK_CHECKS.map((check) => check(facts))
+    const answers = RISK_CHECKS.map((check) => check(facts.survey))
     const deciding = answers.find((answer) => answer.holds === true) ?? answers.find((answer) => answer.holds === null)
     return deciding ?? { ...RULE_NOT_APPLICABLE, evidence: answers.flatMap(({ evidence }) => evidence) }
   },
@@ -242,7 +215,7 @@ const listConnectorProblems = ({ name, state, tasks }: Connector): readonly stri
 
 const checkConnectWorkers = (workers: readonly ConnectWorker[], down: readonly ClusterNode[], by: string): RuleResult => {
   const reported = workers.flatMap(({ connectors }) => (connectors.known ? [connectors] : []))
-  const problems = [...new Set(reported.flatMap(({ value }) => value.flatMap(listConnectorProblems)))]
+  const problems = unique(reported.flatMap(({ value }) => value.flatMap(listConnectorProblems)))
   const dead = down.map(({ name }) => `${name} does not run`)
   if (problems.length + dead.length > 0) return ruleMatches('connect', joinTruncated([...dead, ...problems]), reported[0]?.by ?? by)
   const unreadable = workers.filter(({ connectors }) => !connectors.known)
@@ -268,8 +241,8 @@ export const connectFailureRule: DiagnosisTableRule = {
     'once Kafka and the schema registry are healthy, restart the failed connectors and tasks: POST /connectors/<name>/restart?includeTasks=true&onlyFailed=true (KIP-745)',
   doNot: ['do not restart Connect before Kafka and the schema registry are healthy: every restart moves all tasks'],
   evaluate: ({ survey }) => {
-    const nodes = listNodesWithRole(survey, 'connect')
-    if (nodes === null || !survey.members.known) return ruleUnknown('whether Connect is expected')
+    const nodes = filterNodesByRole(survey.members, 'connect')
+    if (!survey.members.known) return ruleUnknown('whether Connect is expected')
     if (!survey.connect.known) return ruleUnknown(`Connect: ${survey.connect.why}`)
     const workers = survey.connect.value
     if (workers === null) return ruleExcluded('connect', 'kdr is not configured to check Connect', survey.connect.by)
@@ -298,11 +271,11 @@ export const applicationFailureRule: DiagnosisTableRule = {
   instead: 'restart them, or let the platform restart them, once Kafka and the services they need are healthy',
   doNot: ['do not restart applications before Kafka and the services they need are healthy'],
   evaluate: ({ survey }) => {
-    const nodes = listNodesWithRole(survey, 'service')
-    if (nodes === null || !survey.members.known) return ruleUnknown('the applications')
+    if (!survey.members.known) return ruleUnknown('the applications')
+    const nodes = filterNodesByRole(survey.members, 'service')
     const { by } = survey.members
-    const listNames = (failed: boolean | null) => nodes.filter((node) => hasFailed(node) === failed).map(({ name }) => name)
-    const [failed, unreadable] = [listNames(true), listNames(null)]
+    const failed = listNames(nodes.filter((node) => hasFailed(node) === true))
+    const unreadable = listNames(nodes.filter((node) => hasFailed(node) === null))
     if (failed.length > 0) return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
     if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs, or has finished its work`)
     const text = nodes.length === 0 ? 'no application is watched' : `no application of ${nodes.length} has failed`

@@ -1,27 +1,22 @@
 // Guards that protect the partitions of a broker that stops or starts: min ISR (G1), unclean election (UNCLEAN), and
 // stale or empty disks (G2).
+import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
-import { getBrokerStatus, hasQuorum, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
+import { findBrokerNode, findNodeByName, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { getBrokerStatus, hasQuorum, isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
+import { type BrokerTarget, buildRefusal, buildUnknownRefusal, forceAsLoss, joinNames, joinTruncated, listNames } from '../findings.ts'
+import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
 // G1: a stop must leave every partition at min.insync.replicas. Stopping a broker that is out of service takes nothing away, and neither
 // does a start: both need not wait for other brokers or for a reassignment.
 
-/** Other brokers that are not certainly up. */
-const listOthersNotUp = (now: Survey, target: BrokerTarget): readonly { readonly id: number; readonly because: string }[] =>
-  now.brokers.known
-    ? now.brokers.value
-        .filter((broker) => broker.id !== target.broker)
-        .map((broker) => ({ id: broker.id, ...getBrokerStatus(now, broker.id) }))
-        .filter((other) => other.status !== 'up')
-    : []
-
 const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
   const unmatched = listUnmatchedBrokerNodes(now)
-  const missing = listOthersNotUp(now, target)
+  const others = listSurveyedBrokerIds(now).filter((id) => id !== target.broker)
+  const missing = others.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
   if (missing.length === 0 && unmatched.length === 0) return null
   const ids = new Set(missing.map((other) => other.id))
   const hosted = listHostedPartitions(table, target.broker)
@@ -29,10 +24,8 @@ const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerT
   const names = (shared.length > 0 ? shared : hosted).map(formatPartition)
   const brokers = [...missing.map((other) => `broker ${other.id}`), ...unmatched]
   const why = missing[0]?.because ?? `kdr cannot see which broker runs in ${joinTruncated(unmatched)}`
-  return {
-    ...buildRefusal('G1', `another broker is down (${why}): partitions of both would lose a second replica`, names.length > 0 ? names : brokers),
-    instead: 'recover that broker or give it up first: kdr diagnose shows the command',
-  }
+  const because = `another broker is down (${why}): partitions of both would lose a second replica`
+  return buildRefusal('G1', because, names.length > 0 ? names : brokers, 'recover that broker or give it up first: kdr diagnose shows the command')
 }
 
 /** For acks=all Kafka needs min.insync.replicas, and at least one replica to lead (Strimzi's KafkaAvailability does the same). */
@@ -47,19 +40,15 @@ const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal 
   if (unread.length > 0)
     return buildUnknownRefusal('G1', 'the effective min.insync.replicas of these partitions could not be read', unread.map(formatPartition))
   const short = hosted.filter((row) => row.isr.filter((id) => id !== target.broker).length < (getRequiredIsr(table, row) ?? Number.POSITIVE_INFINITY))
-  if (short.length === 0) return null
+  const [example] = short
+  if (example === undefined) return null
   const names = short.map(formatPartition)
-  const force = short.every((row) => row.replicas.length === 1) ? { as: 'lose-data' as const, partitions: names } : null
-  const example = short[0]
-  const because = example === undefined ? '' : ` (${formatPartition(example)}: ISR [${example.isr.join(',')}], min ISR ${getRequiredIsr(table, example)})`
-  const lagging = short.some(({ replicas, isr }) => isr.length < replicas.length)
-  return {
-    ...buildRefusal('G1', `without broker ${target.broker} the ISR would be below min.insync.replicas${because}`, names),
-    force,
-    instead: lagging
-      ? 'wait until their replicas are in sync again, then run this again'
-      : 'give these partitions another replica, or lower their min.insync.replicas for now',
-  }
+  const force = short.every((row) => row.replicas.length === 1) ? forceAsLoss(names) : null
+  const detail = `${formatPartition(example)}: ISR [${example.isr.join(',')}], min ISR ${getRequiredIsr(table, example)}`
+  const instead = short.some(({ replicas, isr }) => isr.length < replicas.length)
+    ? 'wait until their replicas are in sync again, then run this again'
+    : 'give these partitions another replica, or lower their min.insync.replicas for now'
+  return buildRefusal('G1', `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`, names, instead, { force })
 }
 
 export const labelBroker = (target: BrokerTarget): readonly string[] => [`broker ${target.broker}`]
@@ -79,55 +68,39 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   const missing = checkOtherBrokersUp(now, now.partitions.value, target)
   if (missing !== null) return missing
   if (!now.reassigning.known) return buildUnknownRefusal('G1', `reassignments could not be read: ${now.reassigning.why}`, labelBroker(target))
-  if (now.reassigning.value.length > 0)
-    return {
-      ...buildRefusal('G1', 'a reassignment is running and may wait for this broker', now.reassigning.value.map(formatPartition)),
-      instead: 'wait until it has ended (kafka-reassign-partitions --list), or cancel it',
-    }
-  return checkMinIsr(now.partitions.value, target)
+  if (now.reassigning.value.length === 0) return checkMinIsr(now.partitions.value, target)
+  const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
+  return buildRefusal('G1', 'a reassignment is running and may wait for this broker', now.reassigning.value.map(formatPartition), instead)
 }
 
 /** Before a broker that may serve stops. */
 export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G1', check: checkRestart })
 
 /** Before a node of the quorum stops: the partitions of a combined node count too. */
-export const combinedNodeMinIsrGuard = <T extends { readonly member: string }>(): Guard<T> => ({
-  name: 'G1',
-  check: (now, { member: node }) => {
-    if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
-    const broker = now.brokers.known ? now.brokers.value.find((each) => each.member.known && each.member.value === node)?.id : undefined
-    return broker === undefined ? buildUnknownRefusal('G1', `kdr cannot see which broker runs in ${node}`, [node]) : checkRestart(now, { broker })
-  },
-})
+export const checkCombinedNodeMinIsr = (now: Survey, { member: node }: { readonly member: string }): GuardRefusal | null => {
+  if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
+  const [broker] = listBrokersOnNodes(now, [node])
+  return broker === undefined ? buildUnknownRefusal('G1', `kdr cannot see which broker runs in ${node}`, [node]) : checkRestart(now, { broker })
+}
 
 /** While several brokers are down, kdr never touches the survivors. */
-const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isOutOfService(now, target.broker)) return unreadable
   const names = now.partitions.known ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition) : []
   const because = `broker ${target.broker} may still serve: while others are down, it may have the last in-sync replicas`
-  return {
-    ...buildRefusal('G1', because, names.length > 0 ? names : labelBroker(target)),
-    instead: 'bring the dead brokers back first: kdr diagnose lists them',
-  }
+  return buildRefusal('G1', because, names.length > 0 ? names : labelBroker(target), 'bring the dead brokers back first: kdr diagnose lists them')
 }
-
-export const survivorGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G1', check: checkNotSurvivor })
 
 /** The node runs, but no client or broker can reach it. Connecting it again takes nothing away, even while it is still registered. */
-const isCutOff = (now: Survey, { broker }: BrokerTarget): boolean => {
-  const waiting = findBrokerNode(now, broker)?.waiting
-  return waiting?.known === true && waiting.value?.reason === 'NoNetwork'
-}
+const isCutOff = (now: Survey, { broker }: BrokerTarget): boolean => isWaitingFor(findBrokerNode(now, broker), 'NoNetwork')
 
 /** kdr starts only brokers that do not serve. Other dead brokers, or a reassignment that waits for this one, are reasons to start it. */
-const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+export const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isCutOff(now, target) || isOutOfService(now, target.broker)) return unreadable
-  return { ...buildRefusal('G1', `broker ${target.broker} may still serve: kdr does not start it a second time`, labelBroker(target)), instead: 'kdr diagnose' }
+  return buildRefusal('G1', `broker ${target.broker} may still serve: kdr does not start it a second time`, labelBroker(target), 'kdr diagnose')
 }
-
-export const notServingGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G1', check: checkNotServing })
 
 // UNCLEAN: no broker starts while a stale replica could be elected without the operator's consent (KIP-106), or while that is not known.
 
@@ -153,17 +126,12 @@ const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
  * only if a broker's own configuration file switches unclean election on. Kafka's default is off.
  */
 const checkUncleanInConfig = (now: Survey, broker: number): GuardRefusal | null => {
-  const nodes = now.members.known ? now.members.value.filter(({ roles }) => roles.includes('broker')) : []
-  const enabled = nodes
-    .filter(({ configured }) => configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true')
-    .map(({ name }) => name)
+  const isEnabled = ({ configured }: ClusterNode) => configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true'
+  const enabled = filterNodesByRole(now.members, 'broker').filter(isEnabled)
   if (enabled.length === 0) return null
-  const because = `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinTruncated(enabled)}, and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
-  return {
-    ...buildRefusal('UNCLEAN', because, [`broker ${broker}`]),
-    force: { as: 'lose-data', partitions: [] },
-    instead: `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinTruncated(enabled)}`,
-  }
+  const because = `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinNames(enabled)}, and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
+  const instead = `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinNames(enabled)}`
+  return buildRefusal('UNCLEAN', because, [`broker ${broker}`], instead, { force: forceAsLoss([]) })
 }
 
 /** Broker and voter run in one process (combined KRaft nodes), or in one container with a ZooKeeper server. */
@@ -183,32 +151,21 @@ export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardR
   if (unsure.length === 0) return null
   const partitions = unsure.map(formatPartition)
   const because = `these partitions have no leader, broker ${broker} is not in their last known ISR, and kdr cannot tell whether unclean election is on: ${STALE_LEADER_RISK}`
-  const first = [...new Set(unsure.flatMap((row) => listElectableReplicas(row) ?? []))]
+  const first = unique(unsure.flatMap((row) => listElectableReplicas(row) ?? []))
   const instead = `${first.length === 0 ? '' : `start broker ${joinTruncated(first)} first; or `}make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
-  return { ...buildUnknownRefusal('UNCLEAN', because, partitions, instead), force: { as: 'lose-data', partitions } }
-}
-
-const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
-  // Without a broker that answers, kdr cannot switch it off yet. G2 then judges each partition by its last known ISR.
-  const answered = now.brokers.known && now.brokers.value.some(({ id }) => getBrokerStatus(now, id).status === 'up')
-  const topics = answered && now.partitions.known ? now.partitions.value.topics : []
-  const enabled = topics.filter(({ uncleanElection }) => uncleanElection.known && uncleanElection.value).map(({ name }) => name)
-  if (enabled.length === 0) return checkUncleanKnown(now, target)
-  return {
-    ...buildRefusal(
-      'UNCLEAN',
-      `unclean election is on for ${joinTruncated(enabled)}: if broker ${target.broker} starts now, it could lead although it lacks records`,
-      enabled,
-    ),
-    instead: `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=false, then run this again`,
-  }
+  return buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData: true })
 }
 
 /** Cannot be forced if unclean election is on. If that is only not known, it can be forced as a loss of data. */
-export const uncleanOffGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'UNCLEAN', check: checkUncleanOff })
-
-/** For any start: a replica that is elected unnoticed may be stale. */
-export const uncleanKnownGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'UNCLEAN', check: checkUncleanKnown })
+export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  // Without a broker that answers, kdr cannot switch it off yet. G2 then judges each partition by its last known ISR.
+  const answered = listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
+  const topics = answered && now.partitions.known ? now.partitions.value.topics : []
+  const enabled = listNames(topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)))
+  if (enabled.length === 0) return checkUncleanKnown(now, target)
+  const because = `unclean election is on for ${joinTruncated(enabled)}: if broker ${target.broker} starts now, it could lead although it lacks records`
+  return buildRefusal('UNCLEAN', because, enabled, `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=false, then run this again`)
+}
 
 // G2: no broker starts if it could become leader without records that it should have, because it is stale or lost its disk (the gap
 // that KIP-966 describes). Cannot be forced, except for partitions with a single replica whose disk is lost.
@@ -240,21 +197,15 @@ const checkDiskOutlivesPod = (node: ClusterNode | undefined): DiskFitness => {
 const ATTACH_ADVICE = 'attach and mount its disk, then run this again'
 const GIVE_UP_ADVICE = `${ATTACH_ADVICE}; if it is lost for good, kdr recover multi-broker shows the loss and asks you to accept it`
 
-const checkStaleReplica = (now: Survey, rows: readonly PartitionRow[], target: BrokerTarget): GuardRefusal | null => {
-  if (!now.partitions.known) return null
-  const table = now.partitions.value
+const checkStaleReplica = (table: PartitionTable, rows: readonly PartitionRow[], target: BrokerTarget): GuardRefusal | null => {
   const stale = rows.filter((row) => couldElectStale(table, row, target.broker))
   if (stale.length === 0) return null
   const because = `these partitions have no leader, broker ${target.broker} is not in their last known ISR, and unclean election is not off: the broker would lead although it lacks records`
-  const unreadable = stale.some((row) => listElectableReplicas(row) === null || table.topic(row.topic)?.uncleanElection.known !== true)
-  const first = [...new Set(stale.flatMap((row) => listElectableReplicas(row) ?? []))]
+  // A controller that has just started elects leaders a moment later. Brokers that answer report the last known ISR.
+  const lacksData = stale.some((row) => listElectableReplicas(row) === null || table.topic(row.topic)?.uncleanElection.known !== true)
+  const first = unique(stale.flatMap((row) => listElectableReplicas(row) ?? []))
   const order = first.length === 0 ? '' : ` and starts broker ${joinTruncated(first)} first`
-  return {
-    ...buildRefusal('G2', because, stale.map(formatPartition)),
-    // A controller that has just started elects leaders a moment later. Brokers that answer report the last known ISR.
-    ...(unreadable ? { lacksData: true as const } : {}),
-    instead: `kdr recover multi-broker switches unclean election off${order}`,
-  }
+  return buildRefusal('G2', because, stale.map(formatPartition), `kdr recover multi-broker switches unclean election off${order}`, { lacksData })
 }
 
 const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardRefusal | null => {
@@ -263,34 +214,27 @@ const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardR
       ? null
       : buildUnknownRefusal('G2', `${disk.because}, and the partitions could not be read: ${now.partitions.why}`, labelBroker(target), ATTACH_ADVICE)
   const hosted = listHostedPartitions(now.partitions.value, target.broker)
-  return checkStaleReplica(now, hosted, target) ?? (disk.fit ? null : checkEmptyDisk(now, target, hosted, disk))
+  return checkStaleReplica(now.partitions.value, hosted, target) ?? (disk.fit ? null : checkEmptyDisk(now, target, hosted, disk))
 }
 
-const checkEmptyDisk = (
-  now: Survey,
-  target: BrokerTarget,
-  hosted: readonly PartitionRow[],
-  disk: Extract<DiskFitness, { fit: false }>,
-): GuardRefusal | null => {
-  const live = new Map<number, boolean>()
-  const isLive = (id: number): boolean => {
-    const seen = live.get(id) ?? getBrokerStatus(now, id).status === 'up'
-    live.set(id, seen)
-    return seen
-  }
-  const endangered = hosted.filter((row) => {
-    const lastKnownIsr = listElectableReplicas(row)
-    // A partition without a leader has no live replica of its last known ISR, whatever state the brokers report.
-    return lastKnownIsr === null || (lastKnownIsr.includes(target.broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== target.broker && isLive(id))))
-  })
+/** Whether this broker could become the leader, and no other live broker of the last known ISR would come first. */
+export const couldLeadAlone = (row: PartitionRow, broker: number, live: ReadonlySet<number>): boolean => {
+  const lastKnownIsr = listElectableReplicas(row)
+  // A partition without a leader has no live replica of its last known ISR, whatever state the brokers report.
+  return lastKnownIsr === null || (lastKnownIsr.includes(broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== broker && live.has(id))))
+}
+
+const checkEmptyDisk = (now: Survey, target: BrokerTarget, hosted: readonly PartitionRow[], disk: DiskFitness & { fit: false }): GuardRefusal | null => {
+  const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
+  const endangered = hosted.filter((row) => couldLeadAlone(row, target.broker, live))
   if (endangered.length === 0) return null
   const because = `${disk.because}, and no other broker of the last known ISR is up: the broker would lead with an empty log, and the followers would delete their records`
-  const others = [...new Set(endangered.flatMap((row) => listElectableReplicas(row) ?? []))].filter((id) => id !== target.broker)
+  const others = unique(endangered.flatMap((row) => listElectableReplicas(row) ?? [])).filter((id) => id !== target.broker)
   const instead = others.length > 0 ? `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}` : disk.seen ? GIVE_UP_ADVICE : ATTACH_ADVICE
   const partitions = endangered.map(formatPartition)
   // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that loss by typing it.
   const alone = disk.seen && endangered.every(({ replicas }) => replicas.length === 1)
-  return { ...buildRefusal('G2', because, partitions), force: alone ? { as: 'lose-data', partitions } : null, instead }
+  return buildRefusal('G2', because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
 }
 
 export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
@@ -299,12 +243,9 @@ export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRe
 export const emptyDiskGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G2', check: checkDiskBeforeStart })
 
 /** If the platform restarts every stopped node, a stop is also a start: the disk must be fit, and must survive the stop. */
-export const emptyDiskOnRestartGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: 'G2',
-  check: (now, target) => {
-    const node = findBrokerNode(now, target.broker)
-    if (node?.revives !== 'always') return null
-    const disk = getDiskFitness(node)
-    return checkDisk(now, target, disk.fit ? checkDiskOutlivesPod(node) : disk)
-  },
-})
+export const checkDiskBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  const node = findBrokerNode(now, target.broker)
+  if (node?.revives !== 'always') return null
+  const disk = getDiskFitness(node)
+  return checkDisk(now, target, disk.fit ? checkDiskOutlivesPod(node) : disk)
+}

@@ -1,12 +1,14 @@
 // Guards for the platform: tools that manage a node, and disruption budgets. Both can be forced by name, because they protect order and
 // not records.
+import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { GuardId } from '../../model/guards.ts'
-import { valueOr } from '../../model/known.ts'
-import { type ClusterNode, listBlockingPods, type ManagingTool } from '../../model/node.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
-import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
+import { buildRefusal, buildUnknownRefusal, listNames } from '../findings.ts'
+import { isWaitingFor } from '../survey-views.ts'
 
 /** A broker by its id, or any node by its name. */
 export type NodeOrBrokerTarget = { readonly broker: number } | { readonly member: string }
@@ -16,34 +18,30 @@ const findTargetNode = (now: Survey, target: NodeOrBrokerTarget): ClusterNode | 
 
 /** The operator may overrule a guard that protects only the platform. */
 const FORCE_AS_STOP: GuardRefusal['force'] = { as: 'stop', partitions: [] }
-export const buildForcibleRefusal = (...refused: Parameters<typeof buildRefusal>): GuardRefusal => ({ ...buildRefusal(...refused), force: FORCE_AS_STOP })
-export const buildForcibleUnknown = (...refused: Parameters<typeof buildUnknownRefusal>): GuardRefusal => ({
-  ...buildUnknownRefusal(...refused),
-  force: FORCE_AS_STOP,
-})
+
+export const buildForcibleRefusal = (guard: GuardId, because: string, protects: readonly string[], instead: string): GuardRefusal =>
+  buildRefusal(guard, because, protects, instead, { force: FORCE_AS_STOP })
+
+export const buildForcibleUnknown = (guard: GuardId, because: string, protects: readonly string[]): GuardRefusal =>
+  buildRefusal(guard, because, protects, undefined, { force: FORCE_AS_STOP, lacksData: true })
 
 /** Only the platform can tell which tool manages a node, and what would start it again. */
 const checkPlatformKnown = (guard: GuardId, { members: nodes }: Survey): GuardRefusal | null =>
   nodes.known ? null : buildForcibleUnknown(guard, `the platform could not be read: ${nodes.why}`, [])
 
-const refuseManagedNode = (owner: ManagingTool, node: string): GuardRefusal =>
-  buildForcibleRefusal(
-    'OWNER',
-    `${node} is managed by ${owner.name}, which would undo the changes of kdr or conflict with them`,
-    [node],
-    `${owner.instead}${owner.pause === null ? '' : `; to pause it during the recovery: ${owner.pause}`}`,
-  )
-
-/** A scaled-down node comes back only by a change to its manifest. */
-const isScaledDown = ({ waiting }: ClusterNode): boolean => waiting.known && waiting.value?.reason === 'ScaledDown'
+const checkUnmanaged = ({ name, owner }: ClusterNode): GuardRefusal | null => {
+  if (!owner.known) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
+  if (owner.value === null) return null
+  const { name: tool, instead, pause } = owner.value
+  const because = `${name} is managed by ${tool}, which would undo the changes of kdr or conflict with them`
+  return buildForcibleRefusal('OWNER', because, [name], `${instead}${pause === null ? '' : `; to pause it during the recovery: ${pause}`}`)
+}
 
 const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
   const node = findTargetNode(now, target)
   if (node === undefined) return checkPlatformKnown('OWNER', now)
-  const { owner } = node
-  if (!owner.known) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${node.name}: ${owner.why}`, [node.name])
-  if (owner.value === null || (owner.value.minds === 'spec' && !isScaledDown(node))) return null
-  return refuseManagedNode(owner.value, node.name)
+  // A scaled-down node comes back only by a change to its manifest.
+  return valueOr(node.owner, null)?.minds === 'spec' && !isWaitingFor(node, 'ScaledDown') ? null : checkUnmanaged(node)
 }
 
 /**
@@ -57,7 +55,7 @@ const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRe
   if (node === undefined) return checkPlatformKnown('PDB', now)
   const { disruption, state } = node
   // A stopped node cannot be disrupted.
-  if (state.known && state.value === 'stopped') return null
+  if (isKnownAs(state, 'stopped')) return null
   if (!disruption.known) return buildForcibleUnknown('PDB', `the disruption budgets of ${node.name} could not be read: ${disruption.why}`, [node.name])
   if (disruption.value === null) return null
   return buildForcibleRefusal('PDB', disruption.value, [node.name], 'bring the other pods of the budget back first, or change the budget')
@@ -73,25 +71,17 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
   if (!workload.known) return buildForcibleUnknown('RETURN', `kdr cannot see what would start ${name} again: ${workload.why}`, [name])
   if (workload.value !== null && REPLICA_SET_KINDS.has(workload.value.kind)) {
     const because = `${name} belongs to ${workload.value.kind} ${workload.value.name}: the new pod would start next to the old one, on the same disk`
-    return { ...buildRefusal('RETURN', because, [name], 'scale it to 0, wait until the pod is deleted, then scale it to 1'), force: null }
+    return buildRefusal('RETURN', because, [name], 'scale it to 0, wait until the pod is deleted, then scale it to 1')
   }
   if (nodeTrouble.known && nodeTrouble.value !== null) {
-    const where = kubernetesNode.known && kubernetesNode.value !== null ? kubernetesNode.value : 'its Kubernetes node'
-    return buildForcibleRefusal(
-      'RETURN',
-      `${name} could not return to ${where}: ${nodeTrouble.value}`,
-      [name],
-      `repair ${where} first (kubectl uncordon, if it was cordoned)`,
-    )
+    const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'
+    const instead = `repair ${where} first (kubectl uncordon, if it was cordoned)`
+    return buildForcibleRefusal('RETURN', `${name} could not return to ${where}: ${nodeTrouble.value}`, [name], instead)
   }
-  const blockers = listBlockingPods(node, valueOr(now.members, [])).map((other) => other.name)
+  const blockers = listNames(listBlockingPods(node, valueOr(now.members, [])))
   if (blockers.length === 0) return null
-  return buildForcibleRefusal(
-    'RETURN',
-    `${name} would not be created again while ${blockers.join(', ')} is not ready (podManagementPolicy OrderedReady)`,
-    [name],
-    'repair the pods with lower ordinals first',
-  )
+  const because = `${name} would not be created again while ${blockers.join(', ')} is not ready (podManagementPolicy OrderedReady)`
+  return buildForcibleRefusal('RETURN', because, [name], 'repair the pods with lower ordinals first')
 }
 
 /** RETURN: if the platform has to start the node again, it must be able to. Otherwise a restart becomes a permanent outage. */
@@ -111,13 +101,7 @@ const listTargetNodes = (now: Survey, { members: nodes }: StatefulSetNodesTarget
 /** OWNER of a StatefulSet: a tool that manages it would restore it, or fail at its next apply. */
 export const unmanagedStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
   name: 'OWNER',
-  check: (now, target) => {
-    for (const { name, owner } of listTargetNodes(now, target)) {
-      if (!owner.known) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
-      if (owner.value !== null) return refuseManagedNode(owner.value, name)
-    }
-    return checkPlatformKnown('OWNER', now)
-  },
+  check: (now, target) => compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
 })
 
 /** CLAIMS: kdr does not scale or recreate a StatefulSet if that may delete the data (persistentVolumeClaimRetentionPolicy, KEP-1847). Cannot be forced. */
@@ -133,7 +117,6 @@ export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T
       const instead = `kubectl patch statefulset ${shellQuote(statefulSet.name)} -p '${policy}'`
       return buildRefusal('CLAIMS', `${statefulSet.kind} ${statefulSet.name} deletes its volume claims, and so the data, when it is ${when}`, [name], instead)
     }
-    const unreadable = checkPlatformKnown('CLAIMS', now)
-    return unreadable === null ? null : { ...unreadable, force: null }
+    return now.members.known ? null : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
   },
 })

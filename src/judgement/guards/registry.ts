@@ -1,10 +1,11 @@
 // Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and a restore over
 // existing schemas. None of these guards can be forced.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { isKnownTrue } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
-import { buildRefusal, joinTruncated } from '../findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../findings.ts'
 import { findDependencyProblem, getRegistryView, listDuplicateUrls, listUnexpectedSchemas, subtractSchemas } from '../schema-registry.ts'
 
 /** What these guards need of a step's target. */
@@ -20,7 +21,7 @@ export const registryDependencyGuard = <T>(): Guard<T> => ({
   check: (now) => {
     const problem = findDependencyProblem(now)
     if (problem === null) return null
-    if (problem.blind) return { ...buildRefusal('KAFKA', problem.because, problem.protects), lacksData: true }
+    if (problem.lacksData) return buildUnknownRefusal('KAFKA', problem.because, problem.protects)
     return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? REPAIR_KAFKA_ADVICE)
   },
 })
@@ -29,27 +30,23 @@ export const registryDependencyGuard = <T>(): Guard<T> => ({
 export const uniqueUrlsGuard = <T>(): Guard<T> => ({
   name: 'URLS',
   check: (now) => {
-    const view = getRegistryView(now)
-    if (view === null || !view.identities.known) {
-      const why = view === null || view.identities.known ? 'the registry' : view.identities.why
-      return { ...buildRefusal('URLS', `the advertised URLs could not be read: ${why}`, []), lacksData: true }
-    }
+    const identities = getRegistryView(now)?.identities
+    if (identities?.known !== true) return buildUnknownRefusal('URLS', `the advertised URLs could not be read: ${identities?.why ?? 'the registry'}`, [])
     const duplicates = listDuplicateUrls(now)
-    return duplicates.length === 0
-      ? null
-      : buildRefusal('URLS', 'more than one instance advertises the same URL', duplicates, 'give each instance its own host.name or listeners')
+    if (duplicates.length === 0) return null
+    return buildRefusal('URLS', 'more than one instance advertises the same URL', duplicates, 'give each instance its own host.name or listeners')
   },
 })
 
 const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): GuardRefusal | null => {
   const view = getRegistryView(now)
   const own = view?.instances.find((instance) => instance.member === node)
-  if (view === null || own === undefined) return { ...buildRefusal('READS', `the registry of ${node} could not be read`, [node]), lacksData: true }
+  if (view === null || own === undefined) return buildUnknownRefusal('READS', `the registry of ${node} could not be read`, [node])
   const others = view.instances.filter((instance) => instance !== own)
   if (others.length === 0 || (own.reads.known && !own.reads.value) || others.some(({ reads }) => isKnownTrue(reads))) return null
   const because = `no other instance serves reads: ${joinTruncated(others.map(({ url }) => url))}`
   const silent = others.some(({ reads }) => !reads.known)
-  return silent ? { ...buildRefusal('READS', because, [node]), lacksData: true } : buildRefusal('READS', because, [node], 'bring another instance back first')
+  return silent ? buildUnknownRefusal('READS', because, [node]) : buildRefusal('READS', because, [node], 'bring another instance back first')
 }
 
 /** READS: instances restart one at a time, and never the last one that serves. */
@@ -61,12 +58,10 @@ export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(manifest:
   check: (now, { member: node }) => {
     const view = getRegistryView(now)
     const own = view?.instances.find((instance) => instance.member === node)
-    if (view === null || own === undefined) return { ...buildRefusal('MEMORY', `the registry of ${node} could not be read`, [node]), lacksData: true }
-    if (own.reads.known && !own.reads.value) return null
-    if (!own.held.known || !view.stored.known) {
-      const why = own.held.known ? `${view.topic}: ${view.stored.known ? '' : view.stored.why}` : `${node}: ${own.held.why}`
-      return { ...buildRefusal('MEMORY', `its schemas could not be read (${why})`, [node]), lacksData: true }
-    }
+    if (view === null || own === undefined) return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
+    if (isKnownFalse(own.reads)) return null
+    if (!own.held.known) return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${own.held.why})`, [node])
+    if (!view.stored.known) return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
     const onlyInMemory = subtractSchemas(subtractSchemas(own.held.value, view.stored.value.keys), manifest())
     if (onlyInMemory.length === 0) return null
     const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: a restart would lose them`
@@ -78,19 +73,13 @@ export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(manifest:
 export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
   name: 'EMPTY',
   check: (now) => {
-    const view = getRegistryView(now)
-    if (view === null || !view.stored.known) {
-      const why = view === null ? 'the registry could not be read' : view.stored.known ? '' : view.stored.why
-      return { ...buildRefusal('EMPTY', `the schemas of the registry could not be read: ${why}`, []), lacksData: true }
-    }
-    const foreign = listUnexpectedSchemas(manifest(), view.stored.value.keys)
+    const stored = getRegistryView(now)?.stored
+    if (stored?.known !== true)
+      return buildUnknownRefusal('EMPTY', `the schemas of the registry could not be read: ${stored?.why ?? 'the registry could not be read'}`, [])
+    const foreign = listUnexpectedSchemas(manifest(), stored.value.keys)
     if (foreign.length === 0) return null
-    return buildRefusal(
-      'EMPTY',
-      `${foreign.length} schemas in the registry are not in the manifest`,
-      foreign.map(describeSchemaVersion),
-      'compare the registry with the manifest by hand: kdr overwrites nothing',
-    )
+    const because = `${foreign.length} schemas in the registry are not in the manifest`
+    return buildRefusal('EMPTY', because, foreign.map(describeSchemaVersion), 'compare the registry with the manifest by hand: kdr overwrites nothing')
   },
 })
 
@@ -98,12 +87,11 @@ export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]):
 export const registryStoppedGuard = <T>(): Guard<T> => ({
   name: 'STOPPED',
   check: (now) => {
-    if (!now.members.known) return { ...buildRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, []), lacksData: true }
-    const running = now.members.value.filter(({ roles, state }) => roles.includes('schema-registry') && (!state.known || state.value !== 'stopped'))
+    if (!now.members.known) return buildUnknownRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, [])
+    const running = filterNodesByRole(now.members, 'schema-registry').filter(({ state }) => !isKnownAs(state, 'stopped'))
     if (running.length === 0) return null
-    const names = running.map(({ name }) => name)
     return running.every(({ state }) => !state.known)
-      ? { ...buildRefusal('STOPPED', 'kdr cannot tell whether these instances still run', names), lacksData: true }
-      : buildRefusal('STOPPED', 'these instances may still run', names, 'stop them first')
+      ? buildUnknownRefusal('STOPPED', 'kdr cannot tell whether these instances still run', listNames(running))
+      : buildRefusal('STOPPED', 'these instances may still run', listNames(running), 'stop them first')
   },
 })

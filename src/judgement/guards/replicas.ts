@@ -1,12 +1,13 @@
 // UNCLEAN, by the disks: no broker starts if that makes Kafka delete acknowledged records. Either the broker would lead without them, or it
 // has them and would follow a leader that lacks them. Can be forced only as a loss, for each partition.
+import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { getBrokerStatus, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, joinTruncated } from '../findings.ts'
+import { isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
+import { type BrokerTarget, buildRefusal, forceAsLoss, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import {
   compareOfflinePartitions,
   compareReplicas,
@@ -17,14 +18,13 @@ import {
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../loss/compare-replicas.ts'
+import { listBrokersOnNodes } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
-const refuseAsDataLoss = (because: string, partitions: readonly string[], instead: string): GuardRefusal => ({
-  ...buildRefusal('UNCLEAN', because, partitions, instead),
-  force: { as: 'lose-data', partitions },
-})
+const refuseAsDataLoss = (because: string, partitions: readonly string[], instead: string, lacksData = false): GuardRefusal =>
+  buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData })
 
-const listNames = (compared: readonly Pick<ReplicaComparison, 'name'>[]): readonly string[] => compared.map(({ name }) => name)
+const joinDetails = (found: readonly { readonly detail: string }[]): string => joinTruncatedBy(found, ({ detail }) => detail, 3)
 
 const checkUnreadDisk = ({ disks }: ReplicaFacts, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const listing = disks.get(broker)
@@ -32,10 +32,7 @@ const checkUnreadDisk = ({ disks }: ReplicaFacts, mayLead: readonly ReplicaCompa
   const shared = mayLead.filter(({ replicas }) => replicas.length > 1)
   if (listing?.known === true || shared.length === 0) return null
   const because = `broker ${broker} may become the leader of these partitions, and kdr could not read them on its disk (${listing?.why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
-  return {
-    ...refuseAsDataLoss(because, listNames(shared), 'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach'),
-    lacksData: true,
-  }
+  return refuseAsDataLoss(because, listNames(shared), 'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach', true)
 }
 
 /** Its copy is damaged, and a disk that kdr could not read may have what it lacks. */
@@ -46,14 +43,10 @@ const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number)
     return own === undefined || unread.length === 0 || isNamed ? [] : [{ name, unread, detail: `${name}: ${describeReplicaDamage(own)}` }]
   })
   if (found.length === 0) return null
-  const others = joinTruncated([...new Set(found.flatMap(({ unread }) => unread))])
-  const details = found.map(({ detail }) => detail)
-  const because = `broker ${broker} may become the leader of these partitions, and the disk of broker ${others} may have records that it lacks: ${joinTruncated(details, 3)}`
-  return refuseAsDataLoss(
-    because,
-    listNames(found),
-    `make the disk of broker ${others} readable for kdr, then run this again; if it is lost for good, name the broker with --gone`,
-  )
+  const others = joinTruncated(unique(found.flatMap(({ unread }) => unread)))
+  const because = `broker ${broker} may become the leader of these partitions, and the disk of broker ${others} may have records that it lacks: ${joinDetails(found)}`
+  const instead = `make the disk of broker ${others} readable for kdr, then run this again; if it is lost for good, name the broker with --gone`
+  return refuseAsDataLoss(because, listNames(found), instead)
 }
 
 const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
@@ -68,8 +61,8 @@ const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], br
     ? 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
     : `kdr recover multi-broker first starts a broker that has the records, and elects it. If that broker cannot start first, copy the folder ${first.name} from broker ${first.behind.ahead.broker} to broker ${broker}${found.length > 1 ? ', and so for each partition,' : ''} and run this again`
   // The controller may be about to elect another broker that has just come back.
-  const pending = found.every(({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && getBrokerStatus(now, id).status === 'up'))
-  return { ...refuseAsDataLoss(because, listNames(found), instead), ...(pending ? { lacksData: true as const } : {}) }
+  const pending = found.every(({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)))
+  return refuseAsDataLoss(because, listNames(found), instead, pending)
 }
 
 /** No disk has more, but the folder may only have been moved. After the start the partition begins again at offset 0, and it cannot be put back. */
@@ -81,8 +74,7 @@ const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: numbe
     return records === 0 ? [] : [{ name, detail: `${name}: ${describeReplicaDamage(own)}, and had ${plural(records, 'record')}` }]
   })
   if (found.length === 0) return null
-  const details = found.map(({ detail }) => detail)
-  const because = `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ${joinTruncated(details, 3)}`
+  const because = `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ${joinDetails(found)}`
   return refuseAsDataLoss(because, listNames(found), 'put each folder back with its partition.metadata, then run this again')
 }
 
@@ -136,7 +128,7 @@ const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal
   const all = refusals.filter((each) => each !== null)
   const [first] = all
   if (first === undefined || all.length === 1) return first ?? null
-  return refuseAsDataLoss(all.map(({ because }) => because).join('; '), [...new Set(all.flatMap(({ protects }) => protects))], first.instead ?? '')
+  return refuseAsDataLoss(all.map(({ because }) => because).join('; '), unique(all.flatMap(({ protects }) => protects)), first.instead ?? '')
 }
 
 const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly (GuardRefusal | null)[] => {
@@ -152,10 +144,6 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
     checkRunningDisks(now, facts, broker),
   ]
 }
-
-/** The broker on this node, if it has one. */
-export const listBrokersOnNodes = ({ brokers }: Survey, nodes: readonly string[]): readonly number[] =>
-  brokers.known ? brokers.value.flatMap(({ id, member: node }) => (node.known && nodes.includes(node.value) ? [id] : [])) : []
 
 /** The broker, and those that its StatefulSet starts with it. */
 export const listCoStartedBrokers = (now: Survey, broker: number): readonly number[] => {

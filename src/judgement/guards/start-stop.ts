@@ -2,28 +2,28 @@
 // takes replicas and votes away. A start can let a broker lead that lacks records. Missing information also refuses.
 // G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
+import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
+import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinNames, listNames } from '../findings.ts'
 import { findClusterMismatch, findMetadataLossProof, findUnfollowedQuorum, getMetadataLossAdvice } from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
+import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import {
+  checkCombinedNodeMinIsr,
+  checkDiskBeforeRestart,
   checkDiskBeforeStart,
+  checkNotServing,
+  checkNotSurvivor,
   checkUncleanKnown,
-  combinedNodeMinIsrGuard,
+  checkUncleanOff,
   emptyDiskGuard,
-  emptyDiskOnRestartGuard,
   getDiskFitness,
   hasQuorumRole,
   labelBroker,
   minIsrGuard,
-  notServingGuard,
-  survivorGuard,
-  uncleanKnownGuard,
-  uncleanOffGuard,
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, unmanagedNodeGuard } from './platform.ts'
 
@@ -49,22 +49,21 @@ const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal 
   const { kind, quorum } = now.coordination.value
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
   return quorum.known
-    ? { ...buildRefusal('G5', `the ${what} is lost: bring it back first`, protects), instead: RECOVER_QUORUM_COMMAND }
+    ? buildRefusal('G5', `the ${what} is lost: bring it back first`, protects, RECOVER_QUORUM_COMMAND)
     : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, RETRY_ADVICE)
 }
 
 /** Whether a voter runs and takes part; null: not known. */
 const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean | null => {
-  const controllers = now.members.known ? now.members.value.filter((node) => node.roles.includes('controller')) : []
-  const state = controllers.find((node) => node.id.known && node.id.value === voter.id)?.state
-  if (state?.known === true && state.value !== 'running') return false
-  return state?.known === true ? isVoterActive(view, voter) : isVoterActive(view, voter) === false ? false : null
+  const state = filterNodesByRole(now.members, 'controller').find((node) => isKnownAs(node.id, voter.id))?.state
+  if (state?.known === true) return state.value === 'running' && isVoterActive(view, voter)
+  return isVoterActive(view, voter) === false ? false : null
 }
 
 /** Whether a majority is left without this node; null: it has no vote. */
 const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
-  const view = valueOr(now.coordination, null)
-  if (view?.kind !== 'kraft') return null
+  const view = getKraftView(now)
+  if (view === null) return null
   if (!view.voters.known) return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
   if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
   const others = view.voters.value.filter(({ id }) => id !== target.broker).map((voter) => isVoterLive(now, view, voter))
@@ -74,7 +73,7 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
   const because = `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, and a majority is ${majority}`
   if (left + others.filter((live) => live === null).length >= majority)
     return buildUnknownRefusal('G5', `${because}; kdr cannot tell whether the other voters take part`, [node.name])
-  return { ...buildRefusal('G5', because, [node.name]), instead: OTHER_VOTER_ADVICE }
+  return buildRefusal('G5', because, [node.name], OTHER_VOTER_ADVICE)
 }
 
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
@@ -88,7 +87,7 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
   const node = findNodeOrRefuse(now, target)
   if ('guard' in node) return node
   if (node.roles.includes('zookeeper'))
-    return { ...buildRefusal('G5', `${node.name} is also a ZooKeeper server`, [node.name]), instead: 'restart it by hand while every other ZooKeeper serves' }
+    return buildRefusal('G5', `${node.name} is also a ZooKeeper server`, [node.name], 'restart it by hand while every other ZooKeeper serves')
   return checkMajorityLeft(now, target, node)
 }
 
@@ -108,20 +107,16 @@ export const hasQuorumGuard = <T>(): Guard<T> => ({ name: 'G5', check: (now) => 
 /** G5 before a stop: it must leave a majority of the voters. Cannot be forced. */
 export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumBeforeStop })
 
-const quorumBeforeStartGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumBeforeStart })
-
-const uncleanOnRestartGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: 'UNCLEAN',
-  check: (now, target) => (findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null),
-})
+const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
+  findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null
 
 const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Guard<T>[] => [
   unmanagedNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
   restart,
-  uncleanOnRestartGuard(),
-  emptyDiskOnRestartGuard(),
+  { name: 'UNCLEAN', check: checkUncleanBeforeRestart },
+  { name: 'G2', check: checkDiskBeforeRestart },
   voterMajorityGuard(),
 ]
 
@@ -129,21 +124,18 @@ const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Gu
 export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(minIsrGuard())
 
 /** Before the hung process of one of several dead brokers stops. */
-export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(survivorGuard())
+export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards<T>({ name: 'G1', check: checkNotSurvivor })
 
 /** G2 and UNCLEAN for the broker on this node. */
 export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal | null => {
-  const broker = now.brokers.known ? now.brokers.value.find(({ member: node }) => node.known && node.value === name)?.id : undefined
-  return broker === undefined
-    ? buildUnknownRefusal('G2', `kdr cannot see which broker runs in ${name}`, [name])
-    : (checkDiskBeforeStart(now, { broker }) ?? checkUncleanKnown(now, { broker }))
+  const [broker] = listBrokersOnNodes(now, [name])
+  if (broker === undefined) return buildUnknownRefusal('G2', `kdr cannot see which broker runs in ${name}`, [name])
+  return checkDiskBeforeStart(now, { broker }) ?? checkUncleanKnown(now, { broker })
 }
 
 /** Before a node of the quorum starts: a combined node must also be fit as a broker. */
-const combinedNodeStartGuard = <T extends { readonly member: string }>(): Guard<T> => ({
-  name: 'G2',
-  check: (now, { member: node }) => (findNodeByName(now, node)?.roles.includes('broker') === true ? checkBrokerStartOnNode(now, node) : null),
-})
+const checkCombinedNodeStart = (now: Survey, { member: node }: QuorumGuardTarget): GuardRefusal | null =>
+  findNodeByName(now, node)?.roles.includes('broker') === true ? checkBrokerStartOnNode(now, node) : null
 
 /** Scaling a StatefulSet up may also start other brokers: G2 applies to them too. */
 const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
@@ -156,22 +148,20 @@ const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal 
   return null
 }
 
-const coStartedBrokersGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G2', check: checkCoStartedBrokers })
-
-const buildStartGuards = <T extends BrokerTarget>(unclean: Guard<T>): readonly Guard<T>[] => [
+const buildStartGuards = <T extends BrokerTarget>(checkUnclean: Guard<T>['check']): readonly Guard<T>[] => [
   unmanagedNodeGuard(),
-  notServingGuard(),
-  unclean,
+  { name: 'G1', check: checkNotServing },
+  { name: 'UNCLEAN', check: checkUnclean },
   emptyDiskGuard(),
-  coStartedBrokersGuard(),
-  quorumBeforeStartGuard(),
+  { name: 'G2', check: checkCoStartedBrokers },
+  { name: 'G5', check: checkQuorumBeforeStart },
 ]
 
-/** Before a stopped broker starts. */
-export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards(uncleanKnownGuard())
+/** Before a stopped broker starts: a replica that is elected unnoticed may be stale. */
+export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards<T>(checkUncleanKnown)
 
 /** Before one of several dead brokers starts, in a run that first switches unclean election off. */
-export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards(uncleanOffGuard())
+export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards<T>(checkUncleanOff)
 
 // Actions that are never allowed on a node of the metadata quorum: stopping a second one, starting empty disks together, and continuing in
 // a different cluster. Missing information refuses too, and none of these guards can be forced.
@@ -183,16 +173,14 @@ export interface QuorumGuardTarget {
   readonly clusterId: string | null
 }
 
-const listNames = (nodes: readonly QuorumNode[]): readonly string[] => nodes.map(({ name }) => name)
-
 /** A scaled-down StatefulSet starts a pod only together with all lower ordinals. */
 export const listCoStartedPods = (now: Survey, name: string): readonly string[] => {
   const own = findNodeByName(now, name)
-  if (!own?.workload.known || own.workload.value === null || !own.waiting.known || own.waiting.value?.reason !== 'ScaledDown') return []
+  if (!own?.workload.known || own.workload.value === null || !isWaitingFor(own, 'ScaledDown')) return []
   const statefulSet = own.workload.value.name
   return valueOr(now.members, [])
     .filter(({ workload }) => workload.known && workload.value?.name === statefulSet)
-    .filter((other) => parsePodOrdinal(other.name) < parsePodOrdinal(name) && other.state.known && other.state.value === 'stopped')
+    .filter((other) => parsePodOrdinal(other.name) < parsePodOrdinal(name) && isKnownAs(other.state, 'stopped'))
     .map((other) => other.name)
 }
 
@@ -205,64 +193,53 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   if (doubtful.length === 0) return null
   const empties = [...doubtful, ...up.filter(({ disk }) => disk !== 'intact')]
   if (empties.length >= majority) {
-    const because = `${joinTruncated(listNames(empties))} would run without data and are a majority of ${nodes.length} nodes: they could elect each other, and the others would then delete their data`
+    const because = `${joinNames(empties)} would run without data and are a majority of ${nodes.length} nodes: they could elect each other, and the others would then delete their data`
     const instead =
       doubtful.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
-        : `attach and mount the disks of ${joinTruncated(listNames(empties))}; if they are lost, kdr diagnose shows what to do`
+        : `attach and mount the disks of ${joinNames(empties)}; if they are lost, kdr diagnose shows what to do`
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
-    return { ...buildRefusal('G2', because, listNames(nodes), instead), ...(empties.length - unreadable.length < majority ? { lacksData: true as const } : {}) }
+    return buildRefusal('G2', because, listNames(nodes), instead, { lacksData: empties.length - unreadable.length < majority })
   }
   if (!doubtful.some(({ disk }) => disk === 'blank')) return null
   if (kind === 'kraft') {
-    const because = `${joinTruncated(listNames(doubtful))} has an empty disk, and no majority has the committed log yet (apache/kafka#12597)`
+    const because = `${joinNames(doubtful)} has an empty disk, and no majority has the committed log yet (apache/kafka#12597)`
     return buildRefusal('G2', because, listNames(nodes), 'start the controllers that have their data first: kdr recover zookeeper')
   }
   const left = nodes.filter(({ disk, state, name }) => disk === 'intact' && state !== 'running' && !full.some((each) => each.name === name))
   if (left.length > 0)
-    return buildRefusal(
-      'G2',
-      `${joinTruncated(listNames(left))} has data but does not run: nodes with data start first`,
-      listNames(left),
-      `start ${joinTruncated(listNames(left))} first`,
-    )
+    return buildRefusal('G2', `${joinNames(left)} has data but does not run: nodes with data start first`, listNames(left), `start ${joinNames(left)} first`)
   const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
   if (survivors.length > 0) return null
-  return buildRefusal(
-    'G2',
-    `${joinTruncated(listNames(doubtful))} has no running node with data to follow`,
-    listNames(nodes),
-    'start a node that has its data first',
-  )
+  return buildRefusal('G2', `${joinNames(doubtful)} has no running node with data to follow`, listNames(nodes), 'start a node that has its data first')
 }
 
 /** A majority of running empty nodes may elect a leader at any moment. A node that joins them would then delete its data. */
 const checkRunningEmptyNodes = ({ held, members: nodes, majority }: QuorumStatus, name: string): GuardRefusal | null => {
   const empties = nodes.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
   if (held === true || empties.length < majority) return null
-  const because = `${joinTruncated(listNames(empties))} run without data and are a majority: they could elect each other, and ${name} would then delete its data`
-  return buildRefusal('G2', because, [name], `stop ${joinTruncated(listNames(empties))} first`)
+  const because = `${joinNames(empties)} run without data and are a majority: they could elect each other, and ${name} would then delete its data`
+  return buildRefusal('G2', because, [name], `stop ${joinNames(empties)} first`)
 }
 
 /** An empty node that was elected a moment ago has new data on its disk. Until kdr has read that data, no node may join. */
 const checkUnreadEnsemble = (now: Survey, { held, members: nodes }: QuorumStatus, name: string): GuardRefusal | null => {
-  const view = valueOr(now.coordination, null)
-  if (held === true || view?.kind !== 'zookeeper' || view.clusterId.known) return null
+  if (held === true || getZooKeeperView(now)?.clusterId.known !== false) return null
   const serving = nodes.filter((node) => node.name !== name && node.serves === true)
-  return serving.length === 0
-    ? null
-    : buildUnknownRefusal('G2', `${joinTruncated(listNames(serving))} serves, but kdr cannot tell whether it has the data of this cluster`, [name])
+  if (serving.length === 0) return null
+  return buildUnknownRefusal('G2', `${joinNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`, [name])
 }
 
 /** A quorum that serves without a cluster.id started on empty disks. A node with data would delete it to follow that quorum. */
 const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): GuardRefusal | null => {
-  const view = valueOr(now.coordination, null)
-  if (held !== true || view?.kind !== 'zookeeper' || !view.clusterId.known || view.clusterId.value !== null) return null
+  const view = getZooKeeperView(now)
+  if (held !== true || view === null || !isKnownAs(view.clusterId, null)) return null
   const because = `the running ZooKeeper servers have no cluster data, and ${name} would delete its own data to follow them`
   return buildRefusal('G2', because, [name], `copy the data of ${name}, stop the others, then run this again`)
 }
 
+/** G2 for a quorum: an empty disk starts only next to data that it can copy, and one at a time. */
 const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefusal | null => {
   const status = getQuorumStatus(now)
   if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [target.member])
@@ -275,13 +252,11 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
   if (!quorum.held) return checkEmptyMajority(quorum, starting)
   const syncing = quorum.members.filter(({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name))
   if (syncing.length === 0 && quorum.synced) return null
-  const because = `${joinTruncated(listNames(syncing)) || 'a follower'} is not in sync yet: only one empty disk may start at a time`
+  const because = `${joinNames(syncing) || 'a follower'} is not in sync yet: only one empty disk may start at a time`
   return buildUnknownRefusal('G2', because, [target.member], 'wait until it has copied everything from the leader, then run this again')
 }
 
-/** G2 for a quorum: an empty disk starts only next to data that it can copy, and one at a time. Cannot be forced. */
-const dataFirstGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({ name: 'G2', check: checkQuorumNodeStart })
-
+/** G5 for a quorum: no stop may break it, and kdr never stops a second node. */
 const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): GuardRefusal | null => {
   const status = getQuorumStatus(now)
   if (!status.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${status.why}`, [name])
@@ -299,45 +274,33 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   return buildRefusal('G5', because, [name], `restart ${name} by hand when the cluster can work without its quorum for a moment`)
 }
 
-const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode[]): GuardRefusal => {
-  const silent = out.filter(({ serves }) => serves === null)
-  return silent.length === out.length
-    ? buildUnknownRefusal('G5', `kdr cannot tell whether ${joinTruncated(listNames(silent))} serves: kdr never stops a second node`, listNames(nodes))
-    : buildRefusal(
-        'G5',
-        `${joinTruncated(listNames(out))} does not serve: kdr never stops a second node`,
-        listNames(nodes),
-        'bring it back first: kdr recover zookeeper',
-      )
+const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode[]): GuardRefusal =>
+  out.every(({ serves }) => serves === null)
+    ? buildUnknownRefusal('G5', `kdr cannot tell whether ${joinNames(out)} serves: kdr never stops a second node`, listNames(nodes))
+    : buildRefusal('G5', `${joinNames(out)} does not serve: kdr never stops a second node`, listNames(nodes), 'bring it back first: kdr recover zookeeper')
+
+/** CLUSTER: the quorum is still the one to which the brokers' disks belong. */
+const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardTarget): GuardRefusal | null => {
+  const problem = findClusterMismatch(now, clusterId)
+  if (problem !== null) return buildRefusal('CLUSTER', problem, [node], 'restore the metadata first')
+  const view = getZooKeeperView(now)
+  if (view === null || !isKnownTrue(view.quorum) || view.clusterId.known) return null
+  // A recreated ensemble also serves. A node that joins it would delete its data.
+  return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`, [node])
 }
-
-/** G5 for a quorum: no stop may break it, and kdr never stops a second node. Cannot be forced. */
-const quorumNodeStopGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumNodeStop })
-
-/** CLUSTER: the quorum is still the one to which the brokers' disks belong. Cannot be forced. */
-const sameClusterGuard = <T extends QuorumGuardTarget>(): Guard<T> => ({
-  name: 'CLUSTER',
-  check: (now, { clusterId, member: node }) => {
-    const problem = findClusterMismatch(now, clusterId)
-    if (problem !== null) return buildRefusal('CLUSTER', problem, [node], 'restore the metadata first')
-    const view = valueOr(now.coordination, null)
-    if (view?.kind !== 'zookeeper' || !isKnownTrue(view.quorum) || view.clusterId.known) return null
-    // A recreated ensemble also serves. A node that joins it would delete its data.
-    return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`, [node])
-  },
-})
 
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
   unmanagedNodeGuard(),
-  sameClusterGuard(),
-  dataFirstGuard(),
-  combinedNodeStartGuard(),
+  { name: 'CLUSTER', check: checkSameCluster },
+  { name: 'G2', check: checkQuorumNodeStart },
+  { name: 'G2', check: checkCombinedNodeStart },
 ]
+
 export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
   unmanagedNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
-  sameClusterGuard(),
-  quorumNodeStopGuard(),
-  combinedNodeMinIsrGuard(),
+  { name: 'CLUSTER', check: checkSameCluster },
+  { name: 'G5', check: checkQuorumNodeStop },
+  { name: 'G1', check: checkCombinedNodeMinIsr },
 ]

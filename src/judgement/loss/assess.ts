@@ -1,5 +1,6 @@
 // What a whole cluster has lost (`kdr assess`): it judges every earlier partition, adds up the losses, and finds when
 // the lost records were written.
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedOffset, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
@@ -40,7 +41,7 @@ const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readon
 /** null: the groups could not be read. */
 const assessGroups = (against: AssessBaseline, now: SavedSurvey, judged: readonly PartitionAssessment[]): readonly GroupAssessment[] | null => {
   if (now.groups === null) return null
-  const partitions = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatPartition({ topic: row.topic.name, partition: row.partition }), row]))
+  const partitions = indexByName(iterateSavedPartitions(now))
   const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
   const before = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
   const earlier = new Map(before.map((row) => [toOffsetKey(row.group, row), row.offset]))
@@ -70,9 +71,7 @@ interface AssessmentInput {
   readonly restored: readonly RestoredPartitionReport[]
 }
 
-export interface BaselineLabel {
-  readonly kind: AssessBaseline['kind']
-  readonly name: string
+export interface BaselineLabel extends Pick<AssessBaseline, 'kind' | 'name'> {
   readonly takenAt: Instant
 }
 
@@ -127,7 +126,7 @@ function* listBaselinePartitions(then: SavedSurvey, now: SavedSurvey): IterableI
 /** An incomplete sum is a lower bound. Without any part it is unknown, never 0. */
 export const concludeAssessment = (findings: LossFindings): LossAssessment => {
   const { partitions, doubts, groupsUnchecked } = findings
-  const lost = partitions.reduce((sum, row) => sum + (row.lost ?? 0), 0)
+  const lost = sumBy(partitions, (row) => row.lost ?? 0)
   const evidence = toEvidence(partitions.filter((row) => row.lost !== null && row.offsets > 0).length, 'partition')
   const isWhole = doubts.length === 0 && partitions.every((row) => row.lost !== null)
   const sure = isWhole && partitions.every((row) => row.sure)
@@ -138,6 +137,8 @@ export const concludeAssessment = (findings: LossFindings): LossAssessment => {
 }
 
 const formatSavedPartition = ({ topic, partition }: SavedPartition): string => formatPartition({ topic: topic.name, partition })
+
+const indexByName = (rows: Iterable<SavedPartition>) => new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
 const isDataPartition = ({ topic: { name } }: SavedPartition): boolean => !KAFKA_STATE_TOPICS.has(name) && !name.startsWith(CANARY_TOPIC_PREFIX)
 
@@ -158,8 +159,8 @@ const findGroupsUncheckedReason = ({ against, now }: AssessmentInput): string | 
 export const assessLoss = (input: AssessmentInput): LossAssessment => {
   const { against, now, traces, restored } = input
   const { kind, name, survey } = against
-  const current = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatSavedPartition(row), row]))
-  const before = new Map(Array.from(listBaselinePartitions(survey, now), (row) => [formatSavedPartition(row), row]))
+  const current = indexByName(iterateSavedPartitions(now))
+  const before = indexByName(listBaselinePartitions(survey, now))
   // The newest report of a partition counts. It comes last.
   const reports = new Map(restored.map((row) => [`${row.topicId} ${row.sourceTopicId} ${row.partition}`, row]))
   const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input), lookedAt: now.takenAt }
@@ -209,9 +210,8 @@ export const hasLostNothing = ({ lost, mayHaveLost }: PastRecovery): boolean => 
 /** The doubt about a baseline that should reach up to `until`. A partition that has kept its leader and topic since has lost nothing. */
 export const listStaleBaselineDoubts = ({ against, changed }: LossAssessment, until: Instant, what: string): readonly string[] => {
   const age = until - against.takenAt
-  return age > MAX_BASELINE_AGE_MS && changed > 0
-    ? [`${against.name} is ${formatDuration(age)} older than ${what}, and says nothing about the records of that time`]
-    : []
+  if (age <= MAX_BASELINE_AGE_MS || changed === 0) return []
+  return [`${against.name} is ${formatDuration(age)} older than ${what}, and says nothing about the records of that time`]
 }
 
 /** Why the comparison with this baseline may not show what `recovery` has lost. `all` are the runs of the cluster, oldest first. */
@@ -232,8 +232,7 @@ export const listBaselineDoubts = (assessment: LossAssessment, recovery: PastRec
 }
 
 /** Baselines that see a log end at the same offset count the same records, so the greatest number counts. Other cuts are other losses. */
-const mergePartitions = (latest: PartitionAssessment, earlier: readonly PartitionAssessment[]): PartitionAssessment => {
-  const rows = [latest, ...earlier]
+const mergePartitions = (latest: PartitionAssessment, rows: readonly PartitionAssessment[]): PartitionAssessment => {
   const offsets = Math.max(...rows.map((row) => row.offsets))
   const unknown = rows.find(({ lost }) => lost === null)
   const losses = rows.filter(({ lost }) => (lost ?? 0) > 0).sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
@@ -243,7 +242,7 @@ const mergePartitions = (latest: PartitionAssessment, earlier: readonly Partitio
   return {
     ...worst,
     offsets,
-    lost: distinct.reduce((sum, { lost }) => sum + (lost ?? 0), 0),
+    lost: sumBy(distinct, ({ lost }) => lost ?? 0),
     sure: worst.sure && losses.length === 1 && unknown === undefined,
     because: distinct.map(({ because }) => because).join('; '),
     span: mergeWindows(losses.map(({ span }) => span)),
@@ -254,19 +253,14 @@ const mergePartitions = (latest: PartitionAssessment, earlier: readonly Partitio
 export const mergeAssessments = (first: LossAssessment, others: readonly LossAssessment[], doubts: readonly string[]): LossAssessment => {
   const all = [first, ...others].sort((a, b) => (b.records.lost ?? 0) - (a.records.lost ?? 0) || b.against.takenAt - a.against.takenAt)
   const [main = first, ...rest] = all
-  const rows = new Map<string, [PartitionAssessment, ...PartitionAssessment[]]>()
-  for (const row of all.flatMap(({ partitions }) => partitions)) {
-    const known = rows.get(formatPartition(row))
-    if (known === undefined) rows.set(formatPartition(row), [row])
-    else known.push(row)
-  }
-  const groups = new Map([...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [`${row.group} ${formatPartition(row)}`, row] as const)))
+  const rows = all.flatMap(({ partitions }) => partitions)
+  const groups = new Map([...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [toOffsetKey(row.group, row), row] as const)))
   return concludeAssessment({
     ...main,
     alsoAgainst: rest.map(({ against }) => against),
-    partitions: Array.from(rows.values(), ([row, ...more]) => mergePartitions(row, more)),
+    partitions: Array.from(groupBy(rows, formatPartition).values(), (same) => mergePartitions(same[0] as PartitionAssessment, same)),
     groups: main.groups === null ? null : [...groups.values()],
     groupsUnchecked: all.find(({ groupsUnchecked }) => groupsUnchecked !== null)?.groupsUnchecked ?? null,
-    doubts: [...new Set([...all.flatMap((each) => each.doubts), ...doubts])],
+    doubts: unique([...all.flatMap((each) => each.doubts), ...doubts]),
   })
 }

@@ -1,9 +1,10 @@
 // Compares the replicas of a partition by their files: which records each has, and whether the others may have been
 // acknowledged.
+import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { isKnownFalse, type Known, known } from '../../model/known.ts'
 import { formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
-import type { LogEndOffsets, Survey } from '../../model/survey.ts'
+import { type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
@@ -16,9 +17,6 @@ export interface DiskListing {
   /** Time of the latest record in any partition; null: no record has a time. */
   readonly lastWriteAt: Instant | null
 }
-
-/** By broker id. A broker without an entry was not listed. */
-type DiskListings = ReadonlyMap<number, Known<DiskListing>>
 
 /** When the last record reached the disk. Without the time of the file, that of the record has to do: a producer may have set an old one. */
 const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null => (written === null ? null : (modifiedAt ?? writtenAt))
@@ -142,7 +140,8 @@ const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
 
 /** What a run has read of the replicas. */
 export interface ReplicaFacts {
-  readonly disks: DiskListings
+  /** By broker id. A broker without an entry was not listed. */
+  readonly disks: ReadonlyMap<number, Known<DiskListing>>
   /** By broker, then by partition: the offset at which the last epoch of that broker's copy ends in the running leader's log. */
   readonly leaderEnds: ReadonlyMap<number, ReadonlyMap<string, number>>
   /** Topics that had unclean election on when the run began. */
@@ -195,13 +194,12 @@ const findLastLeader = (row: PartitionRow): number | null => {
 /** null: not known. */
 const listEligible = (row: PartitionRow): readonly number[] | null => {
   const [lastKnownIsr, last] = [listElectableReplicas(row), findLastLeader(row)]
-  return lastKnownIsr === null || last === null ? lastKnownIsr : [...new Set([...lastKnownIsr, last])]
+  return lastKnownIsr === null || last === null ? lastKnownIsr : unique([...lastKnownIsr, last])
 }
 
 /** Returns the replicas of a partition that are in sync and run. `except`: brokers that are about to restart. */
 export const buildRunningIsrLookup = (now: Survey, except: readonly number[]): ((row: PartitionRow) => readonly number[]) => {
-  const ids = now.brokers.known ? now.brokers.value.map(({ id }) => id) : []
-  const running = new Set(ids.filter((id) => !except.includes(id) && !isOutOfService(now, id)))
+  const running = new Set(listSurveyedBrokerIds(now).filter((id) => !except.includes(id) && !isOutOfService(now, id)))
   return ({ leader, isr }) => (leader < 0 ? [] : isr.filter((id) => running.has(id)))
 }
 
@@ -244,9 +242,8 @@ const compareCopies = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts
     const others = listAhead(copy)
     const harmful = others.find((other) => isHarmful(copy, other))
     const ahead = harmful ?? others[0]
-    return ahead === undefined
-      ? []
-      : [{ copy, ahead, lost: others.some((other) => lacksCommitted(copy, other) || mayHaveLostRecords(other, copy)), harmful: harmful !== undefined }]
+    const lost = others.some((other) => lacksCommitted(copy, other) || mayHaveLostRecords(other, copy))
+    return ahead === undefined ? [] : [{ copy, ahead, lost, harmful: harmful !== undefined }]
   })
   const isLost = (broker: number): boolean => isDataProvenLost(now, broker, gone) || isBrokerWithoutNode(now, broker)
   return {
@@ -287,16 +284,9 @@ const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly Repl
       found.set(name, entry)
     }
   const unread = [...facts.disks].flatMap(([broker, listing]) => (listing.known ? [] : [broker]))
+  const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false }
   return [...found.values()].map(({ ids, replicas, ...at }) =>
-    compareCopies(now, facts, {
-      ...at,
-      topicId: findMajorityId(ids),
-      replicas: [...replicas, ...unread],
-      leaderEpoch: null,
-      eligible: null,
-      lastLeader: null,
-      clean: false,
-    }),
+    compareCopies(now, facts, { ...at, ...unknowns, topicId: findMajorityId(ids), replicas: [...replicas, ...unread] }),
   )
 }
 

@@ -5,8 +5,8 @@ import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
-import { getBrokerStatus, hasQuorum } from '../brokers/status.ts'
-import { joinTruncated } from '../findings.ts'
+import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
+import { joinNames, joinTruncated } from '../findings.ts'
 import { findClusterMismatch } from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
 
@@ -22,11 +22,16 @@ type CompleteLossVerdict =
   /** `kept`: some data is left. `unseen`: some may be left. `full`: there is a cluster with topics, and only a backup can show whether a run restored them. */
   | { readonly state: 'kept' | 'unseen'; readonly because: string; readonly instead: string; readonly full?: true }
 
-const DATA_ROLES = ['broker', 'controller', 'zookeeper'] as const
+export const DATA_NODE_ROLES = ['broker', 'controller', 'zookeeper'] as const
+
+const DOCTOR_ADVICE = 'kdr doctor shows what kdr cannot reach'
+
+const dataKept = (because: string, instead: string) => ({ state: 'kept', because, instead }) as const
+const dataUnseen = (because: string, instead: string): CompleteLossVerdict => ({ state: 'unseen', because, instead })
 
 /** Nodes that store data of the cluster. */
-export const listDataNodes = ({ members: nodes }: Survey): readonly ClusterNode[] =>
-  nodes.known ? nodes.value.filter(({ roles }) => DATA_ROLES.some((role) => roles.includes(role))) : []
+export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
+  valueOr(members, []).filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
 
 /** The recovery that keeps the remaining data. The quorum comes first. */
 const adviseRecovery = (now: Survey): string => `kdr recover ${hasQuorum(now) ? 'multi-broker' : 'zookeeper'} recovers the cluster from the remaining data`
@@ -34,48 +39,32 @@ const adviseRecovery = (now: Survey): string => `kdr recover ${hasQuorum(now) ? 
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
   goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))
 
-const formatGoneArgument = ({ name, id, roles }: ClusterNode): string => (roles.includes('broker') && id.known ? `${id.value}` : name)
+const formatGoneFlag = ({ name, id, roles }: ClusterNode): string => `--gone ${shellQuote(roles.includes('broker') && id.known ? `${id.value}` : name)}`
 
 const checkVolumeLost = (now: Survey, node: ClusterNode, { path, backing, state }: NodeVolume, declared: DeclaredLosses): CompleteLossVerdict | null => {
   const claim = backing === null ? '' : ` (claim ${backing.claim})`
-  if (state.known)
-    return state.value === 'intact' ? { state: 'kept', because: `${path} of ${node.name}${claim} has its data`, instead: adviseRecovery(now) } : null
+  if (state.known) return state.value === 'intact' ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseRecovery(now)) : null
   if (isDeclaredGone(node, declared)) return null
-  return {
-    state: 'unseen',
-    because: `kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`,
-    instead: `mount or attach it again, then ${adviseRecovery(now)}; if that disk is lost for good: --gone ${shellQuote(formatGoneArgument(node))}`,
-  }
+  const instead = `mount or attach it again, then ${adviseRecovery(now)}; if that disk is lost for good: ${formatGoneFlag(node)}`
+  return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
 
 const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses): CompleteLossVerdict | null => {
   const judged = node.volumes.map((volume) => checkVolumeLost(now, node, volume, declared)).filter((each) => each !== null)
   if (node.volumes.length > 0 || isDeclaredGone(node, declared)) return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
-  return {
-    state: 'unseen',
-    because: `kdr cannot see where ${node.name} stores its data`,
-    instead: `kdr doctor shows what kdr cannot reach; if the data is lost for good: --gone ${shellQuote(formatGoneArgument(node))}`,
-  }
+  return dataUnseen(`kdr cannot see where ${node.name} stores its data`, `${DOCTOR_ADVICE}; if the data is lost for good: ${formatGoneFlag(node)}`)
 }
 
 /** Volumes that no node uses. */
 const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
-  if (!now.volumes.known)
-    return {
-      state: 'unseen',
-      because: `kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`,
-      instead: 'kdr doctor shows what kdr cannot reach',
-    }
+  if (!now.volumes.known) return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, DOCTOR_ADVICE)
   const left = now.volumes.value.filter(({ name, state }) => (state.known ? state.value === 'intact' : !goneNodes.includes(name)))
   const [first] = left.filter(({ state }) => state.known).concat(left)
   if (first === undefined) return null
   const others = left.length === 1 ? '' : `, and ${left.length - 1} more`
   const goneHint = first.state.known ? '' : `; if it has no data: --gone ${shellQuote(first.name)}`
-  return {
-    state: first.state.known ? 'kept' : 'unseen',
-    because: `volume ${first.name} still exists: ${first.what}${others}`,
-    instead: `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}${goneHint}`,
-  }
+  const instead = `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}${goneHint}`
+  return (first.state.known ? dataKept : dataUnseen)(`volume ${first.name} still exists: ${first.what}${others}`, instead)
 }
 
 /** Nodes of a cluster that has quorum now. */
@@ -83,7 +72,7 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.held !== true) return new Set()
   const voters = quorum.value.members.filter(({ serves }) => serves === true).map(({ name }) => name)
-  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) => (node.known && getBrokerStatus(now, id).status === 'up' ? [node.value] : []))
+  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) => (node.known && isBrokerUp(now, id) ? [node.value] : []))
   return new Set([...voters, ...brokers])
 }
 
@@ -92,10 +81,8 @@ export const isInfrastructureTopic = (topic: string): boolean => topic.startsWit
 
 /** Why the existing cluster was rebuilt by an earlier run; null: there is no sign of that. */
 const findRebuildSign = (now: Survey): string | null => {
-  const held = valueOr(now.applications, [])
-    .filter((each) => each.held !== null)
-    .map(({ name }) => name)
-  if (held.length > 0) return `kdr still has ${joinTruncated(held)} stopped`
+  const held = valueOr(now.applications, []).filter((each) => each.held !== null)
+  if (held.length > 0) return `kdr still has ${joinNames(held)} stopped`
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
@@ -109,18 +96,12 @@ const NOT_LOST_ADVICE =
 
 const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossVerdict | null): CompleteLossVerdict => {
   const mismatch = findClusterMismatch(now, null)
-  if (mismatch !== null) return { state: 'kept', because: mismatch, instead: adviseRecovery(now) }
+  if (mismatch !== null) return dataKept(mismatch, adviseRecovery(now))
   const because = findRebuildSign(now)
   if (because !== null) return { state: 'built', because: `there is already a cluster here, and ${because}`, instead: null }
   if (metadata !== null) return metadata
-  if (!now.partitions.known)
-    return { state: 'unseen', because: `${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`, instead: 'kdr diagnose' }
-  return {
-    state: 'kept',
-    because: `the cluster has quorum and ${now.partitions.value.topics.length} topics`,
-    instead: NOT_LOST_ADVICE,
-    full: true,
-  }
+  if (!now.partitions.known) return dataUnseen(`${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`, 'kdr diagnose')
+  return { ...dataKept(`the cluster has quorum and ${now.partitions.value.topics.length} topics`, NOT_LOST_ADVICE), full: true }
 }
 
 /** Every broker disk is lost but the quorum is not: topics exist without any record. Null if a broker has data or may have some. */
@@ -128,17 +109,13 @@ const checkMetadataLeft = (nodes: readonly ClusterNode[], isLost: (node: Cluster
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
   const left = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
   if (brokers.length === 0 || !brokers.every(isLost) || left === '') return null
-  return {
-    state: 'kept',
-    because: `every broker disk is lost, but the metadata of the old cluster is still on ${left}`,
-    instead: `stop ${left}, move their data aside, give each an empty disk, then run kdr recover complete-loss again`,
-  }
+  const instead = `stop ${left}, move their data aside, give each an empty disk, then run kdr recover complete-loss again`
+  return dataKept(`every broker disk is lost, but the metadata of the old cluster is still on ${left}`, instead)
 }
 
 /** `builds`: kdr can build clusters on this platform. Where it cannot, it also cannot look for unused volumes, and its advice says so. Pure; errors: none. */
 export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, builds = true): CompleteLossVerdict => {
-  if (!now.members.known)
-    return { state: 'unseen', because: `the nodes could not be read: ${now.members.why}`, instead: 'kdr doctor shows what kdr cannot reach' }
+  if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, DOCTOR_ADVICE)
   const loose = builds ? checkUnusedVolumes(now, declared) : null
   if (loose !== null) return loose
   const serving = listServingNodes(now)
@@ -151,8 +128,7 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   if (first !== undefined) return (first.state === 'kept' ? metadata : null) ?? first
   if (serving.size > 0) return checkRunningCluster(now, serving.size, metadata)
   if (begun) return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
-  const because =
-    nodes.length === 0 ? `no node${builds ? ' and no volume' : ''} is left` : `every disk of ${joinTruncated(nodes.map(({ name }) => name))} is lost`
+  const because = nodes.length === 0 ? `no node${builds ? ' and no volume' : ''} is left` : `every disk of ${joinNames(nodes)} is lost`
   return { state: 'lost', because, instead: null }
 }
 

@@ -1,12 +1,13 @@
 // The loss of acknowledged records (acks=all) in a recovery. It is a subtraction: where a log ended before, less where the same leader epoch
 // ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has served throughout needs no numbers.
+import { unique } from '../../collections.ts'
 import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { joinTruncated } from '../findings.ts'
+import { joinTruncated, sortIds } from '../findings.ts'
 import { compareLogEnds, findCommonEnd, getLastRecordEpoch, type ReplicaComparison, type ReplicaCopy } from './compare-replicas.ts'
 
 /** How far one log reached. */
@@ -56,7 +57,7 @@ export interface RecordLossBaseline {
 export const buildIsrBaseline = (table: PartitionTable, inSync: (row: PartitionRow) => readonly number[]): IsrBaseline => {
   const groups = new Map<string, { brokers: readonly number[]; partitions: string[] }>()
   for (const row of table.rows()) {
-    const brokers = [...inSync(row)].sort((a, b) => a - b)
+    const brokers = sortIds(inSync(row))
     const group = groups.get(brokers.join()) ?? { brokers, partitions: [] }
     group.partitions.push(formatPartition(row))
     groups.set(brokers.join(), group)
@@ -75,18 +76,8 @@ const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly 
 }
 
 /** Every whole copy has every acknowledged record, so none is beyond what they have in common. */
-export const buildPartitionBaseline = ({
-  topicId,
-  leaderEpoch,
-  replicas,
-  eligible,
-  copies,
-  unread,
-  whole,
-  behind,
-  committed,
-  missing,
-}: ReplicaComparison): PartitionBaseline => {
+export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBaseline => {
+  const { topicId, leaderEpoch, replicas, eligible, copies, unread, whole, behind, committed, missing } = compared
   const [shortest] = [...whole].sort(compareLogEnds)
   const marks =
     shortest === undefined
@@ -156,8 +147,6 @@ export interface LossFacts {
   readonly isOwnTopic: (topic: string) => boolean
 }
 
-const DISK_COMPARISON_LABEL = 'compared with the disks'
-
 /** A record acknowledged with acks=all was on min.insync.replicas disks. If fewer than that are damaged, one of the others shows it. */
 const addDiskDoubt = (table: PartitionTable, row: PartitionRow, recorded: readonly PartitionBaseline[], outcome: PartitionLossCount): PartitionLossCount => {
   const name = formatPartition(row)
@@ -194,8 +183,7 @@ const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly Part
 
 /** Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica only when the new ones are. */
 const buildServedThroughout = (now: Survey, { processes }: RecordLossBaseline): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
-  const ids = valueOr(now.brokers, []).map(({ id }) => id)
-  const same = ids.filter((id) => {
+  const same = listSurveyedBrokerIds(now).filter((id) => {
     const node = findBrokerNode(now, id)
     return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)
   })
@@ -237,10 +225,8 @@ export const measureRecordLoss = (now: Survey, { baselines, after, uncleanSeen, 
     if (doubt !== null) doubts.push(doubt)
   }
   const evidence = toEvidence(counts.served + counts.compared, 'partition')
-  const by =
-    evidence === null
-      ? 'no partition had a leader'
-      : `${describeEvidence(evidence)}: ${counts.served} served throughout, ${counts.compared} ${DISK_COMPARISON_LABEL}`
+  const detail = `${counts.served} served throughout, ${counts.compared} compared with the disks`
+  const by = evidence === null ? 'no partition had a leader' : `${describeEvidence(evidence)}: ${detail}`
   if (doubts.length === 0) return known(counts.lost, by)
-  return unknown(`${counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''}${joinTruncated([...new Set(doubts)], 3)}`, by)
+  return unknown(`${counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''}${joinTruncated(unique(doubts), 3)}`, by)
 }

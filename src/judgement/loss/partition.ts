@@ -6,10 +6,8 @@ import { isLogRecreated, type SavedPartition, type SavedSurvey } from '../../mod
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
 
-type AssessBaselineKind = 'backup' | 'survey' | 'cluster'
-
 export interface AssessBaseline {
-  readonly kind: AssessBaselineKind
+  readonly kind: 'backup' | 'survey' | 'cluster'
   readonly name: string
   readonly survey: SavedSurvey
 }
@@ -81,18 +79,16 @@ interface PartitionHistory {
 
 type PartitionLossFinding = Omit<PartitionAssessment, 'topic' | 'partition' | 'offsets'>
 
-type BaselinePartition = PartitionHistory['was']
-
 const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
 
 /** The end of the committed records: records of an open transaction do not count as lost. */
-const getCommittedEnd = ({ lastStable, highWatermark }: BaselinePartition): bigint =>
+const getCommittedEnd = ({ lastStable, highWatermark }: SavedPartition): bigint =>
   lastStable !== null && lastStable < (highWatermark ?? 0n) ? lastStable : (highWatermark ?? 0n)
 
 /** The number of earlier offsets from `from` on. */
-const countFrom = (was: BaselinePartition, from: bigint): number => Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
+const countFrom = (was: SavedPartition, from: bigint): number => Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
 
-const countOffsets = ({ logStart, highWatermark }: BaselinePartition): number => Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
+const countOffsets = ({ logStart, highWatermark }: SavedPartition): number => Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
 
 const isCompacted = ({ was, now }: Pick<PartitionHistory, 'was' | 'now'>): boolean =>
   (was.topic.cleanupPolicy ?? now?.topic.cleanupPolicy ?? '').includes('compact')
@@ -122,23 +118,27 @@ const computeLossWindow = (from: Instant | null, { was, against }: PartitionHist
 const formatTime = (at: Instant): string => formatInstant(at).replace(/\.\d+Z$/, 'Z')
 
 /** After a backup, records may have been written that nothing describes. */
-const computeWindowSinceBackup = (history: PartitionHistory, until: Instant): Pick<PartitionLossFinding, 'span'> => ({
-  span: { from: history.against.survey.takenAt, to: Math.max(until, history.against.survey.takenAt) },
+const computeWindowSinceBackup = ({ against: { survey }, lookedAt }: PartitionHistory): LossWindow => ({
+  from: survey.takenAt,
+  to: Math.max(lookedAt, survey.takenAt),
 })
 
 const formatLostCount = (history: PartitionHistory, lost: number): string => `${isExact(history) ? '' : 'up to '}${plural(lost, 'record')}`
 
+/** A counted loss. `keptUntil`: the time of the last record that is left; null: not known. */
+const describeLoss = (history: PartitionHistory, lost: number, keptUntil: Instant | null = null): Partial<PartitionLossFinding> => ({
+  lost,
+  sure: lost === 0 || isExact(history),
+  span: lost === 0 ? null : computeLossWindow(keptUntil, history),
+})
+
 const assessMissing = (history: PartitionHistory): PartitionLossFinding => {
   if (history.hidden) return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
   const lost = countFrom(history.was, 0n)
-  return buildFinding('missing', `the topic does not exist; it had ${formatLostCount(history, lost)}`, { lost, sure: lost === 0 || isExact(history) })
+  return buildFinding('missing', `the topic does not exist; it had ${formatLostCount(history, lost)}`, describeLoss(history, lost))
 }
 
-const assessRestored = (
-  history: PartitionHistory,
-  now: NonNullable<PartitionHistory['now']>,
-  restored: NonNullable<PartitionHistory['restored']>,
-): PartitionLossFinding => {
+const assessRestored = (history: PartitionHistory, now: SavedPartition, restored: RestoredPartitionReport): PartitionLossFinding => {
   // The report says what kdr wrote, not what is there.
   if ((now.highWatermark ?? 0n) < restored.end)
     return buildUnknownFinding('recreated', `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`)
@@ -147,20 +147,15 @@ const assessRestored = (
   const from = Math.max(restored.until ?? 0, restored.backedUpAt)
   const cut = restored.end
   const source = `restored from ${restored.backup}`
-  if (history.against.kind !== 'backup')
-    return buildFinding('recreated', lost === 0 ? `${source}, which has all records` : `${source}, which lacks ${formatLostCount(history, lost)}`, {
-      lost,
-      sure: lost === 0 || isExact(history),
-      span: lost === 0 ? null : computeLossWindow(from, history),
-      cut,
-    })
+  const completeness = lost === 0 ? 'has all records' : `lacks ${formatLostCount(history, lost)}`
+  if (history.against.kind !== 'backup') return buildFinding('recreated', `${source}, which ${completeness}`, { ...describeLoss(history, lost, from), cut })
   const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
   const because = `${source}; records written after ${formatTime(restored.backedUpAt)} are lost; the backup cannot tell how many`
   return lost === 0 ? buildUnknownFinding('recreated', because, { span, cut }) : buildFinding('recreated', because, { lost, sure: false, span, cut })
 }
 
 /** Without a report of a restore, timestamps give an estimate of a loss. They never show that the records are the same. */
-const assessRecreated = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+const assessRecreated = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was, trace, against } = history
   if (trace?.end == null || now.logStart === null)
     return buildUnknownFinding('recreated', `the topic was recreated; its records could not be read: ${trace?.why ?? 'kdr did not read them'}`)
@@ -169,23 +164,17 @@ const assessRecreated = (history: PartitionHistory, now: NonNullable<PartitionHi
   const cut = trace.end
   if (kept === 0 || countFrom(was, 0n) === 0) {
     const lost = countFrom(was, 0n)
-    return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, {
-      lost,
-      sure: lost === 0 || isExact(history),
-      cut,
-    })
+    return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, { ...describeLoss(history, lost), cut })
   }
   const lost = isCompacted(history) ? 0 : had - kept
   const because = `the topic was recreated; by their timestamps, it has ${plural(kept, 'record')} from before`
   if (lost > 0) return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
-  return buildUnknownFinding('recreated', `${because}; without the report of a restore, kdr cannot tell whether they are the same records`, {
-    ...(against.kind === 'backup' ? computeWindowSinceBackup(history, history.lookedAt) : {}),
-    cut,
-  })
+  const span = against.kind === 'backup' ? computeWindowSinceBackup(history) : null
+  return buildUnknownFinding('recreated', `${because}; without the report of a restore, kdr cannot tell whether they are the same records`, { span, cut })
 }
 
 /** For a log that has every earlier offset, or has removed some by its own policy. */
-const assessComplete = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+const assessComplete = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was } = history
   if (isCompacted(history)) return buildFinding('compacted', 'the log has every offset; compaction may have removed older values of a key')
   if (now.logStart !== null && was.logStart !== null && now.logStart > was.logStart)
@@ -197,7 +186,7 @@ const assessComplete = (history: PartitionHistory, now: NonNullable<PartitionHis
 }
 
 /** Where the earlier log ends in the current one, or why that is not known. */
-const findEarlierEnd = ({ was, trace }: PartitionHistory, now: NonNullable<PartitionHistory['now']>): bigint | string => {
+const findEarlierEnd = ({ was, trace }: PartitionHistory, now: SavedPartition): bigint | string => {
   const high = was.highWatermark ?? 0n
   // An empty partition has lost nothing, whichever brokers led it since.
   if (countFrom(was, 0n) === 0) return high
@@ -206,31 +195,20 @@ const findEarlierEnd = ({ was, trace }: PartitionHistory, now: NonNullable<Parti
   return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
 }
 
-const assessSameTopic = (history: PartitionHistory, now: NonNullable<PartitionHistory['now']>): PartitionLossFinding => {
+const assessSameTopic = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was, trace, against } = history
   const high = was.highWatermark ?? 0n
   const end = findEarlierEnd(history, now)
   if (typeof end === 'string') return buildUnknownFinding('not-comparable', end)
   if (end < high) {
-    const lost = countFrom(was, end)
     const because = `the log ended at ${high}, but a later leader had records only up to ${end}`
-    return buildFinding('truncated', because, {
-      lost,
-      sure: lost === 0 || isExact(history),
-      span: lost === 0 ? null : computeLossWindow(trace?.until ?? null, history),
-      cut: end,
-    })
+    return buildFinding('truncated', because, { ...describeLoss(history, countFrom(was, end), trace?.until), cut: end })
   }
   const whole = assessComplete(history, now)
   // Nothing shows which of the records written since the backup a later leader lacked.
   if (against.kind !== 'backup' || trace === null) return whole
-  return {
-    ...whole,
-    because: `${whole.because}; the leader changed since the backup, so later records may be lost`,
-    lost: null,
-    sure: false,
-    ...computeWindowSinceBackup(history, history.lookedAt),
-  }
+  const because = `${whole.because}; the leader changed since the backup, so later records may be lost`
+  return buildUnknownFinding(whole.state, because, { span: computeWindowSinceBackup(history) })
 }
 
 /** A mirror has other offsets, may have other topic names, and may have a record twice. Equal numbers prove nothing, and neither do different ones. */

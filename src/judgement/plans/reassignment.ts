@@ -1,9 +1,13 @@
 // Plans that move replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
+import { compact } from '../../collections.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr, getTargetReplicas, type PartitionRow, PartitionTable } from '../../model/partitions.ts'
-import { findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import { findBrokerById, findBrokerNode, listSurveyedBrokerIds, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { PartitionSize } from '../../ports/platform.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
-import { getBrokerStatus } from '../brokers/status.ts'
+import { isBrokerUp } from '../brokers/status.ts'
+import { isMeasured, listLogDirSizes, listPartitionRows, listVolumeSizes } from '../survey-views.ts'
 
 // Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan respects racks, and never
 // leaves fewer replicas than min.insync.replicas needs.
@@ -23,72 +27,64 @@ interface ReassignmentPlan {
   readonly lost: readonly string[]
 }
 
-interface ReplicaPlacement {
+export interface ReplicaPlacement {
   readonly racks: ReadonlyMap<number, string | null>
-  readonly gone: ReadonlySet<number>
-  /** The number of replicas on each live broker. The broker with fewer replicas is chosen. */
+  /** The number of replicas on each broker. */
   readonly load: Map<number, number>
 }
 
-/** A live broker that does not host the partition yet: preferably on a new rack, then the one with the fewest replicas. */
-const chooseReplacement = ({ racks, load }: ReplicaPlacement, kept: readonly number[]): number | undefined => {
-  const taken = new Set(kept.map((id) => racks.get(id)).filter((rack) => rack !== null && rack !== undefined))
+/** Takes a candidate that does not host the partition yet: preferably on a new rack, then the one with the fewest replicas. Counts its new replica. */
+export const placeReplica = ({ racks, load }: ReplicaPlacement, candidates: Iterable<number>, kept: readonly number[]): number | undefined => {
+  const taken = new Set(compact(kept.map((id) => racks.get(id))))
   const sameRack = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
-  return [...load.keys()].filter((id) => !kept.includes(id)).sort((a, b) => sameRack(a) - sameRack(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)[0]
+  const [next] = [...candidates]
+    .filter((id) => !kept.includes(id))
+    .sort((a, b) => sameRack(a) - sameRack(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)
+  if (next !== undefined) load.set(next, (load.get(next) ?? 0) + 1)
+  return next
 }
 
 /** A new broker takes the place of each lost one, so that the preferred leader stays the same. Places that no broker can take are dropped. */
-const replaceLostReplicas = (placement: ReplicaPlacement, row: PartitionRow): readonly number[] => {
-  let after: readonly number[] = row.replicas.filter((id) => !placement.gone.has(id))
-  const slots: number[] = []
-  for (const id of row.replicas) {
-    if (!placement.gone.has(id)) slots.push(id)
-    else {
-      const next = chooseReplacement(placement, after)
-      if (next === undefined) continue
-      after = [...after, next]
-      slots.push(next)
-      placement.load.set(next, (placement.load.get(next) ?? 0) + 1)
-    }
-  }
-  return slots
+const replaceLostReplicas = (placement: ReplicaPlacement, { replicas }: PartitionRow, gone: readonly number[]): readonly number[] => {
+  const hosts = replicas.filter((id) => !gone.includes(id))
+  return replicas.flatMap((id) => {
+    if (!gone.includes(id)) return [id]
+    const next = compact([placeReplica(placement, placement.load.keys(), hosts)])
+    hosts.push(...next)
+    return next
+  })
 }
 
 /** Running reassignments that will remove the partition from these brokers. One without a leader to copy from, or that keeps a replica there, never ends. */
-export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly ReplicaMove[] => {
-  return valueOr(reassigning, []).flatMap((each) => {
+export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly ReplicaMove[] =>
+  valueOr(reassigning, []).flatMap((each) => {
     const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
     const led = partitions.known && (partitions.value.find(each)?.leader ?? -1) >= 0
     return leaves && led ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
-}
 
 /** Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read: check `partitions.known` first. */
 export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
   const brokers = valueOr(now.brokers, [])
-  const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && getBrokerStatus(now, id).status === 'up')
-  const rows = now.partitions.known ? [...now.partitions.value.rows()] : []
+  const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
+  const rows = listPartitionRows(now)
   const table = valueOr(now.partitions, null)
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
-  const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), gone: new Set(gone), load }
+  const placement: ReplicaPlacement = { racks: new Map(brokers.map(({ id, rack }) => [id, rack])), load }
   const moves: ReplicaMove[] = []
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
   const stuck: { name: string; because: string }[] = []
   const lost: string[] = []
   for (const row of rows) {
-    if (!row.replicas.some((id) => placement.gone.has(id))) continue
     const name = formatPartition(row)
-    if (leaving.has(name)) continue
-    if (row.leader < 0 && row.replicas.every((id) => placement.gone.has(id))) {
-      lost.push(name)
-      continue
-    }
+    if (!row.replicas.some((id) => gone.includes(id)) || leaving.has(name)) continue
     if (row.leader < 0) {
-      stuck.push({ name, because: 'there is no leader to copy from' })
+      if (row.replicas.every((id) => gone.includes(id))) lost.push(name)
+      else stuck.push({ name, because: 'there is no leader to copy from' })
       continue
     }
-    const after = replaceLostReplicas(placement, row)
+    const after = replaceLostReplicas(placement, row, gone)
     const minIsr = table === null ? null : getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
     if (minIsr?.known !== true) stuck.push({ name, because: 'min.insync.replicas could not be read' })
     else if (after.length < Math.max(1, minIsr.value))
@@ -103,14 +99,6 @@ export const formatReplicaMove = ({ topic, partition, before, after }: ReplicaMo
 
 // Which replicas leave a disk that is nearly full: the largest first, and only those whose records other brokers have in sync.
 
-interface ReplicaSize {
-  /** The disk that it is on. */
-  readonly path: string
-  readonly topic: string
-  readonly partition: number
-  readonly bytes: number
-}
-
 interface DiskCapacity {
   readonly usable: number
   readonly total: number
@@ -118,16 +106,9 @@ interface DiskCapacity {
 
 /** By path, as the platform measures them, else as the broker reports them; null: one of them could not be read. */
 const getDiskCapacities = (now: Survey, broker: number): ReadonlyMap<string, DiskCapacity> | null => {
-  const volumes = (findBrokerNode(now, broker)?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
-    path,
-    usable: valueOr(usableBytes, null),
-    total: valueOr(totalBytes, null),
-  }))
-  const dirs = findBrokerById(now, broker)?.logDirs
-  const reported = (dirs?.known === true ? dirs.value : []).map(({ path, usableBytes: usable, totalBytes: total }) => ({ path, usable, total }))
-  const disks = volumes.length > 0 && volumes.every(({ usable, total }) => usable !== null && total !== null) ? volumes : reported
-  const seen = disks.flatMap(({ path, usable, total }) => (usable === null || total === null ? [] : [[path, { usable, total }] as const]))
-  return disks.length === 0 || seen.length < disks.length ? null : new Map(seen)
+  const volumes = listVolumeSizes(findBrokerNode(now, broker))
+  const disks = volumes.length > 0 && volumes.every(isMeasured) ? volumes : listLogDirSizes(findBrokerById(now, broker))
+  return disks.length > 0 && disks.every(isMeasured) ? new Map(disks.map((disk) => [disk.path, disk])) : null
 }
 
 /** Bytes that have to go until no more than this share of the disk is used. */
@@ -153,20 +134,12 @@ export const isInSyncElsewhere = (table: PartitionTable, row: PartitionRow, brok
   return row.leader >= 0 && inSync.length === others.length && minIsr.known && inSync.length >= Math.max(1, minIsr.value)
 }
 
-/** Brokers without space count as unregistered, so that the plan skips them and still knows their racks. */
-const keepBrokersWithSpace = (
-  brokers: readonly SurveyedBroker[],
-  spaces: ReadonlyMap<number, DiskCapacity>,
-  bytes: number,
-  share: number,
-): readonly SurveyedBroker[] =>
-  brokers.map((broker) => {
-    const space = spaces.get(broker.id)
-    return space !== undefined && computeExcessBytes(space, share) + bytes <= 0 ? broker : { ...broker, registered: known(false, 'no room') }
-  })
+/** A broker without space counts as unregistered, so that the plan skips it and still knows its rack. */
+const excludeIfFull = (broker: SurveyedBroker, space: DiskCapacity | undefined, bytes: number, share: number): SurveyedBroker =>
+  space !== undefined && computeExcessBytes(space, share) + bytes <= 0 ? broker : { ...broker, registered: known(false, 'no room') }
 
 /** Empty if the disk has enough space, its size is not known, or no broker can take a replica. */
-export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonly ReplicaSize[], share: number): readonly ReplicaMove[] => {
+export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonly PartitionSize[], share: number): readonly ReplicaMove[] => {
   const left = new Map(findOverfullDisks(now, broker, share))
   if (left.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
   const table = now.partitions.value
@@ -182,7 +155,7 @@ export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonl
     if (over <= 0 || replica.bytes === 0) continue
     if (row === undefined || moving.has(formatPartition(replica)) || !row.replicas.includes(broker) || !isInSyncElsewhere(table, row, broker)) continue
     const alone = { ...now.partitions, value: PartitionTable.of(table.topics, [row]) }
-    const candidates = { ...now.brokers, value: keepBrokersWithSpace(brokers, spaces, replica.bytes, share) }
+    const candidates = { ...now.brokers, value: brokers.map((each) => excludeIfFull(each, spaces.get(each.id), replica.bytes, share)) }
     const [move] = planReassignment({ ...now, partitions: alone, brokers: candidates }, [broker]).moves
     // Without a broker that takes it, the partition would have a replica less.
     if (move === undefined || move.after.length < move.before.length) continue
@@ -200,7 +173,7 @@ export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonl
 
 /** `diskUsed`: from this used share on, the disk of a serving broker counts as nearly full. */
 export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): boolean => {
-  if (getBrokerStatus(now, broker).status === 'up')
+  if (isBrokerUp(now, broker))
     return isServingWithoutLogDir(now, broker) || describeFullDisk(now, broker) !== null || findOverfullDisks(now, broker, diskUsed).size > 0
   const { room, because } = getDiskSpaceStatus(now, broker)
   return room !== 'enough' || because !== null
@@ -208,19 +181,12 @@ export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): b
 
 /** Serving brokers that need disk space: those with a full disk, else those with one that is nearly full. */
 export const listServingWithFullDisk = (now: Survey, diskUsed: number): readonly number[] => {
-  const serving = valueOr(now.brokers, [])
-    .map(({ id }) => id)
-    .filter((id) => getBrokerStatus(now, id).status === 'up')
+  const serving = listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id))
   const full = serving.filter((id) => isServingWithoutLogDir(now, id) || describeFullDisk(now, id) !== null)
   return full.length > 0 ? full : serving.filter((id) => needsDiskSpace(now, id, diskUsed))
 }
 
 // Partitions that another replica leads, although the preferred one is in the ISR.
-
-interface NonPreferredPartition {
-  readonly topic: string
-  readonly partition: number
-}
 
 /** The first replica of the assignment is the preferred leader. With `broker`, only its partitions count. */
 export const needsPreferredElection = (row: PartitionRow, broker?: number): boolean => {
@@ -230,12 +196,10 @@ export const needsPreferredElection = (row: PartitionRow, broker?: number): bool
 }
 
 /** Partitions that prefer `broker`, or all. Also empty if the partitions could not be read: check `survey.partitions.known` first. */
-export const listNonPreferredLeaders = (survey: Survey, broker?: number): readonly NonPreferredPartition[] =>
-  survey.partitions.known
-    ? Array.from(survey.partitions.value.rows())
-        .filter((row) => needsPreferredElection(row, broker))
-        .map(({ topic, partition }) => ({ topic, partition }))
-    : []
+export const listNonPreferredLeaders = (survey: Survey, broker?: number): readonly TopicPartition[] =>
+  listPartitionRows(survey)
+    .filter((row) => needsPreferredElection(row, broker))
+    .map(({ topic, partition }) => ({ topic, partition }))
 
 /** The share of led partitions whose leader is not the preferred one, 0 to 1. */
 export const computeLeaderImbalance = (rows: Iterable<PartitionRow>): number => {

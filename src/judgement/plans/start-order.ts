@@ -2,14 +2,15 @@
 // ISRs: the controller may elect only their live replicas (PartitionStateMachine).
 import { compact } from '../../collections.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
 import { findCrashedLastLeader, formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { getBrokerStatus } from '../brokers/status.ts'
-import { joinTruncated } from '../findings.ts'
+import { isBrokerUp } from '../brokers/status.ts'
+import { joinNames, joinTruncated } from '../findings.ts'
+import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
+import { listPartitionRows } from '../survey-views.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
 // How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from ZooKeeper, or which
@@ -24,8 +25,7 @@ const SESSION_TIMEOUT_SETTINGS = {
 /** The longest session time-out in the known configurations, at least the default. */
 const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
-  const all = valueOr(nodes, [])
-  const timeouts = all.flatMap(({ configured }) => (configured?.known === true ? Number(configured.value[key]) : []))
+  const timeouts = valueOr(nodes, []).flatMap(({ configured }) => (configured?.known === true ? Number(configured.value[key]) : []))
   return Math.max(otherwise, ...timeouts.filter((length) => Number.isFinite(length)))
 }
 
@@ -65,11 +65,6 @@ interface StartOrderState {
   readonly uneven: readonly ReplicaComparison[]
 }
 
-const hasIntactDisks = (node: ClusterNode | undefined): boolean =>
-  node !== undefined && node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value === 'intact')
-
-const listPartitions = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
-
 const isUncleanOff = ({ partitions }: Survey, { topic }: PartitionRow): boolean => {
   const unclean = partitions.known ? partitions.value.topic(topic)?.uncleanElection : undefined
   return unclean !== undefined && isKnownFalse(unclean)
@@ -106,30 +101,26 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const lacked = listMissingRecords(state, broker, true).map(({ detail }) => detail)
   if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
   const rescued = listRescuedBy(state, broker)
-  if (rescued.length > 0) return `it has the records of ${joinTruncated(rescued.map(({ name }) => name))} that another broker would lead without`
+  if (rescued.length > 0) return `it has the records of ${joinNames(rescued)} that another broker would lead without`
   const settled = new Set(state.uneven.filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each)).map(({ name }) => name))
   const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !settled.has(name))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
-  const names = (some: readonly WaitingPartition[]): string => joinTruncated(some.map(({ name }) => name))
   const crashed = unlocked.filter((each) => each.crashed)
   const clean = unlocked.filter((each) => !each.crashed)
   const only = clean.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
   const text = compact([
-    only.length > 0 && `it is the only broker in the last known ISR of ${names(only)}`,
-    only.length === 0 && clean.length > 0 && `it can lead ${names(clean)} without an unclean election`,
-    crashed.length > 0 && `it was the last leader of ${names(crashed)} before all replicas crashed, and may lack unflushed records`,
+    only.length > 0 && `it is the only broker in the last known ISR of ${joinNames(only)}`,
+    only.length === 0 && clean.length > 0 && `it can lead ${joinNames(clean)} without an unclean election`,
+    crashed.length > 0 && `it was the last leader of ${joinNames(crashed)} before all replicas crashed, and may lack unflushed records`,
   ])
   return `${unlocked.length} partitions wait for this broker: ${text.join('; ')}`
 }
 
 /** A broker on an empty disk may only follow partitions that another broker of the last known ISR leads (G2). Its guard asks about partitions with a single replica. */
 const listEndangered = ({ survey, live }: StartOrderState, broker: number): readonly string[] =>
-  listPartitions(survey)
-    .filter((row) => {
-      if (!row.replicas.includes(broker) || (row.replicas.length === 1 && isDataProvenLost(survey, broker, []))) return false
-      const lastKnownIsr = listElectableReplicas(row)
-      return lastKnownIsr === null || (lastKnownIsr.includes(broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== broker && live.has(id))))
-    })
+  listPartitionRows(survey)
+    .filter(({ replicas }) => replicas.includes(broker) && !(replicas.length === 1 && isDataProvenLost(survey, broker, [])))
+    .filter((row) => couldLeadAlone(row, broker, live))
     .map(formatPartition)
 
 /** Why the broker must not start now; null: it may. */
@@ -149,23 +140,19 @@ export const planStartOrder = (
   blank: 'held' | 'too',
   compared: readonly ReplicaComparison[] = [],
 ): BrokerStartOrder => {
-  const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => id) : []
-  const leaderless = listPartitions(survey)
+  const leaderless = listPartitionRows(survey)
     .filter(({ leader }) => leader < 0)
-    .map((row): WaitingPartition => {
-      const lastKnownIsr = listElectableReplicas(row) ?? []
-      return {
-        name: formatPartition(row),
-        replicas: row.replicas,
-        lastKnownIsr,
-        crashed: findCrashedLastLeader(row) !== null,
-        clean: isUncleanOff(survey, row),
-      }
-    })
+    .map((row) => ({
+      name: formatPartition(row),
+      replicas: row.replicas,
+      lastKnownIsr: listElectableReplicas(row) ?? [],
+      crashed: findCrashedLastLeader(row) !== null,
+      clean: isUncleanOff(survey, row),
+    }))
   const state: StartOrderState = {
     survey,
     leaderless,
-    live: new Set(ids.filter((id) => !dead.includes(id) && getBrokerStatus(survey, id).status === 'up')),
+    live: new Set(listSurveyedBrokerIds(survey).filter((id) => !dead.includes(id) && isBrokerUp(survey, id))),
     uneven: compared.filter(({ behind }) => behind.length > 0),
   }
   const order: PlannedBrokerStart[] = []
@@ -176,7 +163,7 @@ export const planStartOrder = (
     if (because === null) left.add(broker)
     else held.push({ broker, because })
   }
-  const whole = [...left].filter((broker) => hasIntactDisks(findBrokerNode(survey, broker)))
+  const whole = [...left].filter((broker) => getDiskFitness(findBrokerNode(survey, broker)).fit)
   const atRisk: string[] = []
   for (const { broker, because, lacked } of pickBestBrokers(state, whole)) {
     if (lacked.length > 0 && blank === 'held') {
@@ -190,13 +177,10 @@ export const planStartOrder = (
   for (const broker of [...left].filter((id) => !whole.includes(id)).sort((a, b) => a - b)) {
     const names = listEndangered(state, broker)
     const disk = 'its disk may have lost the data'
+    const risk = `it is the only one left of the last known ISR of ${joinTruncated(names)}: it would lead with an empty log (G2)`
     if (blank === 'held') held.push({ broker, because: `${disk}: it starts last, when the others lead` })
     else if (names.length === 0) order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
-    else
-      held.push({
-        broker,
-        because: `${disk}, and it is the only one left of the last known ISR of ${joinTruncated(names)}: it would lead with an empty log (G2)`,
-      })
+    else held.push({ broker, because: `${disk}, and ${risk}` })
   }
   return { order, held, atRisk }
 }

@@ -1,6 +1,6 @@
 // Partitions that no broker can lead cleanly: which brokers could lead, why they are missing, and what an unclean election would lose. kdr
 // permits such an election only if every broker of the last known ISR has provably lost its disk or was given up.
-import { isKnownTrue } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
@@ -62,7 +62,7 @@ export type LeaderlessVerdict =
  */
 export const isDataProvenLost = (now: Survey, id: number, given: readonly number[] = []): boolean => {
   const volumes = findBrokerNode(now, id)?.volumes ?? []
-  if (volumes.some(({ state }) => state.known && state.value === 'intact')) return false
+  if (volumes.some(({ state }) => isKnownAs(state, 'intact'))) return false
   if (given.includes(id)) return true
   return volumes.length > 0 && volumes.every(({ state, backing }) => state.known && backing?.phase !== 'Released')
 }
@@ -109,18 +109,17 @@ const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate
  * later epoch begins with everything that was committed before.
  */
 const estimateAcknowledgedLoss = (
-  table: PartitionTable,
-  row: PartitionRow,
-  candidate: ElectionCandidate,
-  seen: number,
-  known: number,
+  { now, table, row, before }: LeaderlessFacts,
+  { end }: ElectionCandidate,
+  seen: readonly ElectionCandidate[],
   sure: boolean,
-): RecordCountRange => {
+) => {
+  const committed = before?.highWatermark ?? 0
   const minIsr = getEffectiveMinIsr(table, row)
-  const unreadable = row.replicas.length - seen
+  const unreadable = row.replicas.length - countInformativeLogs(now, seen)
   // A missing committed record contradicts that: min.insync.replicas was lower once, or a replica lost unflushed records.
-  const bounded = sure && minIsr.known && unreadable < minIsr.value && known <= (candidate.end ?? -1)
-  return bounded ? { atLeast: 0, atMost: 0 } : { atLeast: candidate.end === null ? 0 : Math.max(0, known - candidate.end), atMost: null }
+  const bounded = sure && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
+  return bounded ? { atLeast: 0, atMost: 0 } : { atLeast: end === null ? 0 : Math.max(0, committed - end), atMost: null }
 }
 
 export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): readonly number[] =>
@@ -146,45 +145,37 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   const { now, row, given } = facts
   const name = formatPartition(row)
   const lastKnownIsr = listElectableReplicas(row)
-  if (lastKnownIsr === null) return { can: 'nobody', name, because: 'its last known ISR could not be read: until then no broker may be elected' }
-  if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given)))
-    return {
-      can: 'wait',
-      name,
-      because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'}`,
-    }
+  const nobody = (because: string): LeaderlessVerdict => ({ can: 'nobody', name, because })
+  if (lastKnownIsr === null) return nobody('its last known ISR could not be read: until then no broker may be elected')
+  if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given))) {
+    const reason = findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'
+    return { can: 'wait', name, because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${reason}` }
+  }
   const live = listLiveReplicas(now, row)
   const first = live[0]
-  if (first === undefined) return { can: 'nobody', name, because: `none of its replicas (${row.replicas.join(', ')}) is live` }
+  if (first === undefined) return nobody(`none of its replicas (${row.replicas.join(', ')}) is live`)
   const away = listAbsentReplicas(facts, live)
   if (away.length > 0) {
     const text = describeMissingBrokers(now, away, given)
-    return {
-      can: 'nobody',
-      name,
-      because: `the log end offset of ${text} could not be read, and it may have the most records: bring it back first, or name it with --gone`,
-    }
+    return nobody(`the log end offset of ${text} could not be read, and it may have the most records: bring it back first, or name it with --gone`)
   }
   const seen = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
   const unreadable = live.filter((id) => !seen.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)))
   const isProjected = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
   if (unreadable.length > 0 && unreadable.every(isProjected)) return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
   if (unreadable.length > 0)
-    return {
-      can: 'nobody',
-      name,
-      because: `the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: it may have the most records`,
-    }
+    return nobody(`the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: it may have the most records`)
   const best = seen[0] as ElectionCandidate
   return planUncleanElection(facts, seen.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best, seen, lastKnownIsr)
 }
 
 const planUncleanElection = (
-  { now, table, row, ends, before }: LeaderlessFacts,
+  facts: LeaderlessFacts,
   candidate: ElectionCandidate,
   seen: readonly ElectionCandidate[],
   lastKnownIsr: readonly number[],
 ): LeaderlessVerdict => {
+  const { now, row, ends, before } = facts
   const highest = Math.max(0, ...[before, ends].flatMap((logs) => (logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)])))
   const others = seen.filter(({ broker }) => broker !== candidate.broker)
   // The epoch is that of the record with the latest timestamp. If the clocks of producers differ, the real epoch may be later.
@@ -200,7 +191,7 @@ const planUncleanElection = (
     others,
     longer,
     record: lastKnownIsr,
-    acknowledged: estimateAcknowledgedLoss(table, row, candidate, countInformativeLogs(now, seen), before?.highWatermark ?? 0, longer.length === 0),
+    acknowledged: estimateAcknowledgedLoss(facts, candidate, seen, longer.length === 0),
     unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highest - candidate.end), atMost: null },
   }
   return { can: 'unclean', election }

@@ -1,12 +1,13 @@
 // Whether the quorum is still the one of this cluster: it has its metadata and its cluster id, and which nodes belong
 // to it.
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
+import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import { countConfiguredVotes, isFollowingLeader, type KraftView, type ZooKeeperView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
+import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 
 // Whether the quorum still knows its cluster. Controllers on new disks are formatted with the old cluster id and elect a leader, so neither the id
 // nor a majority proves it. The brokers then have the last copies of the metadata, and a broker that starts gives its copy up.
@@ -16,8 +17,6 @@ export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
   valueOr(brokers, [])
     .filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
     .map(({ id }) => id)
-
-const getKraftView = ({ coordination }: Survey): KraftView | null => (coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null)
 
 /** Serving brokers that kdr has not seen to fetch the metadata log from its leader. Empty with ZooKeeper, where a registration is the proof. */
 const listDetachedBrokers = (now: Survey): readonly number[] => {
@@ -36,10 +35,10 @@ const findTopicTrace = ({ name, volumes, signals }: ClusterNode): string | null 
 
 /** What shows that a cluster without topics had some. A stopped broker may have a topic that was deleted since, so it counts only while none serves. */
 const findLostTopicsSign = (now: Survey): string | null => {
-  const { partitions, members: nodes } = now
-  if (!partitions.known || !nodes.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name))) return null
+  const { partitions } = now
+  if (!partitions.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name))) return null
   const isServed = listServingBrokers(now).length > 0
-  const brokers = nodes.value.filter(({ roles, state }) => roles.includes('broker') && (!isServed || (state.known && state.value === 'running')))
+  const brokers = filterNodesByRole(now.members, 'broker').filter(({ state }) => !isServed || isKnownAs(state, 'running'))
   const [trace] = brokers.flatMap((node) => findTopicTrace(node) ?? [])
   return trace === undefined ? null : `there is no topic, but ${trace}`
 }
@@ -95,7 +94,7 @@ export const REBUILD_ON_NEW_DISKS_ADVICE =
 const FOREIGN_ZOOKEEPER_ADVICE = `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 const FOREIGN_KRAFT_ADVICE = `${NO_EDIT_WARNING}. Attach and mount the disks of the controllers. If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
-export const usesKraft = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'kraft'
+export const usesKraft = (now: Survey): boolean => getKraftView(now) !== null
 
 /** What to do if the quorum or a disk belongs to another cluster. */
 export const getClusterMismatchAdvice = (now: Survey): string => {
@@ -103,13 +102,8 @@ export const getClusterMismatchAdvice = (now: Survey): string => {
   return usesKraft(now) ? FOREIGN_KRAFT_ADVICE : FOREIGN_ZOOKEEPER_ADVICE
 }
 
-interface DiskClusterId {
-  readonly name: string
-  readonly id: string
-}
-
 /** The cluster ids on the disks of brokers and controllers. */
-const listDiskClusterIds = ({ members: nodes }: Survey): readonly DiskClusterId[] =>
+const listDiskClusterIds = ({ members: nodes }: Survey): readonly { readonly name: string; readonly id: string }[] =>
   (nodes.known ? nodes.value.filter(({ roles }) => !roles.includes('zookeeper')) : []).flatMap(({ name, volumes }) =>
     volumes.flatMap(({ clusterId }) => (clusterId.known && clusterId.value !== null ? [{ name, id: clusterId.value }] : [])),
   )
@@ -121,9 +115,9 @@ export const findForeignDisk = (now: Survey, own: string): string | null => {
 }
 
 /** What the ensemble has instead, as text; null: it has this cluster, or it could not be read. */
-const describeForeignEnsemble = ({ coordination }: Survey, own: string): string | null => {
-  const view = valueOr(coordination, null)
-  if (view?.kind !== 'zookeeper' || !view.clusterId.known || view.clusterId.value === own) return null
+const describeForeignEnsemble = (now: Survey, own: string): string | null => {
+  const view = getZooKeeperView(now)
+  if (view === null || !view.clusterId.known || view.clusterId.value === own) return null
   const has = view.clusterId.value === null ? 'has no cluster.id: its metadata is empty' : `has cluster.id ${view.clusterId.value}`
   return `ZooKeeper ${has}, but this cluster is ${own}`
 }
@@ -166,7 +160,7 @@ const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): 
   return typeof reported.value === 'number' ? reported.value : reported.value.length
 }
 
-const getWorkloadName = ({ workload }: ClusterNode): string | null => (workload.known && workload.value !== null ? workload.value.name : null)
+export const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
 
 /** Kubernetes scales a StatefulSet down from the highest ordinal, so the lowest ones have the votes. With several StatefulSets this is not known. */
 const listAboveOrdinals = (left: readonly ClusterNode[], missingVotes: number): readonly ClusterNode[] => {

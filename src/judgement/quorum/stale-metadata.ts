@@ -2,10 +2,9 @@
 // stale replicas it would let become leaders, and in which start order none of them does.
 import { compact } from '../../collections.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
-import { valueOr } from '../../model/known.ts'
 import { parsePodOrdinal } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 
 interface SnapshotPartition {
@@ -96,7 +95,7 @@ const groupByPartition = (disks: ReplicasByBroker): ReadonlyMap<string, Partitio
 }
 
 /** One line for all partitions with the same problem, with some of their names. */
-const describeProblem = (names: readonly string[], what: string): readonly string[] => (names.length === 0 ? [] : [`${joinTruncated(names)}: ${what}`])
+const describeProblem = (names: readonly string[], what: string): string | null => (names.length === 0 ? null : `${joinTruncated(names)}: ${what}`)
 
 const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<string, PartitionOnDisks>, disks: ReplicasByBroker): readonly string[] => {
   const lacking: string[] = []
@@ -111,9 +110,9 @@ const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<
   }
   const highest = [...disks.values()].flat().reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
   return compact([
-    ...describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
-    ...describeProblem(other, 'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)'),
-    ...describeProblem(
+    describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
+    describeProblem(other, 'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)'),
+    describeProblem(
       older,
       'leaders were elected after the snapshot: its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
     ),
@@ -142,12 +141,7 @@ const predictElections = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<strin
 export type StartConstraint = (started: readonly number[], next: number) => boolean
 
 /** A broker that lacks records waits until a complete replica leads. Of the others, first the one for which most partitions wait, then the one in sync most often. */
-const buildOrderFrom = (
-  first: number | null,
-  brokers: readonly number[],
-  elections: readonly SnapshotElection[],
-  canStartNext: StartConstraint,
-): readonly number[] => {
+const buildOrderFrom = (first: number | null, brokers: readonly number[], elections: readonly SnapshotElection[], canStartNext: StartConstraint) => {
   const order: number[] = []
   const waits = (broker: number) => elections.some(({ fit, behind }) => behind.includes(broker) && !fit.some((id) => order.includes(id)))
   const unlocks = (broker: number) => elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
@@ -191,7 +185,7 @@ export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: Replicas
   return {
     problems: compact([
       ...listStalenessProblems(metadata, copies, disks),
-      ...describeProblem(withoutFitReplica, 'no replica that the snapshot would elect has the records that were committed since'),
+      describeProblem(withoutFitReplica, 'no replica that the snapshot would elect has the records that were committed since'),
       hasOrdinalGap && `the only safe start order is broker ${safe.join(', then ')}, but a StatefulSet can only start an unbroken range of ordinals`,
       crossed && `broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`,
     ]),
@@ -203,12 +197,7 @@ export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: Replicas
 
 // The pods that a StatefulSet can create next: its ordinals are an unbroken range, given by its first ordinal and its replicas (KEP-3335).
 
-interface PodOrdinal {
-  readonly statefulSet: string
-  readonly ordinal: number
-}
-
-const findPodOrdinal = (now: Survey, broker: number): PodOrdinal | null => {
+const findPodOrdinal = (now: Survey, broker: number): { readonly statefulSet: string; readonly ordinal: number } | null => {
   const node = findBrokerNode(now, broker)
   if (node?.workload.known !== true || node.workload.value?.kind !== 'StatefulSet') return null
   return { statefulSet: node.workload.value.name, ordinal: parsePodOrdinal(node.name) }
@@ -216,7 +205,7 @@ const findPodOrdinal = (now: Survey, broker: number): PodOrdinal | null => {
 
 /** A StatefulSet without pods may begin at any ordinal, and then grows at both ends. Brokers without a StatefulSet can start in any order. */
 export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
-  const ordinals = new Map(valueOr(now.brokers, []).map(({ id }) => [id, findPodOrdinal(now, id)]))
+  const ordinals = new Map(listSurveyedBrokerIds(now).map((id) => [id, findPodOrdinal(now, id)]))
   return (started, next) => {
     const own = ordinals.get(next) ?? null
     if (own === null) return true

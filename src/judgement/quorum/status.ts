@@ -1,15 +1,15 @@
 // The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's
 // metadata on their disks, and which recovery follows from that.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
-import type { ClusterNode, NodeState } from '../../model/node.ts'
+import { type ClusterNode, filterNodesByRole, type NodeState } from '../../model/node.ts'
 import { isEnsembleInSync, isVoterActive, type KraftView, MAX_VOTER_SILENCE_MS, type ZooKeeperView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type CheckOutcome, failCheck, type HealthCheck, joinTruncated, passCheck, unknownCheck } from '../findings.ts'
-import { type ForeignEnsemble, findClusterMismatch, findForeignEnsemble, getClusterMismatchAdvice, listScaledAwayVoters } from './identity.ts'
+import { type CheckOutcome, failCheck, type HealthCheck, joinNames, joinTruncated, passCheck, unknownCheck } from '../findings.ts'
+import { type ForeignEnsemble, findClusterMismatch, findForeignEnsemble, getClusterMismatchAdvice, getWorkloadName, listScaledAwayVoters } from './identity.ts'
 
 /** `unknown`: the disk could not be read, which does not mean empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -122,16 +122,9 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   const own = now.members.value.filter((node) => node.roles.includes(role) && !isObserver(view, node) && !left.has(node.name))
   if (own.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
   const nodes = own.map((node) => toQuorumNode(view, node)).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
-  return known(
-    {
-      kind: view.kind,
-      held: valueOr(view.quorum, null),
-      members: nodes,
-      majority: computeMajority(view, nodes.length),
-      synced: view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null),
-    },
-    `${now.coordination.by}, ${now.members.by}`,
-  )
+  const held = valueOr(view.quorum, null)
+  const synced = view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null)
+  return known({ kind: view.kind, held, members: nodes, majority: computeMajority(view, nodes.length), synced }, `${now.coordination.by}, ${now.members.by}`)
 }
 
 /** The node is back: it serves, or it waits for other nodes that are not up yet. */
@@ -196,16 +189,14 @@ const formatZxids = (nodes: readonly QuorumNode[]): string => {
   return reported.length === 0 ? '' : ` (at least ${reported.join(', ')})`
 }
 
-const formatNames = (nodes: readonly QuorumNode[]): string => joinTruncated(nodes.map(({ name }) => name))
-
 /** The state of their disks. Disks that could not be read are counted separately. */
 const describeDisks = (nodes: readonly QuorumNode[]): string => {
   const of = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
   const [intact, blank, unreadable] = [of('intact'), of('blank'), of('unknown')]
   const text = compact([
     (intact.length > 0 || unreadable.length === 0) && `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
-    blank.length > 0 && `the disk of ${formatNames(blank)} is empty`,
-    unreadable.length > 0 && `the disk of ${formatNames(unreadable)} could not be read yet`,
+    blank.length > 0 && `the disk of ${joinNames(blank)} is empty`,
+    unreadable.length > 0 && `the disk of ${joinNames(unreadable)} could not be read yet`,
   ])
   return text.join(', ')
 }
@@ -222,12 +213,12 @@ const classifyLostQuorum = ({ kind, members: nodes, majority }: QuorumStatus): O
 
 /** A platform that restarts every stopped node would start it empty. */
 const classifyForeignEnsemble = (now: Survey, quorum: QuorumStatus, { own, because }: ForeignEnsemble): StepResolution<QuorumFailure> => {
-  const revived = valueOr(now.members, []).filter(({ roles, revives }) => roles.includes('zookeeper') && revives === 'always')
+  const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ revives }) => revives === 'always')
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
   if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
-  const statefulSets = [...new Set(revived.flatMap(({ workload }) => (workload.known && workload.value !== null ? [workload.value.name] : [])))]
+  const statefulSets = unique(compact(revived.map(getWorkloadName)))
   return {
-    blocked: `${because}: ${formatNames(quorum.members)} must not run while kdr replaces the data with a copy`,
+    blocked: `${because}: ${joinNames(quorum.members)} must not run while kdr replaces the data with a copy`,
     hint: `stop ZooKeeper (${statefulSets.map((set) => `kubectl scale statefulset ${shellQuote(set)} --replicas=0`).join(' && ') || 'with the tools of its platform'}), move version-2 aside on each of its volumes so that the disk is empty, then run this again`,
   }
 }
@@ -238,7 +229,7 @@ const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): Step
   const ids = broken.flatMap(({ name }) => nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])))
   const one = broken.length === 1
   return {
-    blocked: `there is a quorum without ${formatNames(broken)}, which ${one ? 'is' : 'are'} both broker and controller`,
+    blocked: `there is a quorum without ${joinNames(broken)}, which ${one ? 'is' : 'are'} both broker and controller`,
     hint: one && ids[0] !== undefined ? `kdr recover single-broker --broker ${ids[0]}` : one ? 'kdr diagnose' : 'kdr recover multi-broker',
   }
 }
@@ -257,14 +248,14 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
   if (quorum.held === null) return { unknown: `kdr cannot tell whether there is a quorum: ${view === null || view.quorum.known ? '' : view.quorum.why}` }
   const unreadable = quorum.members.filter(({ serves, state }) => serves === null && state !== 'running')
-  if (unreadable.length > 0) return { unknown: `kdr cannot tell whether ${formatNames(unreadable)} runs`, hint: 'try again in a few seconds' }
+  if (unreadable.length > 0) return { unknown: `kdr cannot tell whether ${joinNames(unreadable)} runs`, hint: 'try again in a few seconds' }
   const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
   if (broken.length === 0)
     return { blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`, hint: 'kdr diagnose' }
   if (broken.every(({ serves }) => serves === null))
-    return { unknown: `kdr cannot tell whether ${formatNames(broken)} serves`, hint: 'try again in a few seconds' }
+    return { unknown: `kdr cannot tell whether ${joinNames(broken)} serves`, hint: 'try again in a few seconds' }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
   if (own.length === 0) return deferToBrokerRecovery(now, broken)
-  return { target: { kind: quorum.kind, case: 'held', because: `there is a quorum, but ${formatNames(own)} does not serve`, broken: own } }
+  return { target: { kind: quorum.kind, case: 'held', because: `there is a quorum, but ${joinNames(own)} does not serve`, broken: own } }
 }

@@ -1,13 +1,13 @@
 // The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as PASS. `null`
 // leaves the check out where it does not apply.
-import { omitUndefined } from '../../collections.ts'
+import { omitUndefined, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
-import { hours, type Instant, type Millis } from '../../units.ts'
+import { days, hours, type Instant, type Millis } from '../../units.ts'
 
 /** The worst first. */
 export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
@@ -27,8 +27,6 @@ export interface ReadinessLimits {
   /** The used share of a disk, 0 to 1. */
   readonly diskUsed: number
 }
-
-const days = (count: number): Millis => hours(24 * count)
 
 /** A day longer than the schedule: a weekly verification takes its time. `backup` is the RPO of a complete loss. */
 export const DEFAULT_READINESS_LIMITS: ReadinessLimits = {
@@ -105,12 +103,12 @@ export const failReadiness = (evidence: string, fix: string, commands: readonly 
   result: 'FAIL',
   evidence,
   fix,
-  commands: [...new Set(commands)],
+  commands: unique(commands),
   ...omitUndefined({ severity }),
 })
 
 /** `fix`: how to make it visible. */
-export const unknownReadiness = (why: string, fix: string, severity?: ReadinessSeverity): ReadinessAnswer => ({
+export const unknownReadiness = (why: string, fix = SEE_DOCTOR_HINT, severity?: ReadinessSeverity): ReadinessAnswer => ({
   result: 'UNKNOWN',
   evidence: why,
   fix,

@@ -1,33 +1,37 @@
 // Readiness of Kafka itself: health, free disk space, the settings of existing and new topics, certificates and versions.
+import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { type Known, mapKnown, valueOr } from '../../model/known.ts'
-import { getEffectiveMinIsr, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
-import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
-import { joinTruncated, joinTruncatedBy } from '../findings.ts'
+import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
+import { getEffectiveMinIsr, isProbeTopic, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
+import { listSurveyedBrokerIds } from '../../model/survey.ts'
+import { days, formatInstant, parseInstant, plural } from '../../units.ts'
+import { joinIds, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
+import { placeReplica } from '../plans/reassignment.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
+import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
 import { failReadiness, passReadiness, type ReadinessAnswer, type ReadinessCheck, type ReadinessFacts, SEE_DOCTOR_HINT, unknownReadiness } from './check.ts'
 
 // Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean elections.
 
-/** kdr's own topics come and go with its probes. */
-const PROBE_TOPIC_PREFIX = '__kdr_'
 /** Topics in which the services beside Kafka keep their state, as their images and charts name them. */
 const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
 /** With more, a command is too long to read or paste. */
-const MAX_ITEMS_PER_COMMAND = 50
+export const MAX_ITEMS_PER_COMMAND = 50
 
 const isInternal = ({ name, internal }: TopicInfo): boolean => internal || SERVICE_TOPIC_PATTERN.test(name)
 
-const withPartitionTable = (facts: ReadinessFacts, check: (table: PartitionTable) => ReadinessAnswer): ReadinessAnswer => {
-  const { partitions } = facts.survey
-  return partitions.known ? check(partitions.value) : unknownReadiness(partitions.why, SEE_DOCTOR_HINT)
-}
+const withPartitionTable =
+  (check: (facts: ReadinessFacts, table: PartitionTable) => ReadinessAnswer): ReadinessCheck['evaluate'] =>
+  (facts) =>
+    facts.survey.partitions.known ? check(facts, facts.survey.partitions.value) : unknownReadiness(facts.survey.partitions.why)
 
-const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] => table.topics.filter(({ name }) => !name.startsWith(PROBE_TOPIC_PREFIX))
+const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] => table.topics.filter(({ name }) => !isProbeTopic(name))
+
+const formatAlterTopic = ({ commands }: ReadinessFacts, topic: string, setting: string): string =>
+  commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', setting])
 
 /** A cluster of two brokers cannot have three replicas. */
-const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
-  Math.max(2, Math.min(limits.replicas, survey.brokers.known ? survey.brokers.value.length : 0))
+const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number => Math.max(2, Math.min(limits.replicas, listSurveyedBrokerIds(survey).length))
 
 /** The replicas that a partition should have: its own, then brokers of other racks, those with the fewest replicas first. */
 const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable, required: number): ((row: PartitionRow) => readonly number[]) => {
@@ -38,14 +42,9 @@ const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable
   return ({ replicas }) => {
     const all = [...replicas]
     while (all.length < required) {
-      const taken = new Set(all.flatMap((id) => racks.get(id) ?? []))
-      const rackPenalty = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
-      const [next] = [...racks.keys()]
-        .filter((id) => !all.includes(id))
-        .sort((a, b) => rackPenalty(a) - rackPenalty(b) || (load.get(a) ?? 0) - (load.get(b) ?? 0) || a - b)
+      const next = placeReplica({ racks, load }, racks.keys(), all)
       if (next === undefined) break
       all.push(next)
-      load.set(next, (load.get(next) ?? 0) + 1)
     }
     return all
   }
@@ -55,16 +54,14 @@ const checkReplicationFactor = (facts: ReadinessFacts, table: PartitionTable, wh
   const required = getRequiredReplicas(facts)
   const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (which(topic) ? [topic.name] : [])))
   const short = Array.from(table.rows()).filter(({ topic, replicas }) => topics.has(topic) && replicas.length < required)
-  const named = (rows: readonly PartitionRow[]) => [...new Set(rows.map(({ topic }) => topic))]
   if (short.length === 0) return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
   const single = short.filter(({ replicas }) => replicas.length < 2)
-  const formatTopics = (rows: readonly PartitionRow[]) => joinTruncatedBy(named(rows), String)
+  const formatTopics = (rows: readonly PartitionRow[]) => joinTruncated(listTopicNames(rows))
   const evidence =
     single.length > 0
       ? `${plural(single.length, 'partition')} with a single replica, of ${formatTopics(single)}: if that disk is lost, the records are lost`
       : `${plural(short.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(short)}: during a restart, only one is left`
-  const servers = facts.survey.brokers.known ? facts.survey.brokers.value.length : 0
-  if (servers < 2) return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
+  if (listSurveyedBrokerIds(facts.survey).length < 2) return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
   const assign = createReplicaAssigner(facts, table, required)
   const partitions = short.slice(0, MAX_ITEMS_PER_COMMAND).map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
   const command = facts.commands.kafka('kafka-reassign-partitions', ['--execute', '--reassignment-json-file', '/dev/stdin'], { version: 1, partitions })
@@ -72,42 +69,30 @@ const checkReplicationFactor = (facts: ReadinessFacts, table: PartitionTable, wh
   return failReadiness(evidence, `give each partition ${required} replicas${rest}`, [command], single.length > 0 ? 'critical' : 'medium')
 }
 
-/** `own`: the topic has this problem; unknown if it cannot be told; null: the check is not about this topic. */
-const checkTopicSetting = (
-  facts: ReadinessFacts,
-  {
-    own,
-    evidence,
-    good,
-    key,
-    value,
-  }: { own: (topic: TopicInfo, table: PartitionTable) => Known<boolean> | null; evidence: string; good: string; key: string; value: string },
-): ReadinessAnswer =>
-  withPartitionTable(facts, (table) => {
-    const asked = listNonProbeTopics(table).flatMap((topic) => {
-      const bad = own(topic, table)
-      return bad === null ? [] : [{ name: topic.name, bad }]
-    })
-    const bad = asked.flatMap(({ name, bad: is }) => (is.known && is.value ? [name] : []))
-    const alter = (topic: string) =>
-      facts.commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', `${key}=${value}`])
-    const rest = bad.length > MAX_ITEMS_PER_COMMAND ? `, and of ${bad.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
-    if (bad.length > 0)
-      return failReadiness(
-        `${joinTruncatedBy(bad, String)}: ${evidence}`,
-        `set ${key}=${value} of each topic${rest}`,
-        bad.slice(0, MAX_ITEMS_PER_COMMAND).map(alter),
-      )
-    const unreadable = asked.find(({ bad: is }) => !is.known)
-    if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`, SEE_DOCTOR_HINT)
+interface TopicSettingRule {
+  /** Whether the topic has this problem; null: the check is not about this topic. */
+  readonly isWrong: (topic: TopicInfo, table: PartitionTable) => Known<boolean> | null
+  readonly evidence: string
+  readonly good: string
+  readonly key: string
+  readonly value: string
+}
+
+const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSettingRule) =>
+  withPartitionTable((facts, table) => {
+    const asked = listNonProbeTopics(table).flatMap((topic) => compact([isWrong(topic, table)]).map((bad) => ({ name: topic.name, bad })))
+    const names = listNames(asked.filter(({ bad }) => isKnownTrue(bad)))
+    const rest = names.length > MAX_ITEMS_PER_COMMAND ? `, and of ${names.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
+    const commands = names.slice(0, MAX_ITEMS_PER_COMMAND).map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
+    if (names.length > 0) return failReadiness(`${joinTruncated(names)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, commands)
+    const unreadable = asked.find(({ bad }) => !bad.known)
+    if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`)
     return passReadiness(toEvidence(asked.length, 'topic'), `${plural(asked.length, 'topic')}${good}`)
   })
 
-const getFirstPartition = (table: PartitionTable, { name }: TopicInfo): PartitionRow | undefined => table.rowsOf(name).next().value ?? undefined
-
 /** Only topics with three replicas or more can both survive the loss of a broker and confirm each record by two. */
 const buildMinIsrTest = (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
-  const row = getFirstPartition(table, topic)
+  const [row] = table.rowsOf(topic.name)
   if (row === undefined || row.replicas.length < 3) return null
   return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
 }
@@ -116,14 +101,9 @@ const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): Readines
   const services = listNonProbeTopics(table).filter(({ name }) => SERVICE_TOPIC_PATTERN.test(name))
   const losing = services.filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact')).map(({ name }) => name)
   if (losing.length === 0) return null
-  const alter = (topic: string) =>
-    facts.commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', 'cleanup.policy=compact'])
-  return failReadiness(
-    `${joinTruncatedBy(losing, String)} not compacted: Kafka deletes schemas or connector settings after the retention time`,
-    'set cleanup.policy=compact',
-    losing.map(alter),
-    'critical',
-  )
+  const commands = losing.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
+  const evidence = `${joinTruncated(losing)} not compacted: Kafka deletes schemas or connector settings after the retention time`
+  return failReadiness(evidence, 'set cleanup.policy=compact', commands, 'critical')
 }
 
 export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
@@ -131,87 +111,76 @@ export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
     id: 'replication-factor',
     title: 'Replicas of topics',
     severity: 'critical',
-    evaluate: (facts) => withPartitionTable(facts, (table) => checkReplicationFactor(facts, table, (topic) => !isInternal(topic))),
+    evaluate: withPartitionTable((facts, table) => checkReplicationFactor(facts, table, (topic) => !isInternal(topic))),
   },
   {
     id: 'internal-topics',
     title: 'Internal topics',
     severity: 'critical',
-    evaluate: (facts) => withPartitionTable(facts, (table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal)),
+    evaluate: withPartitionTable((facts, table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal)),
   },
   {
     id: 'min-isr',
     title: 'Copies of acknowledged records',
     severity: 'high',
-    evaluate: (facts) =>
-      checkTopicSetting(facts, {
-        own: buildMinIsrTest((minIsr) => minIsr < 2),
-        evidence: 'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
-        good: ' with three replicas or more: acknowledged records are on two brokers or more',
-        key: 'min.insync.replicas',
-        value: '2',
-      }),
+    evaluate: buildTopicSettingCheck({
+      isWrong: buildMinIsrTest((minIsr) => minIsr < 2),
+      evidence: 'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
+      good: ' with three replicas or more: acknowledged records are on two brokers or more',
+      key: 'min.insync.replicas',
+      value: '2',
+    }),
   },
   {
     id: 'min-isr-blocks',
     title: 'Writes while a broker is down',
     severity: 'high',
-    evaluate: (facts) =>
-      checkTopicSetting(facts, {
-        own: buildMinIsrTest((minIsr, replicas) => minIsr >= replicas),
-        evidence: 'it needs every replica, so that writes stop when one broker restarts',
-        good: ' with three replicas or more: writes go on while one broker is down',
-        key: 'min.insync.replicas',
-        value: '2',
-      }),
+    evaluate: buildTopicSettingCheck({
+      isWrong: buildMinIsrTest((minIsr, replicas) => minIsr >= replicas),
+      evidence: 'it needs every replica, so that writes stop when one broker restarts',
+      good: ' with three replicas or more: writes go on while one broker is down',
+      key: 'min.insync.replicas',
+      value: '2',
+    }),
   },
   {
     id: 'unclean-election',
     title: 'Unclean leader election',
     severity: 'critical',
-    evaluate: (facts) =>
-      checkTopicSetting(facts, {
-        own: ({ uncleanElection }) => uncleanElection,
-        evidence: 'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
-        good: ': off for each',
-        key: 'unclean.leader.election.enable',
-        value: 'false',
-      }),
+    evaluate: buildTopicSettingCheck({
+      isWrong: ({ uncleanElection }) => uncleanElection,
+      evidence: 'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
+      good: ': off for each',
+      key: 'unclean.leader.election.enable',
+      value: 'false',
+    }),
   },
 ]
 
 const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey, kdr }: ReadinessFacts): ReadinessAnswer => {
-  if (verdict === 'healthy')
-    return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), because, unknownReadiness('no broker serves', SEE_DOCTOR_HINT))
-  if (verdict === 'unknown') return unknownReadiness(because, SEE_DOCTOR_HINT)
-  const text = `not healthy now (${verdict}): ${because}`
-  return failReadiness(
-    text,
-    next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do',
-    [kdr('diagnose')],
-    verdict === 'at-risk' ? 'high' : 'critical',
-  )
+  if (verdict === 'healthy') return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), because, unknownReadiness('no broker serves'))
+  if (verdict === 'unknown') return unknownReadiness(because)
+  const fix = next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do'
+  return failReadiness(`not healthy now (${verdict}): ${because}`, fix, [kdr('diagnose')], verdict === 'at-risk' ? 'high' : 'critical')
 }
 
 const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: ReadinessFacts): ReadinessAnswer => {
-  if (!brokers.known) return unknownReadiness(brokers.why, SEE_DOCTOR_HINT)
-  const seen = brokers.value.flatMap(({ id, logDirs }) => (logDirs.known ? logDirs.value.map((dir) => ({ id, ...dir })) : []))
-  const sized = seen.flatMap(({ id, path, usableBytes, totalBytes }) =>
-    usableBytes === null || totalBytes === null || totalBytes === 0 ? [] : [{ id, path, used: 1 - usableBytes / totalBytes }],
+  if (!brokers.known) return unknownReadiness(brokers.why)
+  const measured = brokers.value.flatMap((broker) =>
+    listLogDirSizes(broker)
+      .filter(isMeasured)
+      .map((dir) => ({ id: broker.id, ...dir })),
   )
+  const sized = measured.flatMap(({ id, path, usable, total }) => (total === 0 ? [] : [{ id, path, used: 1 - usable / total }]))
   const full = sized.filter(({ used }) => used >= diskUsed).sort((a, b) => b.used - a.used)
   const percent = (share: number) => `${Math.round(share * 100)} %`
-  if (full.length > 0)
-    return failReadiness(
-      `${joinTruncated(
-        full.map(({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`),
-        3,
-      )}: a broker with a full disk stops`,
-      'kdr recover disk-full makes room; or add disks, or shorten the retention of large topics',
-      [kdr('recover', 'disk-full', '--dry-run')],
-    )
+  if (full.length > 0) {
+    const disks = joinTruncatedBy(full, ({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`, 3)
+    const fix = 'kdr recover disk-full makes room; or add disks, or shorten the retention of large topics'
+    return failReadiness(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
+  }
   const [unreadable] = brokers.value.filter(({ logDirs }) => !logDirs.known)
-  if (unreadable?.logDirs.known === false) return unknownReadiness(`the disks of broker ${unreadable.id}: ${unreadable.logDirs.why}`, SEE_DOCTOR_HINT)
+  if (unreadable?.logDirs.known === false) return unknownReadiness(`the disks of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   // Kafka before 3.3 does not report sizes (KIP-827).
   if (sized.length === 0)
     return unknownReadiness('the brokers do not report the size of their disks (Kafka 3.3 and later do)', 'watch the disks with the node exporter', 'low')
@@ -238,15 +207,10 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
       `${joinTruncated(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < required)}`))}: new topics begin with too few replicas`,
       `set ${low.map((key) => `${key}=${required}`).join(', ')} of every broker, and restart them one by one`,
     )
-  if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`, SEE_DOCTOR_HINT)
+  if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`)
   const hidden = relevant.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
   if (hidden.length > 0) return unknownReadiness(`the brokers do not report ${joinTruncated(hidden)}`, 'look at their settings by hand', 'low')
   return passReadiness(toEvidence(asked.length, 'broker'), `new topics get ${required} replicas or more`)
-}
-
-interface CertificateExpiry {
-  readonly name: string
-  readonly until: Instant
 }
 
 /** Why kdr could not ask some brokers. An expired certificate is one such reason. */
@@ -256,7 +220,7 @@ const listServerErrors = (servers: ReadinessFacts['servers']): readonly string[]
 }
 
 const checkCertificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
-  const seen: CertificateExpiry[] = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
+  const seen = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
       if (facts.known && facts.value.certificateUntil !== null) seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
@@ -266,20 +230,13 @@ const checkCertificates = ({ servers, loginUntil, survey: { takenAt: now }, limi
   if (seen.length === 0) return null
   const soon = seen.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
   const [first] = soon
-  if (first === undefined && unreadable.length > 0) return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT)
-  if (first === undefined)
-    return passReadiness(
-      toEvidence(seen.length, 'certificate'),
-      `valid until ${formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)} or later`,
-    )
+  if (first === undefined && unreadable.length > 0) return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`)
+  const date = formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)
+  if (first === undefined) return passReadiness(toEvidence(seen.length, 'certificate'), `valid until ${date} or later`)
   const gone = first.until <= now
-  const others = soon.length > 1 ? `, and ${plural(soon.length - 1, 'more', 'more')}` : ''
-  return failReadiness(
-    `${first.name}${others} ${gone ? 'expired' : 'expires'} on ${formatInstant(first.until).slice(0, 10)}: then nothing connects, kdr neither`,
-    'renew it, and restart the broker',
-    [],
-    gone ? 'critical' : 'high',
-  )
+  const others = soon.length > 1 ? `, and ${soon.length - 1} more` : ''
+  const evidence = `${first.name}${others} ${gone ? 'expired' : 'expires'} on ${date}: then nothing connects, kdr neither`
+  return failReadiness(evidence, 'renew it, and restart the broker', [], gone ? 'critical' : 'high')
 }
 
 /** The release month of each version that `BrokerServerInfo` can name. The Apache project maintains the last three, for about a year. */
@@ -294,7 +251,7 @@ const RELEASE_MONTHS: Readonly<Record<string, string>> = {
   '4.0': '2025-03',
   '4.1': '2025-09',
 }
-const SUPPORT_PERIOD_MS = hours(24 * 365)
+const SUPPORT_PERIOD_MS = days(365)
 
 const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   if (servers === null) return null
@@ -309,7 +266,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
   if (oldest === undefined && unreadable.length > 0) return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
   if (oldest === undefined) return passReadiness(toEvidence(seen.length, 'broker'), 'released within the last year')
   return failReadiness(
-    `broker ${joinTruncated(old.map(({ id }) => id))} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
+    `broker ${joinIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; your vendor may do so for longer',
   )
 }

@@ -1,7 +1,7 @@
 // All readiness checks and their overall result: what would hurt if disaster struck now, the worst first.
 import { compact } from '../../collections.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
-import { formatInstant, type Instant, type Millis } from '../../units.ts'
+import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 import {
   failReadiness,
   passReadiness,
@@ -13,61 +13,45 @@ import {
   unknownReadiness,
 } from './check.ts'
 import { CLUSTER_READINESS_CHECKS, TOPIC_CHECKS } from './cluster.ts'
-import { PLACEMENT_CHECKS, PLATFORM_READINESS_CHECKS } from './platform.ts'
+import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 
 // What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
 
-const DAY_MS: Millis = 86_400_000
-
 /** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
 const formatAge = (age: Millis): string => {
-  const [days, rest] = [Math.floor(age / DAY_MS), age % DAY_MS]
-  const [hours, minutes] = [Math.floor(rest / 3_600_000), Math.round((rest % 3_600_000) / 60_000)]
-  if (days > 0) return hours === 0 || days > 9 ? `${days} d` : `${days} d ${hours} h`
-  return compact([hours > 0 && `${hours} h`, (hours === 0 || minutes > 0) && `${minutes} min`]).join(' ')
+  const [d, h, min] = [Math.floor(age / days(1)), Math.floor((age % days(1)) / hours(1)), Math.round((age % hours(1)) / minutes(1))]
+  if (d > 0) return h === 0 || d > 9 ? `${d} d` : `${d} d ${h} h`
+  return compact([h > 0 && `${h} h`, (h === 0 || min > 0) && `${min} min`]).join(' ')
 }
 
 const describeAge = (now: Instant, at: Instant): string => `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
 const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
-const INSTALL_ARGS = ['readiness', 'install']
 
 const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
   const { last, ofOthers } = backups.value
   const others = ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
+  const install = kdr('readiness', 'install')
   if (last === null)
-    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [
-      kdr('backup', 'create'),
-      kdr(...INSTALL_ARGS),
-    ])
+    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [kdr('backup', 'create'), install])
   const text = `${last.name} is ${describeAge(now, last.at)}`
   if (now - last.at <= limits.backup) return passReadiness(toEvidence(1, 'backup'), text)
-  return failReadiness(
-    `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`,
-    'back up more often',
-    [kdr('backup', 'create', '--incremental'), kdr(...INSTALL_ARGS)],
-    'high',
-  )
+  const evidence = `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`
+  return failReadiness(evidence, 'back up more often', [kdr('backup', 'create', '--incremental'), install], 'high')
 }
 
 const checkLastVerification = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
   // Without a store, the check of the backup says so.
   if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
   const { verified: found } = backups.value
-  const command = kdr('backup', 'verify', 'latest')
+  const [create, verify, install] = [kdr('backup', 'create'), kdr('backup', 'verify', 'latest'), kdr('readiness', 'install')]
   if (found === null)
-    return failReadiness('no backup of this cluster was ever verified: it may be unreadable', 'verify the last one, then do it every week', [
-      command,
-      kdr(...INSTALL_ARGS),
-    ])
+    return failReadiness('no backup of this cluster was ever verified: it may be unreadable', 'verify the last one, then do it every week', [verify, install])
   const text = `the last verification, of ${found.name}, is ${describeAge(now, found.at)}`
-  if (found.outcome === 'corrupt')
-    return failReadiness(`${text} and found damage`, 'make a new full backup and verify it', [kdr('backup', 'create'), command], 'critical')
-  if (found.outcome === 'incomplete')
-    return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [kdr('backup', 'create'), command])
-  return now - found.at <= limits.verified
-    ? passReadiness(toEvidence(1, 'verification'), text)
-    : failReadiness(text, 'verify a backup every week', [command, kdr(...INSTALL_ARGS)])
+  if (found.outcome === 'corrupt') return failReadiness(`${text} and found damage`, 'make a new full backup and verify it', [create, verify], 'critical')
+  if (found.outcome === 'incomplete') return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [create, verify])
+  if (now - found.at <= limits.verified) return passReadiness(toEvidence(1, 'verification'), text)
+  return failReadiness(text, 'verify a backup every week', [verify, install])
 }
 
 const checkDrills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
@@ -80,25 +64,17 @@ const checkDrills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limi
     never.length > 0 && `no drill is known of ${never.join(', ')}`,
     old.length > 0 && `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
   ])
-  return failReadiness(
-    text.join('; '),
-    'drill each scenario every month: a drill breaks only a disposable cluster',
-    [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => `kdr drill ${scenario}`),
-  )
+  const commands = [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => `kdr drill ${scenario}`)
+  return failReadiness(text.join('; '), 'drill each scenario every month: a drill breaks only a disposable cluster', commands)
 }
-
-const BACKUP_AND_DRILL_CHECKS: readonly ReadinessCheck[] = [
-  { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
-  { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
-  { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
-]
 
 const READINESS_CHECKS: readonly ReadinessCheck[] = [
   ...CLUSTER_READINESS_CHECKS,
   ...TOPIC_CHECKS,
-  ...PLACEMENT_CHECKS,
   ...PLATFORM_READINESS_CHECKS,
-  ...BACKUP_AND_DRILL_CHECKS,
+  { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
+  { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
+  { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
 ]
 export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id }) => id)
 

@@ -1,7 +1,8 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
-import { type DiagnosisRule, listNodesWithRole, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
-import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
+import { type DiagnosisRule, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
+import { joinNames, joinTruncated } from '../../judgement/findings.ts'
+import { isKnownAs } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -13,21 +14,17 @@ const allDisksLostRule: DiagnosisRule = {
   everything: true,
   doNot: ['do not mix old broker disks with a new metadata quorum', 'do not create topics again before the backup is chosen and checked'],
   evaluate: ({ survey, status }) => {
-    const nodes = listNodesWithRole(survey, 'broker')
-    if (nodes === null || !survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.known ? '' : survey.members.why}`)
+    if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
+    const nodes = filterNodesByRole(survey.members, 'broker')
     const serving = [...status].filter(([, seen]) => seen.status === 'up').map(([id]) => id)
     if (serving.length > 0) return ruleExcluded('complete-loss', `${serving.length} brokers serve (${joinTruncated(serving)})`, survey.members.by)
     const volumes = nodes.flatMap((node) => node.volumes.map((volume) => ({ ...volume, member: node.name })))
-    const intact = volumes.filter((volume) => volume.state.known && volume.state.value === 'intact')
+    const intact = volumes.filter((volume) => isKnownAs(volume.state, 'intact'))
     if (intact.length > 0)
       return ruleExcluded('complete-loss', `${joinTruncated(intact.map((volume) => volume.member))} has its data`, intact[0]?.state.by ?? '')
-    const uninspected = nodes.filter(hasUninspectedDisks).map(({ name }) => name)
-    if (uninspected.length > 0)
-      return ruleExcluded(
-        'complete-loss',
-        `the volume claims of ${joinTruncated(uninspected)} are Bound; a recovery looks at their data before it starts a broker`,
-        survey.members.by,
-      )
+    const uninspected = nodes.filter(hasUninspectedDisks)
+    const bound = `the volume claims of ${joinNames(uninspected)} are Bound; a recovery looks at their data before it starts a broker`
+    if (uninspected.length > 0) return ruleExcluded('complete-loss', bound, survey.members.by)
     const isLost = (node: ClusterNode) => node.volumes.length > 0 && node.volumes.every((volume) => volume.state.known)
     if (nodes.length === 0 || !nodes.every(isLost)) return ruleUnknown('whether the volumes of the brokers still have their data')
     return ruleMatches('complete-loss', 'the volumes of all brokers are lost or empty', survey.members.by, [...status.keys()])

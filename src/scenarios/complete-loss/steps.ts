@@ -28,6 +28,7 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { buildLookPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 /** For a page that is printed without a backup. */
@@ -61,14 +62,7 @@ export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources
       loss: createUnknownLossMeter('records written after the backup cannot be counted', 'backup'),
     }
     return [
-      phase(
-        'look',
-        'Look before touching anything',
-        lost.step,
-        chosen.step,
-        coverage.step,
-        acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }),
-      ),
+      buildLookPhase(lost.step, chosen.step, coverage.step, acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime })),
       phase(
         'infrastructure',
         'Rebuild the cluster',

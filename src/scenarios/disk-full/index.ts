@@ -1,9 +1,9 @@
 // The disk of one broker is full, or nearly: kdr frees disk space in safe ways, and starts the broker if it is down.
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
 import { type DiagnosisRule, KEEP_SEGMENTS_WARNING, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { known } from '../../model/known.ts'
-import { findBrokerNode } from '../../model/survey.ts'
+import { findBrokerNode, listSurveyedBrokerIds } from '../../model/survey.ts'
 import { projectNode } from '../../survey/projection.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -34,21 +34,10 @@ const diskNearlyFullRule: DiagnosisRule = {
   evaluate: ({ survey, ids, status }) => {
     // While a broker is down, its own rule names the cause.
     if ([...status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
-    const full = ids.flatMap((id) => {
-      const because = describeFullDisk(survey, id)
-      return because === null ? [] : [{ id, words: `the disk of broker ${id} is nearly full: ${because}` }]
-    })
+    const full = ids.filter((id) => describeFullDisk(survey, id) !== null)
     if (full.length === 0) return RULE_NOT_APPLICABLE
-    const text = joinTruncated(
-      full.map((each) => each.words),
-      3,
-    )
-    return ruleMatches(
-      'at-risk',
-      `every broker serves, but ${text}`,
-      survey.members.by,
-      full.map(({ id }) => id),
-    )
+    const text = joinTruncatedBy(full, (id) => `the disk of broker ${id} is nearly full: ${describeFullDisk(survey, id)}`, 3)
+    return ruleMatches('at-risk', `every broker serves, but ${text}`, survey.members.by, full)
   },
 }
 
@@ -62,7 +51,7 @@ export const diskFullScenario: Scenario = {
   diagnosis: [diskFullRule, diskNearlyFullRule],
   example: (now, broker) => {
     const lost = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
-    const id = broker ?? (now.brokers.known ? now.brokers.value[0]?.id : undefined)
+    const id = broker ?? listSurveyedBrokerIds(now)[0]
     const node = id === undefined ? undefined : findBrokerNode(now, id)
     if (lost === null || node === undefined) return null
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))

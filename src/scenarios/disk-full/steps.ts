@@ -3,21 +3,17 @@
 import { type Decision, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
-import { captureBrokerEvidence } from '../../steps/brokers/evidence.ts'
 import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
-import { createLossMeter } from '../../steps/checks/loss-meter.ts'
-import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { deleteBrokerLeftovers, stopBrokerForCleanup } from '../../steps/disks/delete-leftovers.ts'
 import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or-move.ts'
 import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
-import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
+import { buildLookPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
-import { buildVerifyPhase } from '../verify-phase.ts'
 
 /**
  * The same step, but it fails as soon as the disk is full again: from other programs, or from the records that the broker copies. Waiting does not help then,
@@ -34,38 +30,21 @@ const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
 })
 
 export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
-  const { thresholds, stability } = options
-  const { diskUsed } = thresholds
+  const { diskUsed } = options.thresholds
   const failed = identifyFailedBroker({ ...options, leaveHealthy: true, serving: (now) => listServingWithFullDisk(now, diskUsed) })
-  const disks = createReplicaDisks(() => [failed.value()])
-  const from = { from: failed, disks }
-  const proof = {
-    through: () => [failed.value().broker],
-    before: failed.before,
-    loss: createLossMeter(disks),
-    thresholds,
-  }
-  const priorProblems = recordPriorProblems(proof)
+  const { from, looks, verify } = prepareBrokerRecovery(failed, options)
   const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
   const clearing = deleteBrokerLeftovers(from)
   const freeSpace = checkSpaceToStart({ ...full, clearing })
   const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: freeSpace.needsRestart() }) }
   return [
-    phase(
-      'look',
-      'Look before touching anything',
-      failed.step,
-      priorProblems.step,
-      disks.record('record-replicas').step,
-      captureBrokerEvidence(from).step,
-      measured.step,
-    ),
+    buildLookPhase(...looks, measured.step),
     phase('room', 'Make room on the disk', stopBrokerForCleanup(full), clearing.step, growBrokerVolume(full), freeSpace.step),
     phase(
       'restore',
       'Bring the broker back',
-      stopFailedBroker({ from: restarted, disks }),
+      stopFailedBroker({ ...from, from: restarted }),
       waitForRegistrationExpiry(from),
       inspectBrokerDisks(from),
       ...compareReplicasAndElect(from),
@@ -74,6 +53,6 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
     ),
     phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
     phase('replicas', 'Bring its replicas back in sync', failWhenDiskFull(waitForIsr(from), failed)),
-    buildVerifyPhase({ ...proof, priorProblems }, () => failed.value().broker, stability),
+    verify,
   ]
 }

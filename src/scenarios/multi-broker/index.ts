@@ -9,9 +9,10 @@ import {
   listBrokerEvidence,
   listUnidentifiedDeadNodes,
   ruleExcluded,
+  ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
-import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -34,12 +35,11 @@ const severalBrokersDownRule: DiagnosisRule = {
     const unidentified = listUnidentifiedDeadNodes(facts, down)
     if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
       const text = `${[...down.map((id) => `broker ${id}`), ...unidentified].join(', ')} do not run, and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
-      return { holds: true, because: text, evidence: [evidenceFor('multi-broker', text, facts.survey.members.by)], brokers: down }
+      return ruleMatches('multi-broker', text, facts.survey.members.by, down)
     }
     if (down.length === 0 && facts.nodeless.length >= 2) return diagnoseNodelessBrokers('multi-broker', facts)
-    if (down.length >= 1 && down.length + facts.nodeless.length >= 2) {
+    if (down.length >= 1 && down.length + facts.nodeless.length >= 2)
       return { holds: true, because: describeBrokersDown(down, facts), evidence: listBrokerEvidence(facts, 'multi-broker', down), brokers: down }
-    }
     if (down.length + unknown.length + unmatched.length >= 2 || (down.length === 0 && unknown.length + unmatched.length > 0))
       return ruleUnknown(describeUnknownBrokers(facts))
     return ruleExcluded('multi-broker', `${total - down.length} of ${total} brokers are up`, facts.survey.brokers.by)

@@ -21,8 +21,8 @@ import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { removeReplicationThrottle, setReplicationThrottle } from '../../steps/partitions/throttle.ts'
 import { disableUncleanElection, recordUncleanTopics, reportRemainingOverrides } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
+import { buildLookPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
-import { buildVerifyPhase } from '../verify-phase.ts'
 
 export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryOptions): readonly RunbookPart[] => {
   const outage = identifyOutage({ gone })
@@ -54,9 +54,8 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
-  const proven = { ...proof, priorProblems }
   return [
-    phase('look', 'Look before touching anything', inspectBrokerDisks(), outage.step, snapshot.step, priorProblems.step, order.step, recorded.step),
+    buildLookPhase(inspectBrokerDisks(), outage.step, snapshot.step, priorProblems.step, order.step, recorded.step),
     phase(
       'revive',
       'Bring the dead brokers back in place',
@@ -104,6 +103,6 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       // Partitions that were lost with a broker do not stop the moves of others.
       requirePartitionLeaders(judged, electionInputs, 'demand-lost'),
     ),
-    buildVerifyPhase(proven, () => null, stability),
+    buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
   ]
 }

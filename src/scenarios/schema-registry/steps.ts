@@ -12,6 +12,7 @@ import { importSchemaManifest, leaveImportMode } from '../../steps/registry/impo
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { replaySchemaManifest } from '../../steps/registry/replay.ts'
 import { checkAdvertisedUrls, checkRegistryDependencies, rollRegistryInstances, waitForRegistry } from '../../steps/registry/restart.ts'
+import { buildLookPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly RunbookPart[] => {
@@ -29,9 +30,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
   }
   const priorProblems = recordPriorProblems(proof)
   return [
-    phase(
-      'look',
-      'Look before touching anything',
+    buildLookPhase(
       from.step,
       priorProblems.step,
       disks.record('record-replicas').step,

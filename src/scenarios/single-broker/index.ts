@@ -9,14 +9,11 @@ import {
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
-import { findCrashedLastLeader, formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import { listPartitionRows } from '../../judgement/survey-views.ts'
+import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
-
-const listLeaderless = (survey: Survey): readonly PartitionRow[] | null =>
-  survey.partitions.known ? Array.from(survey.partitions.value.rows()).filter((row) => row.leader < 0) : null
 
 /** Exactly one broker is not up. It may still be registered, or hang, as the platform reports. */
 export const oneBrokerDownRule: DiagnosisRule = {
@@ -33,8 +30,8 @@ export const oneBrokerDownRule: DiagnosisRule = {
     if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
     if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)
     if (down.length > 1) return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
-    const leaderless = listLeaderless(facts.survey)
-    const escalated = leaderless !== null && leaderless.length > 0
+    const leaderless = listPartitionRows(facts.survey).filter((row) => row.leader < 0)
+    const escalated = leaderless.length > 0
     const names = escalated
       ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader (${joinTruncated(leaderless.map(formatPartition))}): only this broker is in the last known ISR`
       : ''
@@ -42,7 +39,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
     const more = escalated ? [evidenceFor('single-broker', names.slice(2), facts.survey.partitions.by)] : []
     const answer = { holds: true, because, evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more], brokers: [broker] }
     // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares the disks first.
-    return leaderless?.some((row) => findCrashedLastLeader(row) !== null) === true ? { ...answer, scenario: 'multi-broker' } : answer
+    return leaderless.some((row) => findCrashedLastLeader(row) !== null) ? { ...answer, scenario: 'multi-broker' } : answer
   },
 }
 

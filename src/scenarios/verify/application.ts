@@ -4,18 +4,20 @@ import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { applicationFailureRule } from '../../judgement/diagnosis/table.ts'
-import { failCheck, type GradedCheck, joinTruncated, passCheck, unknownCheck } from '../../judgement/findings.ts'
+import { failCheck, type GradedCheck, isFailedOrUnknown, joinTruncated, passCheck, unknownCheck } from '../../judgement/findings.ts'
 import { checkConsumerLag, computeGroupLags, type LagSample } from '../../judgement/performance.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { unknown, valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import type { ApplicationRole } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type ApplicationProblems, TEST_EVENT_KEY } from '../../steps/checks/applications.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './report.ts'
-import type { KafkaMetadataReader, VerifyChecks } from './system.ts'
+import { buildVerifyStep, mergeVerifyChecks, skipVerifyCheck, toVerifyChecks, type VerifyChecks, type VerifyOptions, type VerifyPartReport } from './report.ts'
+import type { KafkaMetadataReader } from './system.ts'
 
 const LAG_SAMPLE_COUNT = 3
 /** A busy coordinator may answer late once. */
@@ -40,22 +42,19 @@ export const selectApplications =
 const sampleLag = async (world: ReadWorld, { thresholds }: VerifyOptions): Promise<readonly LagSample[] | { readonly why: string }> => {
   const ignored = thresholds.ignoreGroups.map(topicGlobToRegExp)
   const samples: LagSample[] = []
-  for (let attempt = 1; ; ) {
-    const { progress, takenAt: at } = await world.survey(['progress'])
-    if (!progress.known) {
-      if (attempt === MAX_ATTEMPTS) return progress
-      attempt += 1
-      await world.clock.sleep(RETRY_INTERVAL_MS)
-      continue
-    }
-    samples.push({ at, groups: progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group))) })
-    if (samples.length === LAG_SAMPLE_COUNT) return samples
-    world.reportProgress({
-      detail: `sample ${samples.length} of ${LAG_SAMPLE_COUNT} of consumer lag`,
-      measure: { done: samples.length, total: LAG_SAMPLE_COUNT, unit: 'samples' },
-    })
-    await world.clock.sleep(thresholds.lagInterval)
+  // All samples share the attempts.
+  let attempts = MAX_ATTEMPTS
+  const takeSample = async () => {
+    const options = { every: RETRY_INTERVAL_MS, attempts, onWait: () => attempts-- }
+    const { progress, takenAt: at } = await poll(world.clock, () => world.survey(['progress']), { ...options, until: (now) => now.progress.known })
+    if (progress.known) samples.push({ at, groups: progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group))) })
+    return progress
   }
+  const total = LAG_SAMPLE_COUNT
+  const onWait = () =>
+    world.reportProgress({ detail: `sample ${samples.length} of ${total} of consumer lag`, measure: { done: samples.length, total, unit: 'samples' } })
+  const last = await poll(world.clock, takeSample, { until: ({ known }) => !known, attempts: total, every: thresholds.lagInterval, onWait })
+  return last.known ? samples : last
 }
 
 /** Without a health URL, kdr knows only what the platform says. */
@@ -69,39 +68,28 @@ const checkApplicationHealth = (now: Survey, options: VerifyOptions, troubles: A
   const row = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
   if (names.length === 0) {
     const found = now.applications.known ? 'kdr found none' : `kdr cannot find them: ${now.applications.why}`
-    return { checks: [], notChecked: [{ what: 'Applications', why: `none is configured, and ${found}` }] }
+    return skipVerifyCheck('Applications', `none is configured, and ${found}`)
   }
   const wrong = names.flatMap((name) => (troubles.has(name) ? [`${name}: ${troubles.get(name)}`] : []))
-  if (wrong.length > 0) return { checks: [{ ...row, ...failCheck(wrong.join('; ')) }], notChecked: [] }
-  if (why !== undefined) return { checks: [{ ...row, ...unknownCheck(why) }], notChecked: [] }
-  return {
-    checks: [
-      { ...row, ...passCheck(toEvidence(names.length, 'application'), `${plural(names.length, 'application')}${describeMissingHealthUrls(names, options)}`) },
-    ],
-    notChecked: [],
-  }
+  if (wrong.length > 0) return toVerifyChecks({ ...row, ...failCheck(wrong.join('; ')) })
+  if (why !== undefined) return toVerifyChecks({ ...row, ...unknownCheck(why) })
+  const text = `${plural(names.length, 'application')}${describeMissingHealthUrls(names, options)}`
+  return toVerifyChecks({ ...row, ...passCheck(toEvidence(names.length, 'application'), text) })
 }
 
 /** Containers and pods beside Kafka, as far as the platform shows them. */
-const checkServices = (now: Survey): readonly GradedCheck[] => {
-  if (!now.members.known || !now.members.value.some(({ roles }) => roles.includes('service'))) return []
-  return [
-    {
-      id: 'services',
-      title: 'No service beside Kafka has failed',
-      ...toCheckOutcome(applicationFailureRule.evaluate(buildDiagnosisFacts(now, {}))),
-      source: now.members.by,
-    },
-  ]
+const checkServices = (now: Survey): VerifyChecks => {
+  if (filterNodesByRole(now.members, 'service').length === 0) return toVerifyChecks()
+  const outcome = toCheckOutcome(applicationFailureRule.evaluate(buildDiagnosisFacts(now, {})))
+  return toVerifyChecks({ id: 'services', title: 'No service beside Kafka has failed', ...outcome, source: now.members.by })
 }
 
 const checkTestEvent = ({ event: configured }: VerifyOptions, troubles: ApplicationProblems, why: string | undefined): VerifyChecks => {
-  if (configured === null) return { checks: [], notChecked: [{ what: 'Test event', why: 'not configured: set event' }] }
+  if (configured === null) return skipVerifyCheck('Test event', 'not configured: set event')
   const trouble = troubles.get(TEST_EVENT_KEY)
   const row = { id: 'event', title: 'A test event arrives in its topic', source: configured.topic }
-  if (trouble !== undefined) return { checks: [{ ...row, ...failCheck(trouble) }], notChecked: [] }
-  const outcome = why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)
-  return { checks: [{ ...row, ...outcome }], notChecked: [] }
+  if (trouble !== undefined) return toVerifyChecks({ ...row, ...failCheck(trouble) })
+  return toVerifyChecks({ ...row, ...(why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)) })
 }
 
 /** Brokers silently leave out the offsets of topics that the principal may not describe. A failure that kdr has seen stays one. */
@@ -112,7 +100,7 @@ const downgradeIfTopicsHidden = async (kafka: KafkaMetadataReader, { clock }: Re
   )
   if (complete.known) return checks
   const hidden = unknownCheck(`the offsets of topics that may be hidden: ${complete.why}`)
-  return checks.map((check) => (check.id === 'group-state' || check.result === 'FAIL' || check.result === 'UNKNOWN' ? check : { ...check, ...hidden }))
+  return checks.map((check) => (check.id === 'group-state' || isFailedOrUnknown(check) ? check : { ...check, ...hidden }))
 }
 
 export const verifyApplications = (
@@ -128,15 +116,12 @@ export const verifyApplications = (
     judge: async (world) => {
       const now = await world.survey(['members', 'applications'])
       const samples = await sampleLag(world, options)
-      const parts = [
+      const found = mergeVerifyChecks(
+        checkServices(now),
         checkApplicationHealth(now, options, troubles, unable.get('ask-applications')),
         checkTestEvent(options, troubles, unable.get('send-event')),
-      ]
-      return {
-        now,
-        checks: [...checkServices(now), ...parts.flatMap(({ checks }) => checks), ...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples)))],
-        notChecked: parts.flatMap(({ notChecked }) => notChecked),
-        groups: 'why' in samples ? [] : computeGroupLags(samples),
-      }
+        toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples)))),
+      )
+      return { now, ...found, groups: 'why' in samples ? [] : computeGroupLags(samples) }
     },
   })

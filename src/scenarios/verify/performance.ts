@@ -28,14 +28,12 @@ const buildPromQuery = (metric: MetricTrend['metric'], selector: string): string
 const TREND_METRICS = ['bytes-in', 'produce-time', 'group-lag'] as const
 
 /** The commands to run the same queries by hand, by the id of the check. */
-export const listTrendCommands = ({ url, selector }: MetricsReader): ReadonlyMap<string, readonly string[]> =>
-  new Map<string, readonly string[]>([
-    ...TREND_METRICS.map((metric): [string, string[]] => [
-      metric,
-      [`promtool query instant ${shellQuote(url)} ${shellQuote(buildPromQuery(metric, selector))}`],
-    ]),
-    ['last-week', [`curl -i ${shellQuote(`${url}/-/ready`)}`]],
-  ])
+export const listTrendCommands = ({ url, selector }: MetricsReader): ReadonlyMap<string, readonly string[]> => {
+  const queries = TREND_METRICS.map(
+    (metric) => [metric, [`promtool query instant ${shellQuote(url)} ${shellQuote(buildPromQuery(metric, selector))}`]] as const,
+  )
+  return new Map<string, readonly string[]>([...queries, ['last-week', [`curl -i ${shellQuote(`${url}/-/ready`)}`]]])
+}
 
 /** The speed of the cluster now and in the same hour of last week. Exporters give the same value different names. */
 export const readMetricTrends = async (metrics: MetricsReader, signal: AbortSignal): Promise<Known<readonly MetricTrend[]>> => {
@@ -79,7 +77,7 @@ export const verifyPerformance = (
       return {
         now: await world.survey([]),
         checks: [...checkLoadTest(load, baseline?.load ?? null, thresholds), ...trends],
-        ...(metrics === null ? {} : { ways: listTrendCommands(metrics) }),
+        ...(metrics === null ? {} : { manualCommands: listTrendCommands(metrics) }),
         notChecked: metrics === null ? [{ what: 'Metrics of last week', why: 'not configured: set prometheus' }] : [],
         load: load?.known === true ? load.value : null,
       }

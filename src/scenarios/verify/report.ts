@@ -11,6 +11,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import type { LoadTestLimits } from '../../steps/checks/verify-probes.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import type { RebuildOptions } from '../scenario.ts'
 import type { VerifyPart } from './id.ts'
 
 interface VerifyThresholds extends HealthThresholds, SpeedThresholds {
@@ -46,8 +47,8 @@ export interface VerifyOptions {
   readonly platform: boolean
   /** The manifest that the registry must match. */
   readonly schemas: SchemaManifestFile | null
-  readonly applications: readonly { readonly name: string; readonly health: readonly string[] }[]
-  readonly event: { readonly url: string; readonly topic: string } | null
+  readonly applications: RebuildOptions['applications']
+  readonly event: RebuildOptions['event']
   /** What an earlier verification has kept. */
   readonly baseline: ({ readonly load: LoadTestResult } & ServiceInventory) | null
   /** null: no load is sent. */
@@ -156,12 +157,22 @@ export const listManualCommands = (id: string, input: ManualCheckInput): readonl
 
 // A part of the verification as a decision: the journal has its checks with their evidence, and the command line prints them from there.
 
-interface VerifyPartFindings {
-  readonly now: Survey
+export interface VerifyChecks {
   readonly checks: readonly GradedCheck[]
-  readonly notChecked: VerifyPartReport['notChecked']
+  readonly notChecked: readonly SkippedCheck[]
+}
+
+export const toVerifyChecks = (...checks: readonly GradedCheck[]): VerifyChecks => ({ checks, notChecked: [] })
+export const skipVerifyCheck = (what: string, why: string): VerifyChecks => ({ checks: [], notChecked: [{ what, why }] })
+export const mergeVerifyChecks = (...parts: readonly VerifyChecks[]): VerifyChecks => ({
+  checks: parts.flatMap(({ checks }) => checks),
+  notChecked: parts.flatMap(({ notChecked }) => notChecked),
+})
+
+interface VerifyPartFindings extends VerifyChecks {
+  readonly now: Survey
   /** Commands for people, by the id of the check, where they depend on more than the survey. */
-  readonly ways?: ReadonlyMap<string, readonly string[]>
+  readonly manualCommands?: ReadonlyMap<string, readonly string[]>
 }
 
 interface VerifyStepSpec {
@@ -188,18 +199,10 @@ export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { titl
     why,
     budget,
     resolve: async (world) => {
-      const { now, checks, notChecked, ways, inventory = null, groups = [], load = null } = await judge(world)
+      const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = await judge(world)
       const input = { now, commands: world.platform.commands, options }
-      return {
-        target: {
-          part,
-          checks: checks.map((check) => ({ ...check, commands: ways?.get(check.id) ?? listManualCommands(check.id, input) })),
-          notChecked,
-          inventory,
-          groups,
-          load,
-        },
-      }
+      const reported = checks.map((check) => ({ ...check, commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input) }))
+      return { target: { part, checks: reported, notChecked, inventory, groups, load } }
     },
     preview: () => title.toLowerCase(),
     summary: ({ checks }) => summarizeChecks(checks),

@@ -61,14 +61,8 @@ export const buildVerifyRunbook = (metrics: MetricsReader | null, kafka: KafkaMe
         judged.performance.step,
       ),
     }
-    return [
-      ...parts.map((part) => phases[part]),
-      phase(
-        'result',
-        'Result',
-        requireAllPassed(() => parts.flatMap((part) => judged[part].value().checks)),
-      ),
-    ]
+    const result = requireAllPassed(() => parts.flatMap((part) => judged[part].value().checks))
+    return [...parts.map((part) => phases[part]), phase('result', 'Result', result)]
   },
 })
 

@@ -1,24 +1,26 @@
 // Verifies the system: nodes, quorum, partitions, disks, and the services beside Kafka. The same checks judge every
 // recovery.
+import { unique } from '../../collections.ts'
 import type { Decision } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/table.ts'
-import { computeOverallGrade, type GradedCheck, type HealthCheck, joinTruncated } from '../../judgement/findings.ts'
+import { failCheck, type HealthCheck, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { applySoftDeletes, checkRegistryHealth, getRegistryView } from '../../judgement/schema-registry.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
+import { known, mapKnown, unknown } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import { type SchemaKey, toSchemaKey } from '../../model/schema-registry.ts'
-import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { didCanaryPassBroker } from '../../steps/checks/canary.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { loadSchemaManifest } from '../../steps/registry/assess.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './report.ts'
+import { buildVerifyStep, mergeVerifyChecks, skipVerifyCheck, toVerifyChecks, type VerifyChecks, type VerifyOptions, type VerifyPartReport } from './report.ts'
 
 // A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost, so their answers count only with a proof:
 // a topic cannot be created without a quorum and a controller.
@@ -30,40 +32,28 @@ const PROVEN_QUORUM_SOURCE = 'Metadata, after kdr has created a topic'
 /** Returns the same survey if it needs no proof, or if the canary proves nothing. */
 const inferQuorumFromCanary = async (now: Survey, kafka: KafkaMetadataReader, signal: AbortSignal): Promise<Survey> => {
   const { canary, coordination, brokers } = now
-  const isLost = coordination.known && coordination.value.quorum.known
+  const isQuorumKnown = coordination.known && coordination.value.quorum.known
   const isProven = canary.known && canary.value.problem === null && canary.value.received > 0
-  if (hasQuorum(now) || isLost || !isProven) return now
+  if (isQuorumKnown || !isProven) return now
   // Controllers of KRaft answer for themselves.
   if ((await kafka.quorum(null, signal)) !== null) return now
   const view = await kafka.metadata(signal)
   const ids = view.brokers.map(({ id }) => id)
+  const proven = <T>(value: T) => known(value, PROVEN_QUORUM_SOURCE)
   return {
     ...now,
-    coordination: known(
-      {
-        kind: 'zookeeper',
-        servers: [],
-        quorum: known(true, PROVEN_QUORUM_SOURCE),
-        clusterId: known(view.clusterId, PROVEN_QUORUM_SOURCE),
-        brokerIds: known(ids, PROVEN_QUORUM_SOURCE),
-        controller: known(view.controllerId < 0 ? null : view.controllerId, PROVEN_QUORUM_SOURCE),
-        migrating: unknown('no ZooKeeper server is configured', 'configuration'),
-      },
-      PROVEN_QUORUM_SOURCE,
-    ),
-    partitions: view.complete.known ? known(view.partitions, PROVEN_QUORUM_SOURCE) : unknown(view.complete.why, view.complete.by),
-    brokers: brokers.known
-      ? known(
-          brokers.value.map((broker) => ({ ...broker, registered: known(ids.includes(broker.id), PROVEN_QUORUM_SOURCE) })),
-          brokers.by,
-        )
-      : brokers,
+    coordination: proven({
+      kind: 'zookeeper',
+      servers: [],
+      quorum: proven(true),
+      clusterId: proven(view.clusterId),
+      brokerIds: proven(ids),
+      controller: proven(view.controllerId < 0 ? null : view.controllerId),
+      migrating: unknown('no ZooKeeper server is configured', 'configuration'),
+    }),
+    partitions: view.complete.known ? proven(view.partitions) : unknown(view.complete.why, view.complete.by),
+    brokers: mapKnown(brokers, (all) => all.map((broker) => ({ ...broker, registered: proven(ids.includes(broker.id)) }))),
   }
-}
-
-export interface VerifyChecks {
-  readonly checks: readonly GradedCheck[]
-  readonly notChecked: VerifyPartReport['notChecked']
 }
 
 /** The reason why a probe did not run is more useful than "no result". */
@@ -80,12 +70,9 @@ const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =
 
 /** Every broker must pass a record, also one that did not count as live when the canary was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
-  const silent = valueOr(now.brokers, [])
-    .map(({ id }) => id)
-    .filter((id) => !didCanaryPassBroker(now, id))
-  return check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0
-    ? check
-    : { ...check, result: 'FAIL', detail: `no canary record came back through broker ${joinTruncated(silent)}` }
+  const silent = listSurveyedBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
+  if (check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0) return check
+  return { ...check, ...failCheck(`no canary record came back through broker ${joinTruncated(silent)}`) }
 }
 
 /** A node of the quorum may run and take no part in it: the next failure then ends the quorum. */
@@ -96,13 +83,10 @@ const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
   return idle.length === 0 ? check : { ...check, result: 'FAIL', detail: `${joinTruncated(idle)} runs, but takes no part in the quorum` }
 }
 
-const NOT_CONFIGURED = 'not configured'
-
 const checkRegistryService = (now: Survey, expected: readonly SchemaKey[], unable: ProbeFailures, platform: boolean): VerifyChecks => {
-  const what = 'Schema Registry'
   const view = getRegistryView(now)
   if (now.registry.known && view === null)
-    return { checks: [], notChecked: [{ what, why: platform ? 'the cluster has none' : `${NOT_CONFIGURED}: set schemaRegistry.urls` }] }
+    return skipVerifyCheck('Schema Registry', platform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls')
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
   const checks = checkRegistryHealth(now, current).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, unable.get('probe-registry')) : check,
@@ -117,45 +101,35 @@ const checkRegistryService = (now: Survey, expected: readonly SchemaKey[], unabl
 /** Every worker lists all connectors of its group. null: none could tell. */
 const listConnectorNames = ({ connect: seen }: Survey): readonly string[] | null => {
   const reported = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) => (connectors.known ? [connectors.value] : []))
-  return reported.length === 0 ? null : [...new Set(reported.flat().map(({ name }) => name))].sort()
+  return reported.length === 0 ? null : unique(reported.flat().map(({ name }) => name)).sort()
 }
 
 const checkConnectService = (now: Survey, platform: boolean, expected: readonly string[]): VerifyChecks => {
-  const what = 'Kafka Connect'
   if (now.connect.known) {
     const workers = now.connect.value
-    const expected = now.members.known && now.members.value.some(({ roles }) => roles.includes('connect'))
-    if (workers === null) return { checks: [], notChecked: [{ what, why: 'connect.urls is empty in the configuration' }] }
-    if (workers.length === 0 && !expected)
-      return { checks: [], notChecked: [{ what, why: platform ? 'the cluster has none' : `${NOT_CONFIGURED}: set connect.urls` }] }
+    if (workers === null) return skipVerifyCheck('Kafka Connect', 'connect.urls is empty in the configuration')
+    if (workers.length === 0 && filterNodesByRole(now.members, 'connect').length === 0)
+      return skipVerifyCheck('Kafka Connect', platform ? 'the cluster has none' : 'not configured: set connect.urls')
   }
   const answer = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
-  const { holds, evidence } = answer
-  const row = { id: 'connect', title: 'Every connector and every task runs', source: evidence[0]?.source ?? 'Connect' }
   const present = listConnectorNames(now)
   const missing = present === null ? [] : expected.filter((name) => !present.includes(name))
-  if (holds === false && missing.length > 0)
-    return { checks: [{ ...row, result: 'FAIL', detail: `the baseline also has ${joinTruncated(missing)}` }], notChecked: [] }
-  return { checks: [{ ...row, ...toCheckOutcome(answer) }], notChecked: [] }
+  const outcome = answer.holds === false && missing.length > 0 ? failCheck(`the baseline also has ${joinTruncated(missing)}`) : toCheckOutcome(answer)
+  return toVerifyChecks({ id: 'connect', title: 'Every connector and every task runs', source: answer.evidence[0]?.source ?? 'Connect', ...outcome })
 }
 
 /** `expected`: schemas that the registry must have. */
 const checkSystem = (now: Survey, { thresholds, platform, baseline }: VerifyOptions, expected: readonly SchemaKey[], unable: ProbeFailures): VerifyChecks => {
-  const nodes: VerifyChecks = platform
-    ? { checks: checkNodeHealth(now, thresholds.uptime), notChecked: [] }
-    : { checks: [], notChecked: [{ what: 'Nodes', why: 'kdr reaches only Kafka here: set platform in the configuration' }] }
+  const nodes = platform
+    ? toVerifyChecks(...checkNodeHealth(now, thresholds.uptime))
+    : skipVerifyCheck('Nodes', 'kdr reaches only Kafka here: set platform in the configuration')
   const kafka = checkClusterHealth(now, thresholds).map((check) =>
     check.id.startsWith('canary')
       ? withLeftoverNote(now, downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, unable.get('canary')))))
       : requireEveryVoter(now, check),
   )
-  const parts = [
-    nodes,
-    { checks: kafka, notChecked: [] },
-    checkRegistryService(now, expected, unable, platform),
-    checkConnectService(now, platform, baseline?.connectors ?? []),
-  ]
-  return { checks: parts.flatMap(({ checks }) => checks), notChecked: parts.flatMap(({ notChecked }) => notChecked) }
+  const services = [checkRegistryService(now, expected, unable, platform), checkConnectService(now, platform, baseline?.connectors ?? [])]
+  return mergeVerifyChecks(nodes, toVerifyChecks(...kafka), ...services)
 }
 
 // Takes the survey that the system is judged by. Right after a probe, its topic is still being deleted, and a busy broker may answer late: so
@@ -180,15 +154,13 @@ export const verifySystem = (options: VerifyOptions, kafka: KafkaMetadataReader,
     budget: { expected: seconds(10), deadline: minutes(5) },
     judge: async (world) => {
       const expected = await loadExpectedSchemas(world, options)
-      for (let attempt = 1; ; attempt += 1) {
+      const judgeOnce = async () => {
         const survey = await world.survey([...STANDARD_ASPECTS, 'schemas'])
         const now = options.platform ? survey : await inferQuorumFromCanary(survey, kafka, world.clock.deadline(QUORUM_PROOF_TIMEOUT_MS)).catch(() => survey)
-        const found = checkSystem(now, options, expected, unable)
         const stored = getRegistryView(now)?.stored
-        const grade = computeOverallGrade(found.checks)
-        if (attempt === MAX_ATTEMPTS || (grade !== 'FAIL' && grade !== 'UNKNOWN'))
-          return { now, ...found, inventory: { schemas: stored?.known === true ? stored.value.keys : null, connectors: listConnectorNames(now) } }
-        await world.clock.sleep(RETRY_INTERVAL_MS)
+        const inventory = { schemas: stored?.known === true ? stored.value.keys : null, connectors: listConnectorNames(now) }
+        return { now, ...checkSystem(now, options, expected, unable), inventory }
       }
+      return poll(world.clock, judgeOnce, { until: ({ checks }) => !checks.some(isFailedOrUnknown), every: RETRY_INTERVAL_MS, attempts: MAX_ATTEMPTS })
     },
   })

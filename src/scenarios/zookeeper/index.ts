@@ -4,7 +4,6 @@ import {
   areAllDisksUninspected,
   type DiagnosisFacts,
   type DiagnosisRule,
-  listNodesWithRole,
   NO_REDUNDANCY_WARNING,
   RULE_NOT_APPLICABLE,
   type RuleResult,
@@ -12,7 +11,7 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinIds, joinNames, joinTruncated } from '../../judgement/findings.ts'
 import {
   findMetadataDoubt,
   findMetadataLossProof,
@@ -22,18 +21,20 @@ import {
   listServingBrokers,
   NO_BROKER_RESTART_WARNINGS,
 } from '../../judgement/quorum/identity.ts'
-import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { getQuorumRole } from '../../judgement/quorum/status.ts'
+import { getZooKeeperView } from '../../judgement/survey-views.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known, listKnownValues } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 
-const getCurrentClusterId = (survey: Survey): Known<string | null> =>
-  survey.coordination.known && survey.coordination.value.kind === 'zookeeper' && survey.coordination.value.clusterId.known
-    ? survey.coordination.value.clusterId
-    : survey.clusterId
+const getCurrentClusterId = (survey: Survey): Known<string | null> => {
+  const ofZooKeeper = getZooKeeperView(survey)?.clusterId
+  return ofZooKeeper?.known === true ? ofZooKeeper : survey.clusterId
+}
 
 const QUORUM_WARNINGS = [
   'do not stop or restart brokers: they still serve from their caches, but cannot start without the quorum',
@@ -53,9 +54,9 @@ const clusterIdChangedRule: DiagnosisRule = {
     const current = getCurrentClusterId(survey)
     const anyUp = [...status.values()].some((seen) => seen.status === 'up')
     // No broker runs, and no pod mounts their disks. A recovery looks at the disks first and then compares them.
-    if (!anyUp && areAllDisksUninspected(listNodesWithRole(survey, 'broker') ?? []))
+    if (!anyUp && areAllDisksUninspected(filterNodesByRole(survey.members, 'broker')))
       return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
-    const volumes = (listNodesWithRole(survey, 'broker') ?? []).flatMap((node) => node.volumes)
+    const volumes = filterNodesByRole(survey.members, 'broker').flatMap((node) => node.volumes)
     const stored = volumes.flatMap((volume) => (volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : []))
     if (!current.known) {
       // No broker is up to report the current cluster.id, so nothing contradicts the disks.
@@ -63,25 +64,18 @@ const clusterIdChangedRule: DiagnosisRule = {
         return ruleExcluded(verdict, 'no broker is up with another cluster.id than the disks', survey.members.by)
       return ruleUnknown(`the current cluster.id: ${current.why}`)
     }
-    const { value } = current
-    if (value === null) {
-      const [own] = stored
-      return own === undefined
-        ? ruleUnknown("the cluster.id on the brokers' disks: ZooKeeper has none")
-        : {
-            ...ruleMatches(verdict, `ZooKeeper has no cluster.id, but the brokers' disks belong to ${own.value}: the metadata is lost`, current.by),
-            final: true,
-          }
+    const [onDisk] = stored
+    const lost = (because: string, by: string): RuleResult => ({ ...ruleMatches(verdict, because, by), final: true })
+    if (current.value === null) {
+      if (onDisk === undefined) return ruleUnknown("the cluster.id on the brokers' disks: ZooKeeper has none")
+      return lost(`ZooKeeper has no cluster.id, but the brokers' disks belong to ${onDisk.value}: the metadata is lost`, current.by)
     }
     const expected = context.expectedClusterId ?? null
-    if (expected !== null && expected !== current.value)
-      return { ...ruleMatches(verdict, `cluster.id is ${current.value}, but it was ${expected}`, current.by), final: true }
+    if (expected !== null && expected !== current.value) return lost(`cluster.id is ${current.value}, but it was ${expected}`, current.by)
     if (stored.some((id) => id.value === current.value))
       return ruleExcluded(verdict, `cluster.id ${current.value} is the one on the brokers' disks`, current.by)
     if (anyUp && survey.clusterId.known) return ruleExcluded(verdict, `brokers serve with cluster.id ${current.value}, and the quorum has no other`, current.by)
-    const other = stored[0]
-    if (other !== undefined)
-      return { ...ruleMatches(verdict, `cluster.id is ${current.value}, but the brokers' disks belong to ${other.value}`, other.by), final: true }
+    if (onDisk !== undefined) return lost(`cluster.id is ${current.value}, but the brokers' disks belong to ${onDisk.value}`, onDisk.by)
     return ruleUnknown("the cluster.id on the brokers' disks")
   },
 }
@@ -111,12 +105,9 @@ const brokerDetachedRule: DiagnosisRule = {
     const { length } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
     const open = isEmpty ? { open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess' } : {}
-    return length === 0
-      ? RULE_NOT_APPLICABLE
-      : {
-          ...ruleExcluded('zookeeper', `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`, survey.coordination.by),
-          ...open,
-        }
+    if (length === 0) return RULE_NOT_APPLICABLE
+    const because = `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`
+    return { ...ruleExcluded('zookeeper', because, survey.coordination.by), ...open }
   },
 }
 
@@ -136,15 +127,15 @@ const quorumLostRule: DiagnosisRule = {
     const what = view.kind === 'zookeeper' ? 'ZooKeeper quorum' : 'controller quorum'
     if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${what}`, view.quorum.by)
     if (view.quorum.known) {
-      const nodes = listNodesWithRole(survey, view.kind === 'zookeeper' ? 'zookeeper' : 'controller') ?? []
-      const intact = nodes.filter(({ volumes }) => volumes.some(({ state }) => state.known && state.value === 'intact')).map(({ name }) => name)
+      const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
+      const intact = nodes.filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact'))).map(({ name }) => name)
       const blank =
         nodes.length > 0 && nodes.every((node) => node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'))
       const data = blank ? ', and all its data is gone' : intact.length > 0 ? `; the data of ${joinTruncated(intact)} is intact` : ''
       return { ...ruleMatches('zookeeper', `the ${what} is lost${data}`, view.quorum.by), final: blank }
     }
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
-    const controllers = listNodesWithRole(survey, 'controller') ?? []
+    const controllers = filterNodesByRole(survey.members, 'controller')
     const running = controllers.filter((node) => isRunning(node) === true).length
     if (view.kind === 'kraft' && (areAllDown(status) || (status.size === 0 && absent.length > 0)) && running > controllers.length / 2)
       return ruleExcluded('zookeeper', `${running} of ${controllers.length} controllers run; no broker is up to report their quorum`, survey.members.by)
@@ -166,7 +157,7 @@ const quorumNodeDownRule: DiagnosisRule = {
       const left = listScaledAwayVoters(survey)
       const servers = view.servers.filter(({ member: node }) => !left.has(node))
       const unreadable = servers.filter((server) => !server.mode.known)
-      const down = servers.filter((server) => server.mode.known && server.mode.value === 'not-serving')
+      const down = servers.filter((server) => isKnownAs(server.mode, 'not-serving'))
       if (down.length > 0)
         return ruleMatches('at-risk', `there is a quorum, but ${joinTruncated(down.map((server) => server.member))} does not serve`, survey.coordination.by)
       if (unreadable.length > 0 || servers.length === 0)
@@ -179,29 +170,22 @@ const quorumNodeDownRule: DiagnosisRule = {
 
 /** A combined node is also a broker: the rules for brokers report it, and its recovery is that of a broker. */
 const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
-  const all = listNodesWithRole(survey, 'controller')
-  if (all === null) return ruleUnknown('whether every controller runs')
+  if (!survey.members.known) return ruleUnknown('whether every controller runs')
+  const all = filterNodesByRole(survey.members, 'controller')
   const left = listScaledAwayVoters(survey)
   const controllers = all.filter((node) => !node.roles.includes('broker') && !left.has(node.name))
   const down = controllers.filter((node) => isRunning(node) === false)
-  if (down.length > 0)
-    return ruleMatches('at-risk', `there is a controller quorum, but ${joinTruncated(down.map((node) => node.name))} does not run`, survey.members.by)
+  if (down.length > 0) return ruleMatches('at-risk', `there is a controller quorum, but ${joinNames(down)} does not run`, survey.members.by)
   const unreadable = controllers.filter((node) => isRunning(node) === null)
-  if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable.map((node) => node.name))} runs`)
+  if (unreadable.length > 0) return ruleUnknown(`whether ${joinNames(unreadable)} runs`)
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
-  const combined = new Set(
-    all.flatMap(({ roles, id, state }) => (roles.includes('broker') && id.known && !(state.known && state.value === 'running') ? [id.value] : [])),
-  )
+  const combined = new Set(listKnownValues(all.filter((node) => node.roles.includes('broker') && isRunning(node) !== true).map(({ id }) => id)))
   const voters = view.voters.value.filter(({ id }) => !combined.has(id)).map((voter) => ({ id: voter.id, lives: isVoterActive(view, voter) }))
   const silent = voters.filter(({ lives }) => lives === false)
   if (silent.length > 0)
-    return ruleMatches(
-      'at-risk',
-      `there is a controller quorum, but voter ${joinTruncated(silent.map(({ id }) => id))} does not fetch from the leader`,
-      view.voters.by,
-    )
+    return ruleMatches('at-risk', `there is a controller quorum, but voter ${joinIds(silent)} does not fetch from the leader`, view.voters.by)
   const undecided = voters.filter(({ lives }) => lives === null)
-  if (undecided.length > 0) return ruleUnknown(`whether voter ${joinTruncated(undecided.map(({ id }) => id))} takes part: the leader was elected a moment ago`)
+  if (undecided.length > 0) return ruleUnknown(`whether voter ${joinIds(undecided)} takes part: the leader was elected a moment ago`)
   return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
 }
 

@@ -1,7 +1,7 @@
 // Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other than in the
 // runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes with data start before
 // empty ones, and empty ones start one at a time.
-import { choose, forEach, phase, type RunbookPart } from '../../engine/step.ts'
+import { choose, forEach, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -32,15 +32,12 @@ import { chooseSnapshotNode, compareSnapshotWithDisks, installZkSnapshot, readZk
 import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../steps/quorum/stop-cluster.ts'
 import { emptyForeignNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { transferOrphanedVotes } from '../../steps/quorum/votes.ts'
+import { buildLookPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
-const repairEachNode = (
-  id: string,
-  title: string,
-  from: QuorumStepInputs,
-  select: typeof listEmptyQuorumNodes,
-  after: readonly RunbookPart[] = [],
-): RunbookPart =>
+type NodeSelector = typeof listEmptyQuorumNodes
+
+const repairEachNode = (id: string, title: string, from: QuorumStepInputs, select: NodeSelector, after: readonly RunbookPart[] = []): RunbookPart =>
   forEach({
     id,
     title,
@@ -57,26 +54,11 @@ const repairAllNodes = (id: string, from: QuorumStepInputs): readonly RunbookPar
   repairEachNode(`${id}-empty`, 'each node with an empty disk, one at a time: start, wait until it is in sync', from, listEmptyQuorumNodes),
 ]
 
-interface EpochDecisions {
-  readonly kept: ReturnType<typeof recordLeaderEpochs>
-  readonly compared: ReturnType<typeof compareLeaderEpochs>
-}
+type SnapshotDecision = ReturnType<typeof compareSnapshotWithDisks>
 
-/** The nodes that copy the data from the first one. */
-const selectFollowers =
-  (from: QuorumStepInputs): typeof listEmptyQuorumNodes =>
-  (quorum) =>
-    listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(from))
-const selectSnapshotNode =
-  (from: QuorumStepInputs): typeof listEmptyQuorumNodes =>
-  (quorum) =>
-    listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(from))
-
-const restoreFromSnapshot = (
-  from: QuorumStepInputs,
-  snapshot: ZkSnapshotFiles | null,
-  plan: ReturnType<typeof compareSnapshotWithDisks>,
-): readonly RunbookPart[] => {
+const restoreFromSnapshot = (from: QuorumStepInputs, snapshot: ZkSnapshotFiles | null, plan: SnapshotDecision): readonly RunbookPart[] => {
+  const selectSnapshotNode: NodeSelector = (quorum) => listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(from))
+  const selectFollowers: NodeSelector = (quorum) => listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(from))
   const found = planClusterStop()
   return [
     readZkSnapshot(snapshot, from).step,
@@ -90,17 +72,12 @@ const restoreFromSnapshot = (
     from.disks.record('compare-stopped-replicas').step,
     plan.step,
     installZkSnapshot(from, snapshot, plan),
-    repairEachNode('restore-first', 'the ZooKeeper node that has the snapshot: start it, wait', from, selectSnapshotNode(from)),
-    repairEachNode('restore-others', 'each other ZooKeeper node, one at a time: start, wait until it is in sync', from, selectFollowers(from)),
+    repairEachNode('restore-first', 'the ZooKeeper node that has the snapshot: start it, wait', from, selectSnapshotNode),
+    repairEachNode('restore-others', 'each other ZooKeeper node, one at a time: start, wait until it is in sync', from, selectFollowers),
   ]
 }
 
-const repairQuorum = (
-  from: QuorumStepInputs,
-  { kept, compared }: EpochDecisions,
-  snapshot: ZkSnapshotFiles | null,
-  plan: ReturnType<typeof compareSnapshotWithDisks>,
-): RunbookPart => {
+const repairQuorum = (from: QuorumStepInputs, epochs: Record<'record' | 'compare', Step>, snapshot: ZkSnapshotFiles | null, plan: SnapshotDecision) => {
   const survivor = copySurvivorData(from)
   const running = copyRunningSurvivorData(survivor)
   return choose({
@@ -110,11 +87,8 @@ const repairQuorum = (
       const quorum = from.from.valueOrNull()
       if (quorum === null) return { unknown: 'the quorum could not be read' }
       if (snapshot === null) return { branch: quorum.case, because: quorum.because }
-      const lost = quorum.case === '4c'
-      return {
-        branch: lost ? '4c-restore' : quorum.case,
-        because: lost ? quorum.because : `${quorum.because}; kdr does not use the copy, because some data is left`,
-      }
+      if (quorum.case === '4c') return { branch: '4c-restore', because: quorum.because }
+      return { branch: quorum.case, because: `${quorum.because}; kdr does not use the copy, because some data is left` }
     },
     branches: [
       { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', from) },
@@ -124,10 +98,10 @@ const repairQuorum = (
         when: 'a majority of the ZooKeeper nodes has empty disks, and one has its data',
         parts: [
           survivor.step,
-          kept.step,
+          epochs.record,
           repairEachNode('4b-survivors', 'each node with its data: reconnect, stop what is frozen, start, wait', from, listSurvivingNodes),
           running,
-          repairEachNode('4b-empty', 'each empty node, one at a time: start, wait until it is in sync', from, listEmptyQuorumNodes, [compared.step]),
+          repairEachNode('4b-empty', 'each empty node, one at a time: start, wait until it is in sync', from, listEmptyQuorumNodes, [epochs.compare]),
         ],
       },
       {
@@ -158,7 +132,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
   const compared = compareLeaderEpochs(kept)
   // The data of a single surviving node is known to be complete only after the comparison.
   const plan = compareSnapshotWithDisks('compare-stopped', snapshot, from)
-  const repairing = repairQuorum(from, { kept, compared }, snapshot, plan)
+  const repairing = repairQuorum(from, { record: kept.step, compare: compared.step }, snapshot, plan)
   const again = disks.record('compare-replicas')
   const revived = reviveDeadBrokers(outage, priorProblems, disks)
   const doubt = () => (quorum.value().case === '4b' ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition']) : null)
@@ -171,7 +145,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     extraChecks: checkQuorumHealth,
   }
   return [
-    phase('look', 'Look before touching anything', quorum.step, captureQuorumEvidence(from).step, recorded.step),
+    buildLookPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
     phase('restore', 'Bring the quorum back; the brokers stay up', repairing, repairExitedNodes(from), ...transferOrphanedVotes(from), waitForQuorum(from)),
     phase(
       'brokers',

@@ -41,7 +41,7 @@ export const checkRegistryDependencies = (): Step =>
       const problem = findDependencyProblem(now)
       if (problem === null) return { target: { topic } }
       const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
-      if (problem.blind) return { unknown: problem.because, hint }
+      if (problem.lacksData) return { unknown: problem.because, hint }
       return { blocked: `${problem.because}: ${problem.instead === undefined ? 'repair Kafka first, and' : ''} do not restart the registry`, hint }
     },
     preview: ({ topic }, commands) => ({

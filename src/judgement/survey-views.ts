@@ -1,0 +1,57 @@
+// Parts of a survey that many judgements need. A list is also empty if it could not be read: check `known` where the difference matters.
+import { unique } from '../collections.ts'
+import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import type { PartitionRow } from '../model/partitions.ts'
+import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
+import type { Survey, SurveyedBroker } from '../model/survey.ts'
+
+export const getKraftView = ({ coordination }: Survey): KraftView | null =>
+  coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null
+
+export const getZooKeeperView = ({ coordination }: Survey): ZooKeeperView | null =>
+  coordination.known && coordination.value.kind === 'zookeeper' ? coordination.value : null
+
+export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
+
+export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[] => unique(rows.map(({ topic }) => topic))
+
+export const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] => replicas.filter((id) => !isr.includes(id))
+
+export const listBrokersOnNodes = ({ brokers }: Survey, nodes: readonly string[]): readonly number[] =>
+  valueOr(brokers, []).flatMap(({ id, member: node }) => (node.known && nodes.includes(node.value) ? [id] : []))
+
+/** Broker nodes that no known broker belongs to, also those left from a scale-down. */
+export const listNodesWithoutBroker = (now: Survey): readonly ClusterNode[] => {
+  const matched = new Set(listKnownValues(valueOr(now.brokers, []).map(({ member }) => member)))
+  return filterNodesByRole(now.members, 'broker').filter(({ name }) => !matched.has(name))
+}
+
+export const isWaitingFor = (node: ClusterNode | undefined, reason: string): boolean => node?.waiting.known === true && node.waiting.value?.reason === reason
+
+/** The broker is known not to answer at its advertised address. */
+export const isMisadvertised = ({ advertised }: SurveyedBroker): boolean => advertised !== undefined && isKnownFalse(advertised)
+
+interface DiskSize<Bytes = number | null> {
+  readonly path: string
+  readonly usable: Bytes
+  readonly total: Bytes
+  readonly by: ValueSource
+}
+
+export const isMeasured = (disk: DiskSize): disk is DiskSize<number> => disk.usable !== null && disk.total !== null
+
+/** As the platform measures them. */
+export const listVolumeSizes = (node: ClusterNode | undefined): readonly DiskSize[] =>
+  (node?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
+    path,
+    usable: valueOr(usableBytes, null),
+    total: valueOr(totalBytes, null),
+    by: usableBytes.by,
+  }))
+
+/** As the broker reports them. */
+export const listLogDirSizes = (broker: SurveyedBroker | undefined): readonly DiskSize[] =>
+  broker?.logDirs.known === true
+    ? broker.logDirs.value.map(({ path, usableBytes, totalBytes }) => ({ path, usable: usableBytes, total: totalBytes, by: broker.logDirs.by }))
+    : []

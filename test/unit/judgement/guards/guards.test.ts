@@ -235,11 +235,11 @@ describe('UNCLEAN', () => {
   }
   it('refuses every first start while the last known ISRs could not be read', () => {
     const refusal = refused(UNCLEAN.check({ ...apart(asKnown(false)), partitions: UNKNOWN_VALUE }, { broker: 1 }))
-    expect(refusal).toMatchObject({ guard: 'UNCLEAN', blind: true, force: null, protects: ['broker 1'] })
+    expect(refusal).toMatchObject({ guard: 'UNCLEAN', lacksData: true, force: null, protects: ['broker 1'] })
   })
   it('refuses a stale broker while kdr cannot tell whether unclean election is on; the possible loss can be typed', () => {
     const refusal = refused(UNCLEAN.check(apart(UNKNOWN_VALUE), { broker: 1 }))
-    expect(refusal).toMatchObject({ guard: 'UNCLEAN', blind: true, protects: ['orders-1'], force: { as: 'lose-data', partitions: ['orders-1'] } })
+    expect(refusal).toMatchObject({ guard: 'UNCLEAN', lacksData: true, protects: ['orders-1'], force: { as: 'lose-data', partitions: ['orders-1'] } })
     expect(UNCLEAN.check(apart(asKnown(false)), { broker: 1 })).toBeNull()
   })
   it('passes a broker in the last known ISR of all its partitions without a leader', () => {

@@ -35,7 +35,7 @@ describe('OWNER', () => {
     expect(check({ owner: asKnown(argo), waiting: asKnown(scaledDown) })).toMatchObject({ guard: 'OWNER' })
   })
 
-  it('refuses blind when the owner could not be read', () => expect(check({ owner: UNKNOWN_VALUE })).toMatchObject({ blind: true }))
+  it('refuses blind when the owner could not be read', () => expect(check({ owner: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
 })
 
 describe('RETURN', () => {
@@ -73,7 +73,7 @@ describe('RETURN', () => {
   it('never lets a successor start beside it, forced or not', () => {
     expect(check({ workload: asKnown({ ...set, kind: 'ReplicaSet' }) })).toMatchObject({ guard: 'RETURN', force: null })
   })
-  it('refuses blind when its controller could not be read', () => expect(check({ workload: UNKNOWN_VALUE })).toMatchObject({ blind: true }))
+  it('refuses blind when its controller could not be read', () => expect(check({ workload: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
 })
 
 describe('PDB', () => {
@@ -82,7 +82,7 @@ describe('PDB', () => {
 
   it('lets through what no budget covers', () => expect(check({})).toBeNull())
   it('refuses in the words of the budget', () => expect(check({ disruption: asKnown(why) })).toMatchObject({ guard: 'PDB', because: why }))
-  it('refuses blind when the budgets could not be read', () => expect(check({ disruption: UNKNOWN_VALUE })).toMatchObject({ blind: true }))
+  it('refuses blind when the budgets could not be read', () => expect(check({ disruption: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
   it('has nothing to say where nothing runs', () => expect(check({ disruption: asKnown(why), state: asKnown('stopped') })).toBeNull())
 })
 

@@ -130,7 +130,7 @@ describe('what a start brings along', () => {
   it('is refused if G2 refuses a broker that would start too', () => {
     expect(refusals(two(known(1), false))).toEqual([])
     expect(refusals(two(known(1), null))).toMatchObject([
-      { guard: 'UNCLEAN', blind: true, because: expect.stringMatching(/kafka-0 can start only together with kafka-1: .*lacks records/) },
+      { guard: 'UNCLEAN', lacksData: true, because: expect.stringMatching(/kafka-0 can start only together with kafka-1: .*lacks records/) },
     ])
     expect(refusals(two(pod(1, { workload: asKnown({ ...SET, first: 2, replicas: 1 }), roles: ['broker'] }), false))).toMatchObject([])
   })
@@ -153,7 +153,7 @@ describe('a StatefulSet that kdr will recreate', () => {
     const argo = { name: 'Argo CD', minds: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
     expect(unmanagedStatefulSetGuard().check(survey({}), at)).toBeNull()
     expect(unmanagedStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({ guard: 'OWNER' })
-    expect(unmanagedStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({ blind: true })
+    expect(unmanagedStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({ lacksData: true })
   })
 
   it('keeps its claims', () => {
@@ -164,6 +164,6 @@ describe('a StatefulSet that kdr will recreate', () => {
       force: null,
       instead: expect.stringContaining('Retain'),
     })
-    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({ blind: true, force: null })
+    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({ lacksData: true, force: null })
   })
 })

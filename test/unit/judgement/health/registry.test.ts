@@ -151,7 +151,7 @@ describe('guards', () => {
       protects: expect.arrayContaining(['orders-value 1 (id 7)']),
     })
     expect(inMemorySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toBeNull()
-    expect(inMemorySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)).toMatchObject({ blind: true })
+    expect(inMemorySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)).toMatchObject({ lacksData: true })
   })
 
   it('restore over nothing that the manifest does not have', () => {
@@ -159,7 +159,7 @@ describe('guards', () => {
     expect(check(makeRegistrySurvey(), {})).toBeNull()
     const foreign = makeRegistrySurvey({ stored: asKnown({ records: 1, keys: [makeSchemaKey('other', 1, 7)], configs: {}, modes: {} }) })
     expect(check(foreign, {})).toMatchObject({ guard: 'EMPTY', force: null, protects: ['other 1 (id 7)'] })
-    expect(check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), {})).toMatchObject({ blind: true, force: null })
+    expect(check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), {})).toMatchObject({ lacksData: true, force: null })
   })
 
   it('write the topic only with every registry seen stopped', () => {

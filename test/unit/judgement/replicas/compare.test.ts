@@ -78,7 +78,7 @@ describe('the last broker in sync', () => {
   })
 
   it('does not start on a disk that could not be read, unless it has the only replica', () => {
-    expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({ blind: true, force: { partitions: ['orders-0'] } })
+    expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({ lacksData: true, force: { partitions: ['orders-0'] } })
     expect(refused(LAST_IN_SYNC, [whole, null, null])).toEqual([])
     for (const damaged of [makeReplicaLog(40, { highWatermark: 100 }), []])
       expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([damaged, null, null]), 1)?.because).toContain('the disk of broker 2, 3 may have records that it lacks')

@@ -1,6 +1,6 @@
 // What runs have achieved: only recoveries count, and what is not known is no zero.
 import { expect, it } from 'vitest'
-import { computeAchievedObjectives, type RunMeasurements } from '../../../../src/judgement/run-statistics.ts'
+import { computeAchievedObjectives, type RunMeasurements } from '../../../src/judgement/run-statistics.ts'
 
 const run = (rtoSeconds: number | null, more: Partial<RunMeasurements> = {}): RunMeasurements => ({
   scenario: 'single-broker',

@@ -1,9 +1,9 @@
 // A voter of which its leader has heard nothing: unknown a moment after an election, at risk once there was time for a fetch.
 import { expect, it } from 'vitest'
-import { quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
-import { asKnown, changeQuorum, makeHealthySurvey } from '../../../helpers/survey.ts'
+import { quorumStopGuards } from '../../../src/judgement/guards/start-stop.ts'
+import type { Survey } from '../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { asKnown, changeQuorum, makeHealthySurvey } from '../../helpers/survey.ts'
 
 const voting = (never: boolean): Survey =>
   changeQuorum(makeHealthySurvey('kraft'), {

@@ -1,7 +1,7 @@
 // Consumer lag from several samples: a number of records alone says nothing.
 import { describe, expect, it } from 'vitest'
-import { checkConsumerLag, computeGroupLags, type LagSample } from '../../../../src/judgement/performance.ts'
-import type { GroupProgress } from '../../../../src/model/contents.ts'
+import { checkConsumerLag, computeGroupLags, type LagSample } from '../../../src/judgement/performance.ts'
+import type { GroupProgress } from '../../../src/model/contents.ts'
 
 type Point = readonly [committed: number, end: number | null]
 

@@ -1,8 +1,8 @@
 // The Role that grants missing permissions: only those, including the ones that kdr could not check.
 import { describe, expect, it } from 'vitest'
-import { listMissingPermissions, renderMissingRoles } from '../../../../src/judgement/kubernetes.ts'
-import { known, unknown } from '../../../../src/model/known.ts'
-import type { PlatformPermission } from '../../../../src/ports/platform.ts'
+import { listMissingPermissions, renderMissingRoles } from '../../../src/judgement/kubernetes.ts'
+import { known, unknown } from '../../../src/model/known.ts'
+import type { PlatformPermission } from '../../../src/ports/platform.ts'
 
 const permission = (verb: string, resource: string, allowed: boolean | null, namespace: string | null = 'kafka'): PlatformPermission => ({
   verb,

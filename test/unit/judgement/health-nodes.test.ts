@@ -1,10 +1,10 @@
 // The state of the nodes, and how long they have run.
 import { expect, it } from 'vitest'
-import { computeOverallGrade } from '../../../../src/judgement/findings.ts'
-import { checkNodeHealth } from '../../../../src/judgement/health.ts'
-import { known, unknown } from '../../../../src/model/known.ts'
-import { minutes } from '../../../../src/units.ts'
-import { changeNode, makeHealthySurvey } from '../../../helpers/survey.ts'
+import { computeOverallGrade } from '../../../src/judgement/findings.ts'
+import { checkNodeHealth } from '../../../src/judgement/health.ts'
+import { known, unknown } from '../../../src/model/known.ts'
+import { minutes } from '../../../src/units.ts'
+import { changeNode, makeHealthySurvey } from '../../helpers/survey.ts'
 
 const results = (survey: ReturnType<typeof makeHealthySurvey>) => checkNodeHealth(survey, minutes(10)).map(({ result }) => result)
 

@@ -1,10 +1,10 @@
 // kdr names operators that would undo a restore, with how to pause them, and names none if there is none.
 import { describe, expect, it } from 'vitest'
-import { listTopicOperatorWarnings } from '../../../../src/judgement/kubernetes.ts'
-import type { ClusterContents } from '../../../../src/model/contents.ts'
-import type { ManagingTool } from '../../../../src/model/node.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
-import { asKnown, changeNode, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+import { listTopicOperatorWarnings } from '../../../src/judgement/kubernetes.ts'
+import type { ClusterContents } from '../../../src/model/contents.ts'
+import type { ManagingTool } from '../../../src/model/node.ts'
+import type { Survey } from '../../../src/model/survey.ts'
+import { asKnown, changeNode, makeHealthySurvey, UNKNOWN_VALUE } from '../../helpers/survey.ts'
 
 const STORE = '__strimzi_store_topic'
 const strimzi: ManagingTool = {

@@ -1,10 +1,10 @@
 // Every check passes on a healthy cluster, fails only for its own fault, and is UNKNOWN if its values could not be read.
 import { describe, expect, it } from 'vitest'
-import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS, type GradedCheck, type HealthResult } from '../../../../src/judgement/findings.ts'
-import { checkClusterHealth } from '../../../../src/judgement/health.ts'
-import type { PlainWord } from '../../../../src/model/evidence.ts'
-import type { LogDir, Survey } from '../../../../src/model/survey.ts'
-import { toGrade } from '../../../helpers/grades.ts'
+import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS, type GradedCheck, type HealthResult } from '../../../src/judgement/findings.ts'
+import { checkClusterHealth } from '../../../src/judgement/health.ts'
+import type { PlainWord } from '../../../src/model/evidence.ts'
+import type { LogDir, Survey } from '../../../src/model/survey.ts'
+import { toGrade } from '../../helpers/grades.ts'
 import {
   asKnown,
   changeBroker,
@@ -19,7 +19,7 @@ import {
   TEST_SOURCE,
   UNKNOWN_VALUE,
   withDeadBroker,
-} from '../../../helpers/survey.ts'
+} from '../../helpers/survey.ts'
 
 const dir = (change: Partial<LogDir>): LogDir => ({ path: '/d', error: null, usableBytes: 60, totalBytes: 100, ...change })
 const canary = (change: object): Survey => ({

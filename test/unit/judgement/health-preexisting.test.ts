@@ -1,15 +1,15 @@
 // A recovery is judged by what it changed: earlier problems are reported but do not fail it. Missing information is no problem.
 import { describe, expect, it } from 'vitest'
-import { decodeJournalValue, encodeJournalValue } from '../../../../src/engine/journal-values.ts'
-import type { Step } from '../../../../src/engine/step.ts'
-import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS } from '../../../../src/judgement/findings.ts'
-import { checkClusterHealth, findPreexistingProblems, type PreexistingProblems } from '../../../../src/judgement/health.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
-import type { ReadWorld } from '../../../../src/ports/world.ts'
-import { createUnknownLossMeter } from '../../../../src/steps/checks/loss-meter.ts'
-import { checkStability, recordPriorProblems, verifyRecovery } from '../../../../src/steps/checks/verify-recovery.ts'
-import { waitForIsr } from '../../../../src/steps/partitions/wait-for-isr.ts'
-import { asKnown, changeBroker, changeRows, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
+import { decodeJournalValue, encodeJournalValue } from '../../../src/engine/journal-values.ts'
+import type { Step } from '../../../src/engine/step.ts'
+import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
+import { checkClusterHealth, findPreexistingProblems, type PreexistingProblems } from '../../../src/judgement/health.ts'
+import type { Survey } from '../../../src/model/survey.ts'
+import type { ReadWorld } from '../../../src/ports/world.ts'
+import { createUnknownLossMeter } from '../../../src/steps/checks/loss-meter.ts'
+import { checkStability, recordPriorProblems, verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
+import { waitForIsr } from '../../../src/steps/partitions/wait-for-isr.ts'
+import { asKnown, changeBroker, changeRows, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../helpers/survey.ts'
 
 const oneReplica = (survey: Survey): Survey => ({
   ...survey,

@@ -1,7 +1,7 @@
 // "Back to normal": what Prometheus measures now, against the same hour of last week.
 import { expect, it } from 'vitest'
-import { checkMetricTrends, type MetricTrend } from '../../../../src/judgement/performance.ts'
-import { known, unknown } from '../../../../src/model/known.ts'
+import { checkMetricTrends, type MetricTrend } from '../../../src/judgement/performance.ts'
+import { known, unknown } from '../../../src/model/known.ts'
 
 const judged = (metric: MetricTrend['metric'], now: number | null, lastWeek: number | null) => {
   const [check] = checkMetricTrends(known([{ metric, now, lastWeek }], 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })

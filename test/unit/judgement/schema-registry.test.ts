@@ -8,21 +8,15 @@ import {
   registryStoppedGuard,
   unexpectedSchemasGuard,
   uniqueUrlsGuard,
-} from '../../../../src/judgement/guards/registry.ts'
-import {
-  checkRegistryHealth,
-  findDependencyProblem,
-  listDuplicateUrls,
-  listRegistryRestarts,
-  subtractSchemas,
-} from '../../../../src/judgement/schema-registry.ts'
-import { computeCoordinatorPartition } from '../../../../src/model/contents.ts'
-import type { Known } from '../../../../src/model/known.ts'
-import type { RegistryInstance, SchemaKey } from '../../../../src/model/schema-registry.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
-import { getRegistryUrl, makeRegistryInstance, makeRegistrySurvey, makeSchemaKey, SCHEMA_KEYS } from '../../../helpers/registry-survey.ts'
-import { asKnown, changeNode, listUnknownVariants, makeRoundRobinRows, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+} from '../../../src/judgement/guards/registry.ts'
+import { checkRegistryHealth, findDependencyProblem, listDuplicateUrls, listRegistryRestarts, subtractSchemas } from '../../../src/judgement/schema-registry.ts'
+import { computeCoordinatorPartition } from '../../../src/model/contents.ts'
+import type { Known } from '../../../src/model/known.ts'
+import type { RegistryInstance, SchemaKey } from '../../../src/model/schema-registry.ts'
+import type { Survey } from '../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { getRegistryUrl, makeRegistryInstance, makeRegistrySurvey, makeSchemaKey, SCHEMA_KEYS } from '../../helpers/registry-survey.ts'
+import { asKnown, changeNode, listUnknownVariants, makeRoundRobinRows, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from '../../helpers/survey.ts'
 
 const NONE: Known<null> = asKnown(null)
 

@@ -1,13 +1,12 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. A check passes only on what
 // it has examined, and UNKNOWN never becomes PASS.
-import { compact, sumBy } from '../collections.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
-import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
-import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
+import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
+import type { Survey } from '../model/survey.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
-import { getBrokerStatus, listFailedLogDirs } from './brokers/status.ts'
+import { getBrokerStatus } from './brokers/status.ts'
 import {
   type CheckOutcome,
   DEFAULT_HEALTH_THRESHOLDS,
@@ -25,15 +24,15 @@ import {
   passOrFailCheck,
   type SourcedOutcome,
   skipCheck,
-  sortIds,
   unknownCheck,
   unreadableCheck,
   withPreexisting,
   withSource,
 } from './findings.ts'
 import { computeLeaderImbalance } from './plans/reassignment.ts'
+import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from './preexisting.ts'
 import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
-import { isMisadvertised, listNodesWithoutBroker, listOutOfSync } from './survey-views.ts'
+import { listNodesWithoutBroker } from './survey-views.ts'
 
 /** What every check compares with. */
 interface HealthCriteria {
@@ -41,96 +40,6 @@ interface HealthCriteria {
   readonly before: PreexistingProblems
   /** Whether a partition is as healthy as before the run. */
   readonly asBefore: (row: PartitionRow) => boolean
-}
-
-// Problems that existed before a run and that it does not repair: a recovery is judged only by what it changed. This is small enough for
-// the journal, so that a resumed run uses it too.
-
-/** All partitions that lacked the same replicas, as one entry. */
-interface UnderReplicatedGroup {
-  /** Brokers that were missing in the ISRs. */
-  readonly brokers: readonly number[]
-  readonly leaderless: boolean
-  /** Partition numbers by topic. */
-  readonly partitions: Readonly<Record<string, readonly number[]>>
-}
-
-export interface PreexistingProblems {
-  /** Brokers that were not up. */
-  readonly brokers: readonly number[]
-  /** Failed log directories, for example `2 /disk2`. */
-  readonly directories: readonly string[]
-  /** Brokers that did not answer at their advertised address. */
-  readonly misadvertised: readonly number[]
-  readonly lacking: readonly UnderReplicatedGroup[]
-}
-
-export const NO_PREEXISTING_PROBLEMS: PreexistingProblems = { brokers: [], directories: [], misadvertised: [], lacking: [] }
-
-/** None of these brokers may lead the partition, and without a leader no replica can join the ISR: it waits for the last broker in the ISR. */
-export const waitsForOtherBrokers = (row: PartitionRow, brokers: readonly number[]): boolean =>
-  row.leader < 0 && (!row.replicas.some((id) => brokers.includes(id)) || listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
-
-/** `waited`: brokers whose replicas the run brings back; `repaired`: brokers that can lead again because of the run. */
-const groupUnderReplicated = (survey: Survey, repaired: readonly number[], waited: readonly number[]): readonly UnderReplicatedGroup[] => {
-  const groups = new Map<string, { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }>()
-  for (const row of valueOr(survey.partitions, null)?.rows() ?? []) {
-    const brokers = listOutOfSync(row).filter((id) => !waited.includes(id))
-    // The partition has no leader because of a broker that this run brings back, so the recovery must repair it.
-    const leaderless = row.leader < 0 && waitsForOtherBrokers(row, repaired)
-    if (brokers.length === 0 && !leaderless) continue
-    const key = `${sortIds(brokers).join(',')} ${leaderless}`
-    const group = groups.get(key) ?? { brokers, leaderless, partitions: {} }
-    groups.set(key, group)
-    const named = group.partitions[row.topic]
-    if (named === undefined) group.partitions[row.topic] = [row.partition]
-    else named.push(row.partition)
-  }
-  return [...groups.values()]
-}
-
-/**
- * `repaired`: brokers that the run brings back. What they lack, or what lacks them, does not count as an earlier problem. Only the
- * `restarted` ones can get a log directory or an address back. Values that could not be read do not count as problems.
- */
-export const findPreexistingProblems = (before: Survey, repaired: readonly number[], restarted: readonly number[] = repaired): PreexistingProblems => {
-  const running = valueOr(before.brokers, []).filter(({ id }) => !restarted.includes(id))
-  const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
-  const waited = repaired.filter((id) => !broken.includes(id))
-  return {
-    brokers: listSurveyedBrokerIds(before).filter((id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status)),
-    directories: running.flatMap(({ id }) => listFailedLogDirs(before, id).map(({ path }) => `${id} ${path}`)),
-    misadvertised: running.filter(isMisadvertised).map(({ id }) => id),
-    lacking: groupUnderReplicated(before, repaired, waited),
-  }
-}
-
-/** Whether a partition is as healthy as before the run, with the repaired brokers back. */
-export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProblems): ((row: PartitionRow) => boolean) => {
-  const known = new Map<string, Map<number, UnderReplicatedGroup>>()
-  for (const group of lacking)
-    for (const [topic, partitions] of Object.entries(group.partitions)) {
-      const groups = known.get(topic) ?? new Map<number, UnderReplicatedGroup>()
-      known.set(topic, groups)
-      for (const partition of partitions) groups.set(partition, group)
-    }
-  return (row) => {
-    const group = known.get(row.topic)?.get(row.partition)
-    const excused = [...brokers, ...(group?.brokers ?? [])]
-    return row.leader < 0 ? group?.leaderless === true : listOutOfSync(row).every((id) => excused.includes(id))
-  }
-}
-
-/** A text for the start of a run; null: there was no other problem. */
-export const describePreexisting = ({ brokers, directories, misadvertised, lacking }: PreexistingProblems): string | null => {
-  const count = sumBy(lacking, ({ partitions }) => Object.values(partitions).flat().length)
-  const text = compact([
-    brokers.length > 0 && `broker ${brokers.join(', ')} is not up`,
-    directories.length > 0 && `log directory ${directories.join(', ')} has failed`,
-    misadvertised.length > 0 && `broker ${misadvertised.join(', ')} does not answer at its advertised address`,
-    count > 0 && `${count} partitions lack replicas of other brokers, or a leader`,
-  ])
-  return text.length === 0 ? null : text.join('; ')
 }
 
 const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {

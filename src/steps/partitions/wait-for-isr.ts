@@ -3,7 +3,7 @@ import { type Decision, inspect, type Step, type StepProgress } from '../../engi
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { describeLogDirRepair, findMissingMetadataReason, formatFailedLogDirs, getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems, waitsForOtherBrokers } from '../../judgement/health.ts'
+import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems, waitsForOtherBrokers } from '../../judgement/preexisting.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
